@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from leaseforge.middleware import Middleware
     from leaseforge.queries.queues import QueueInfo
     from leaseforge.registry import Registry
+    from leaseforge.retry_policy import Retry
     from leaseforge.tasks import PermanentFailure, task
     from leaseforge.validation import new_job
 
@@ -58,6 +59,7 @@ __all__ = [
     "QueueNotFound",
     "Registry",
     "ResultCode",
+    "Retry",
     "StoreError",
     "StoreFull",
     "StoreUnavailable",
@@ -92,6 +94,7 @@ _MODULES = {
     "QueueNotFound": "leaseforge.errors",
     "Registry": "leaseforge.registry",
     "ResultCode": "leaseforge.jobs",
+    "Retry": "leaseforge.retry_policy",
     "StoreError": "leaseforge.errors",
     "StoreFull": "leaseforge.errors",
     "StoreUnavailable": "leaseforge.errors",

@@ -152,7 +152,7 @@ class JobError:
 class Attempt:
     """An attempt that did not complete.
 
-    `outcome` is failed, timeout, crashed, released, lost or cancelled.
+    `outcome` is failed, timeout, snoozed, crashed, released, lost or cancelled.
     """
 
     number: int

@@ -1,16 +1,42 @@
 """Retry options of a job, and the delay between its attempts."""
 
+import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TypeVar
 
 from leaseforge.jobs import Backoff, Options
+from leaseforge.limits import MAX_BACKOFF_MS
 
 T = TypeVar("T")
 
 _MAX_DOUBLINGS = 62
 """Bounds the shift below. Every cap is reached long before."""
+
+
+class Retry(Exception):
+    """Raise it in a task to run the job again `after` this many seconds. Without `after`, the usual delay applies.
+
+    The attempt counts towards `max_attempts` unless `counts` is false. A negative delay means at once, and one of more
+    than 30 days means 30 days, because the value often comes from another service.
+    """
+
+    after: float | None = None
+    counts: bool = True
+
+    def __init__(self, reason: str = "", *, after: float | timedelta | None = None, counts: bool = True) -> None:
+        super().__init__(reason or "the task asked for a retry")
+        self.after = None if after is None else _bounded_seconds(after)
+        self.counts = bool(counts)
+
+
+def _bounded_seconds(after: object) -> float:
+    seconds = after.total_seconds() if isinstance(after, timedelta) else after
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or math.isnan(seconds):
+        raise TypeError(f"Retry: after must be a number of seconds or a timedelta, not {after!r}")
+    return min(max(seconds, 0), MAX_BACKOFF_MS / 1000)
 
 
 @dataclass(frozen=True, slots=True)

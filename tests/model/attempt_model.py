@@ -21,6 +21,7 @@ from tests.model.queue_state import LOG, QueueState
 
 _ENDED_AS = {
     Outcome.FAIL: "failed",
+    Outcome.SNOOZE: "snoozed",
     Outcome.CRASH: "crashed",
     Outcome.RELEASE: "released",
     Outcome.CANCELLED: "cancelled",
@@ -244,6 +245,8 @@ class AttemptModel(QueueState):
             job.error_kind, job.error = truncate(settlement.error_kind, 60), truncate(settlement.error_message, 60)
             self._count("failed")
             self._count_type("failed", job.type)
+        if settlement.outcome is Outcome.SNOOZE:
+            self._count("snoozed")
         spent = 0 < settlement.max_attempts <= job.failures
         if settlement.outcome is Outcome.COMPLETE:
             self._end(settlement.id, "completed")
@@ -274,6 +277,9 @@ class AttemptModel(QueueState):
             job.state = "retrying"
             self.places[settlement.id] = now + settlement.delay_ms
             self._count("retried")
+        elif settlement.outcome is Outcome.SNOOZE:
+            job.state = "retrying"
+            self.places[settlement.id] = now + settlement.delay_ms
         else:
             job.releases += 1
             self._put_back(settlement.id, job)
@@ -301,7 +307,7 @@ class AttemptModel(QueueState):
         self.outbox[follow_up.id] = (parent.encode(), follow_up.queue.encode(), *words)
 
     def _remember(self, job: JobPicture, settlement: Settlement) -> None:
-        failed = settlement.outcome in (Outcome.FAIL, Outcome.CRASH)
+        failed = settlement.outcome in (Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH)
         outcome = _ENDED_AS[settlement.outcome] if not settlement.timed_out else "timeout"
         error = (settlement.error_kind, settlement.error_message, settlement.traceback) if failed else ("", "", "")
         self._add_history(job, outcome, job.token, error)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from tests.model.pictures import ENDED, JobPicture, QueuePicture, Seen
 from tests.support.audit import problems
 
-COUNTED_ENDS = ("completed", "failed", "crashed", "released", "recovered")
+COUNTED_ENDS = ("completed", "failed", "snoozed", "crashed", "released", "recovered")
 
 
 def broken_rules(seen: Seen, budget: Callable[[str], int], max_recoveries: int, *, clock_went_back: bool) -> list[str]:

@@ -24,6 +24,7 @@ COUNTED = ("attempts", "failures", "recoveries", "releases", "replays")
 _OUTCOMES: Mapping[Event, Outcome] = {
     Event.COMPLETE: Outcome.COMPLETE,
     Event.FAIL: Outcome.FAIL,
+    Event.SNOOZE: Outcome.SNOOZE,
     Event.CRASH: Outcome.CRASH,
     Event.RELEASE: Outcome.RELEASE,
     Event.STOP: Outcome.CANCELLED,
@@ -200,7 +201,7 @@ class RowCase:
             budget = 1 if When.SPENT in self._row.when else 5
             permanent = "told_so" if When.PERMANENT in self._row.when else ""
             details = {"error_kind": "Broken", "max_attempts": budget, "permanent": permanent, "delay_ms": LATER_MS}
-        if outcome is Outcome.CRASH:
+        if outcome in (Outcome.CRASH, Outcome.SNOOZE):
             details = {"error_kind": "SIGSEGV", "max_recoveries": MAX_RECOVERIES, "delay_ms": LATER_MS}
         settled = self._line.exchange(0, [Settlement(self.job_id, self._token, outcome, **details)])
         return str(settled.states[0] or settled.settled[0])

@@ -33,6 +33,7 @@ class Event(StrEnum):
     PROGRESS = "progress"
     COMPLETE = "complete"
     FAIL = "fail"
+    SNOOZE = "snooze"
     CRASH = "crash"
     RELEASE = "release"
     STOP = "stop"
@@ -106,7 +107,7 @@ WAITING = (State.SCHEDULED, State.READY, State.RETRYING)
 HAS_SETTLED = (State.READY, State.RUNNING, State.RETRYING, *ENDED)
 """States a job can be in after a token settled it."""
 
-SETTLING = (Event.COMPLETE, Event.FAIL, Event.CRASH, Event.RELEASE, Event.STOP)
+SETTLING = (Event.COMPLETE, Event.FAIL, Event.SNOOZE, Event.CRASH, Event.RELEASE, Event.STOP)
 
 
 def _row(
@@ -164,6 +165,8 @@ def _under_token() -> list[Row]:
         _row(Event.FAIL, running, State.DEAD, "dead", [held, When.SPENT], failed),
         _row(Event.FAIL, running, State.RETRYING, "retrying", [held, When.LEFT, When.NO_STOP], failed),
         _row(Event.FAIL, running, State.CANCELLED, "cancelled", [held, When.LEFT, When.STOP_WANTED], failed),
+        _row(Event.SNOOZE, running, State.RETRYING, "retrying", [held, When.NO_STOP], done),
+        _row(Event.SNOOZE, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
         _row(Event.CRASH, running, State.RETRYING, "retrying", [held, When.NO_STOP, When.FIRST_LOSS], crashed),
         _row(Event.CRASH, running, State.RETRYING, "retrying", [held, When.NO_STOP, When.LATER_LOSS], crashed),
         _row(Event.CRASH, running, State.DEAD, "dead", [held, When.NO_STOP, When.LAST_LOSS], crashed),

@@ -108,7 +108,7 @@ class WorkerComparison(ComparisonBase):
         if held is None:
             return None
         is_failure, is_success = ending.outcome is Outcome.FAIL, ending.outcome is Outcome.COMPLETE
-        goes_wrong = is_failure or ending.outcome is Outcome.CRASH
+        goes_wrong = is_failure or ending.outcome in (Outcome.CRASH, Outcome.SNOOZE)
         follow_ups = ending.follow_ups if is_success else ()
         return Settlement(
             *held,

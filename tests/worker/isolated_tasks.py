@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge import AttemptEnded, BadInput, Context, Middleware, PermanentFailure, TooManyFollowUps, task
+from leaseforge import AttemptEnded, BadInput, Context, Middleware, PermanentFailure, Retry, TooManyFollowUps, task
 
 runs = 0
 """How many handlers have run in this process."""
@@ -320,3 +320,9 @@ def say_secrets(ctx: Context) -> None:
 def says_secrets(ctx: Context) -> None:
     """Does that in a child process."""
     say_secrets(ctx)
+
+
+@task(isolate=True)
+def snoozes(ctx: Context) -> None:
+    """Asks for another attempt in 7 s."""
+    raise Retry(after=7, counts=False)

@@ -27,7 +27,7 @@ class LeaseShown(Struct, frozen=True):
 
 
 class AttemptShown(Struct, frozen=True):
-    """An attempt that did not complete: failed, timeout, crashed, released, lost or cancelled."""
+    """An attempt that did not complete: failed, timeout, snoozed, crashed, released, lost or cancelled."""
 
     number: int
     outcome: str

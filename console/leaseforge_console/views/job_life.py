@@ -12,6 +12,7 @@ from leaseforge_console.views.workers import path_of
 _OUTCOMES = {
     "failed": ("failed", "dead"),
     "timeout": ("timed out", "dead"),
+    "snoozed": ("snoozed", "retrying"),
     "crashed": ("crashed", "dead"),
     "lost": ("lease lost", "retrying"),
     "released": ("given back", "cancelled"),

@@ -227,6 +227,8 @@ def _next_state(settlement: Settlement, failures: int) -> tuple[JobState, str | 
             return JobState.COMPLETED, None
         case Outcome.CANCELLED:
             return JobState.CANCELLED, None
+        case Outcome.SNOOZE:
+            return JobState.RETRYING, None
     if settlement.permanent:
         return JobState.DEAD, settlement.permanent
     if 0 < settlement.max_attempts <= failures:

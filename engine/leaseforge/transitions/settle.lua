@@ -5,10 +5,11 @@
 --
 -- complete   completed; the only outcome that stores follow-ups
 -- fail       retrying, or dead when no attempts are left or the failure is permanent
+-- snooze     retrying, without counting a failure
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
 -- release    ready at its old place, without charge
--- cancelled  cancelled; a crash, a release or a failure that would be retried leads there too if an operator has
---            cancelled the running job
+-- cancelled  cancelled; a crash, a release, a snooze or a failure that would be retried leads there too if an operator
+--            has cancelled the running job
 --
 -- Everything that may raise is read or checked before the first write, because Redis does not undo writes.
 --
@@ -26,13 +27,13 @@
 -- KEYS[12] groups    hash groups of dead jobs: key -> title
 -- KEYS[13] outbox    hash follow-ups for other queues
 -- KEYS[14] wake      list one token at most, wakes one idle worker
--- ARGV[1...] id text | token text | outcome complete, fail, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
+-- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
 -- returns per job: the state it has now, or fenced, or already_done
 -- flags allow-oom
 -- uses queue, crash_budget, enqueue
 
 -- Names of the outcomes in a job's history.
-local ENDED_AS = { fail = 'failed', crash = 'crashed', release = 'released', cancelled = 'cancelled' }
+local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled' }
 
 -- Ends one attempt that did not complete. Returns the new state and sets the fields that belong to it.
 local function settle_unsuccessful(K, id, token, outcome, detail, set)
@@ -47,6 +48,9 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
     set('error', detail.head or '')
     count('failed')
     count_type(K, 'failed', values[10])
+  end
+  if outcome == 'snooze' then
+    count('snoozed')
   end
   if outcome == 'crash' then
     set('error_kind', detail.kind or '')
@@ -67,10 +71,12 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
     set('finished_at', text(NOW))
     redis.call('ZADD', K.cancelled, NOW, id)
     count('cancelled')
-  elseif outcome == 'fail' then
+  elseif outcome == 'fail' or outcome == 'snooze' then
     state = 'retrying'
     redis.call('ZADD', K.retrying, text(NOW + (detail.delay or 0)), id)
-    count('retried')
+    if outcome == 'fail' then
+      count('retried')
+    end
   else
     -- release: with its old sequence the job returns to its old place.
     state = 'ready'

@@ -47,6 +47,8 @@ class Outcome(StrEnum):
 
     COMPLETE = "complete"
     FAIL = "fail"
+    SNOOZE = "snooze"
+    """The task raised `Retry(counts=False)`. The job waits like after a failure, but no failure is counted."""
     CRASH = "crash"
     """The child process died. Counts as a lost lease, not as a failure."""
     RELEASE = "release"
@@ -62,6 +64,7 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     Crash: the job is dead after more than `max_recoveries` crashes and lost leases.
     Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind` and `error_message`
     decide in which group a dead job is listed.
+    Snooze: the job waits for `delay_ms`. The error is stored in its history only.
     """
 
     id: str
@@ -235,7 +238,7 @@ def _read_sweep(raw: Sequence[Any]) -> SweepResult:
     )
 
 
-_WITH_ERROR = frozenset({Outcome.FAIL, Outcome.CRASH})
+_WITH_ERROR = frozenset({Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH})
 _OUTCOME_BYTES = {outcome: outcome.value.encode() for outcome in Outcome}
 
 

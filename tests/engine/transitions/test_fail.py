@@ -173,3 +173,16 @@ def test_a_worker_that_stopped_a_job_as_asked_settles_it_cancelled(line: LiveQue
     assert job.finished_at is not None
     assert [attempt.outcome for attempt in job.history] == ["cancelled"]
     assert line.count("cancelled") == 1
+
+
+def test_snoozed_job_waits_and_spends_no_attempt(line: LiveQueue) -> None:
+    job_id = line.add()
+
+    line.settle(
+        line.claim_one(), Outcome.SNOOZE, error_kind="Retry", error_message="busy", max_attempts=1, delay_ms=60_000
+    )
+
+    job = line.job(job_id)
+    assert (job.state, job.failures, line.claim()) == (JobState.RETRYING, 0, ())
+    assert [(attempt.outcome, attempt.error) for attempt in job.history] == [("snoozed", JobError("Retry", "busy"))]
+    assert (line.count("snoozed"), line.count("failed"), line.count("retried")) == (1, 0, 0)

@@ -488,3 +488,9 @@ def test_what_a_child_could_not_find_is_refused_at_once(how: str) -> None:
 
     word = {"local": "top level of a module", "lambda": "lambda", "main": "main program", "middleware": "Marks"}[how]
     assert word in str(refused.value)
+
+
+async def test_retry_raised_in_a_child_reaches_the_worker(running: Run) -> None:
+    settlement = await running(tasks.snoozes).settlement("snoozes")
+
+    assert (settlement.outcome, settlement.delay_ms) == (Outcome.SNOOZE, 7_000)

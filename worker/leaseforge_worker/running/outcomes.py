@@ -8,7 +8,7 @@ import msgspec
 
 from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability.redaction import redact_and_cut
-from leaseforge.retry_policy import RetryPolicy, backoff_delay_ms
+from leaseforge.retry_policy import Retry, RetryPolicy, backoff_delay_ms
 from leaseforge.tasks import BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.running.job import ClaimedJob, Stop
@@ -27,20 +27,25 @@ _encode = msgspec.json.Encoder().encode
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """Why an attempt failed. `permanent` is a reason that makes the job dead without a retry, or ''."""
+    """Why an attempt failed. `permanent` is a reason that makes the job dead without a retry, or ''.
+
+    `delay_ms` and `counts` come from a `Retry` that the task raised.
+    """
 
     kind: str
     message: str
     trace: str = ""
     permanent: str = ""
+    delay_ms: int | None = None
+    counts: bool = True
 
     def cut(self) -> "Failure":
         """Returns a copy that may be stored: secrets are masked and long texts are cut."""
-        return Failure(
+        return msgspec.structs.replace(
+            self,
             kind=redact_and_cut(self.kind, MAX_MESSAGE_BYTES),
             message=redact_and_cut(self.message, MAX_MESSAGE_BYTES),
             trace=redact_and_cut(self.trace, MAX_TRACEBACK_BYTES, keep_end=True),
-            permanent=self.permanent,
         )
 
 
@@ -92,12 +97,12 @@ def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, *, timed_out
     return Settlement(
         claim.id,
         claim.token,
-        Outcome.FAIL,
+        Outcome.FAIL if failure.counts else Outcome.SNOOZE,
         error_kind=failure.kind,
         error_message=failure.message,
         traceback=failure.trace,
         max_attempts=policy.max_attempts,
-        delay_ms=_retry_delay_ms(policy, claim.failures + 1),
+        delay_ms=_retry_delay_ms(policy, claim.failures + 1) if failure.delay_ms is None else failure.delay_ms,
         permanent=failure.permanent,
         timed_out=timed_out,
         job_type=claim.type,
@@ -125,6 +130,9 @@ def _retry_delay_ms(policy: RetryPolicy, failures: int) -> int:
 
 def failure_from(error: BaseException) -> Failure:
     """Describes the error that a handler raised."""
+    if isinstance(error, Retry):
+        delay_ms = None if error.after is None else round(error.after * 1000)
+        return Failure(type(error).__name__, _message(error), _traceback(error), delay_ms=delay_ms, counts=error.counts)
     permanent = PERMANENT if isinstance(error, PermanentFailure) else ""
     return Failure(type(error).__name__, _message(error), _traceback(error), permanent)
 

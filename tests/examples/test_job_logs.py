@@ -1,4 +1,4 @@
-"""The middleware example: lines name the job they belong to, whatever the handler says."""
+"""The middleware example: it adds fields to the log lines of every task."""
 
 from pathlib import Path
 
@@ -9,8 +9,6 @@ from examples.job_logs import greet, job_lines
 from leaseforge.testing import run_task
 from leaseforge_worker.loader import load_tasks
 
-JOB = "00000000-0000-4000-8000-000000000001"
-
 
 def captured(name: str) -> list[dict[str, object]]:
     """The lines of one attempt, with what stood in structlog's context."""
@@ -18,23 +16,17 @@ def captured(name: str) -> list[dict[str, object]]:
     before = structlog.get_config()
     structlog.configure(processors=[structlog.contextvars.merge_contextvars, capture], cache_logger_on_first_use=False)
     try:
-        run_task(greet, name, id=JOB, attempt=2, middleware=[job_lines])
+        run_task(greet, name, attempt=2, middleware=[job_lines])
     finally:
         structlog.configure(**before)
     return [dict(line) for line in capture.entries]
 
 
-def test_a_handlers_lines_name_its_job() -> None:
+def test_a_handlers_lines_name_queue_and_attempt() -> None:
     [line] = captured("Ada")
 
-    assert (line["event"], line["job_id"], line["type"], line["attempt"]) == ("greeting", JOB, "greet", 2)
+    assert (line["event"], line["queue"], line["attempt"]) == ("greeting", "default", 2)
     assert structlog.contextvars.get_contextvars() == {}
-
-
-def test_a_failure_gets_a_line() -> None:
-    [line] = captured("")
-
-    assert (line["event"], line["kind"], line["job_id"]) == ("handler_failed", "ValueError", JOB)
 
 
 def test_it_surrounds_every_task_of_the_worker() -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from leaseforge.config import declared_settings, redis_url_setting, seconds, setting, whole_number
+from leaseforge.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MIN_LEASE_MS
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
@@ -69,6 +69,9 @@ class WorkerSettings(ProcessSettings):
         default=600.0,
         parse=seconds(0.001, MAX_BACKOFF_MS / 1000),
         help="longest delay before a retry; tasks and jobs can override it",
+    )
+    log_tracebacks: bool = setting(
+        "LEASEFORGE_LOG_TRACEBACKS", default=False, parse=boolean, help="log the traceback of each failed attempt"
     )
     metrics_address: tuple[str, int] | None = metrics_address_setting(8081)
 

@@ -86,7 +86,9 @@ async def _run_with_redis(
         server_environ = server_environment(environ, folder, login)
         # Check the server's settings here, so that an error is reported once and not by every restart.
         server_settings = ServerSettings.read(server_environ)
-        worker_environ = worker_environment(environ, api_port=server_settings.http.api_addr[1])
+        worker_environ = worker_environment(
+            environ, api_port=server_settings.http.api_addr[1], has_demo_load=settings.demo_load
+        )
         worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1", *modules]
         processes = DevProcesses(
             worker=child_process(worker_arguments, worker_environ),

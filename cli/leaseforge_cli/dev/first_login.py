@@ -6,12 +6,14 @@ from dataclasses import dataclass, field
 from leaseforge.store.async_store import Store
 from leaseforge_auth.accounts.store import read_account
 from leaseforge_cli.dev.data_folder import DataFolder
+from leaseforge_worker.claiming import recorder
 
 SECRET = "LEASEFORGE_AUTH_SECRET"  # noqa: S105 - the name of a variable
 USER = "LEASEFORGE_ADMIN_USER"
 PASSWORD = "LEASEFORGE_ADMIN_PASSWORD"  # noqa: S105 - the name of a variable
 USERS = "LEASEFORGE_USERS"
 LOG_LEVEL = "LEASEFORGE_LOG_LEVEL"
+LOG_TRACEBACKS = "LEASEFORGE_LOG_TRACEBACKS"
 METRICS = "LEASEFORGE_METRICS_ADDR"
 METRICS_PORT = 8081
 # Tasks can read the worker's environment, so it contains no secrets of the server.
@@ -50,9 +52,13 @@ def server_environment(environ: Mapping[str, str], folder: DataFolder, login: Lo
     return {**environ, **added}
 
 
-def worker_environment(environ: Mapping[str, str], *, api_port: int) -> dict[str, str]:
+def worker_environment(environ: Mapping[str, str], *, api_port: int, has_demo_load: bool) -> dict[str, str]:
     """The given environment without the server's secrets. Avoids the server's port for health checks."""
     result = {name: value for name, value in environ.items() if name not in SERVER_ONLY}
+    if has_demo_load:  # its jobs fail on purpose, and their warnings would push the login out of the terminal
+        result.setdefault(LOG_LEVEL, f"info,{recorder.__name__}=error")
+    else:
+        result.setdefault(LOG_TRACEBACKS, "true")
     if not result.get(METRICS) and api_port == METRICS_PORT:
         result[METRICS] = "127.0.0.1:0"  # any free port: the worker may start before the server
     return result

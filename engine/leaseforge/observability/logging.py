@@ -9,8 +9,9 @@ import os
 import re
 import sys
 from collections.abc import Iterator, Mapping, MutableMapping, Sequence
+from contextvars import ContextVar
 from types import FrameType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import structlog
 from structlog.typing import Processor
@@ -18,6 +19,9 @@ from structlog.typing import Processor
 from leaseforge.observability import log_events
 from leaseforge.observability.redaction import redact
 from leaseforge.observability.tracing import add_trace_ids
+
+if TYPE_CHECKING:
+    from leaseforge.transitions.claim import Claim
 
 LEVELS: Mapping[str, int] = {
     "debug": logging.DEBUG,
@@ -37,6 +41,28 @@ COMPONENTS: Mapping[str, str] = {
 """Short names for the loggers of our packages in the log level setting."""
 NOISY_LIBRARIES = ("uvicorn", "asyncio", "redis", "litestar", "httpx", "httpcore", "authlib", "multipart", "concurrent")
 """Libraries that log only warnings and errors, unless the setting has a level for them."""
+
+current_job: ContextVar["Claim | None"] = ContextVar("current_job", default=None)
+"""The job whose handler is running. Every job sets it, which is cheaper than structlog's `bind_contextvars`."""
+
+
+def add_job_fields(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    """Adds `job_id` and `type` to the lines of a handler, unless they have these fields. A structlog processor."""
+    if (job := current_job.get()) is not None:
+        event.setdefault("job_id", job.id)
+        event.setdefault("type", job.type)
+    return event
+
+
+class JobFilter(logging.Filter):
+    """Provides `%(job_id)s` and `%(type)s` to programs that configure Python's logging themselves."""
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Adds both fields and keeps the record. Outside a job they are `-`."""
+        fields = add_job_fields(None, "", vars(record))
+        fields.setdefault("job_id", "-")
+        fields.setdefault("type", "-")
+        return True
 
 
 def parse_levels(text: str) -> str:
@@ -67,6 +93,7 @@ def configure_logging(level: str, *, format: str = "auto") -> None:
     # structlog first drops lines below the lowest level, which is cheap. `thresholds.keep` then checks the component.
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
+        add_job_fields,
         add_trace_ids,
         structlog.processors.add_log_level,
         structlog.processors.TimeStamper(fmt="%H:%M:%S" if is_text else "iso", utc=not is_text),

@@ -200,6 +200,8 @@ def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     assert "password  as set in LEASEFORGE_ADMIN_PASSWORD" in running.output()
     assert "given-by-the-operator" not in running.output()
     assert development.login("given-by-the-operator") == 200
+    sync_store.run(enqueue_job(new_job("fail", {}, max_attempts=1)))
+    running.wait_for_output("Traceback")
     long = sync_store.run(enqueue_job(new_job("sleep", {"duration_ms": 600_000}))).id
     eventually_sync(lambda: sync_store.run(get_job(long)).state is JobState.RUNNING, within_s=30)
 

@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any
 import structlog
 
 from leaseforge.jobs import JobState, ResultCode
+from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability import log_events
+from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.store.decoding import TracedTransition
 from leaseforge.transitions.worker import Settlement
 from leaseforge_worker.metrics import WorkerMetrics
@@ -17,10 +19,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger()
 
-_EVENTS = {
+_DEBUG_EVENTS = {
     JobState.COMPLETED: log_events.JOB_COMPLETED,
     JobState.RETRYING: log_events.JOB_RETRY_SCHEDULED,
-    JobState.DEAD: log_events.JOB_DEAD,
     JobState.READY: log_events.JOB_RELEASED,
     JobState.CANCELLED: log_events.JOB_CANCELLED,
 }
@@ -32,9 +33,17 @@ class JobRecorder:
     `verbose`: whether debug lines are logged. Their facts are not even collected otherwise.
     """
 
-    def __init__(self, metrics: WorkerMetrics, *, verbose: bool = False, traces: "JobTraces | None" = None) -> None:
+    def __init__(
+        self,
+        metrics: WorkerMetrics,
+        *,
+        verbose: bool = False,
+        log_tracebacks: bool = False,
+        traces: "JobTraces | None" = None,
+    ) -> None:
         self.metrics = metrics
         self._verbose = verbose
+        self._log_tracebacks = log_tracebacks
         self._traces = traces
 
     def moved(self, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
@@ -60,8 +69,25 @@ class JobRecorder:
             log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
         elif state is not None:
             self.metrics.ended(state)
-            if self._verbose or state is JobState.DEAD:
+            if settlement.error_kind:
+                self._log_failure(job, settlement, state)
+            if self._verbose and state in _DEBUG_EVENTS:
                 _log_end(job, settlement, state)
+
+    def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
+        # Masks here, because a program that configures logging itself does not have our processors.
+        facts = {
+            **job.facts,
+            "attempt": job.claim.attempt,
+            "error_kind": settlement.error_kind,
+            "error": redact_and_cut(settlement.error_message, MAX_MESSAGE_BYTES),
+        }
+        if self._log_tracebacks and settlement.traceback:
+            facts["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
+        if state is JobState.DEAD:
+            log.error(log_events.JOB_DEAD, **facts)
+        elif state is not JobState.CANCELLED:
+            log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **facts)
 
 
 def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
@@ -70,5 +96,4 @@ def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         facts["error_kind"] = settlement.error_kind
     if state is JobState.RETRYING:
         facts["delay_ms"] = settlement.delay_ms
-    level = log.info if state is JobState.DEAD else log.debug
-    level(_EVENTS[state], attempt=job.claim.attempt, **facts)
+    log.debug(_DEBUG_EVENTS[state], attempt=job.claim.attempt, **facts)

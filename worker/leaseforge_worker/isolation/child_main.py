@@ -25,7 +25,7 @@ from leaseforge.isolation import TaskReference, import_object
 from leaseforge.jobs import Options
 from leaseforge.middleware import Middleware
 from leaseforge.observability import tracing
-from leaseforge.observability.logging import configure_logging
+from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing.settings import TracingSettings
 from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, BadPayload, Task, TaskError
@@ -153,6 +153,7 @@ class Child:
         """Calls the handler with new context variables. Returns its result and the error that it raised."""
         context, handler = Context(run.job, run), self._registry.handler(task.name)
         variables = self._context.copy() if task.is_async else contextvars.Context()
+        variables.run(current_job.set, run.job)
         variables.run(tracing.enter_span, *run.trace)
         if task.is_async:
             return self._runner.run(_call_async(run, handler, context, payload), context=variables)

@@ -12,6 +12,7 @@ import structlog
 from leaseforge.context import Context
 from leaseforge.jobs import Options
 from leaseforge.observability import log_events
+from leaseforge.observability.logging import current_job
 from leaseforge.registry import Registry
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.tasks import AnyTask, BadPayload
@@ -202,6 +203,7 @@ class Attempts:
     async def _on_loop(self, job: ClaimedJob, task: AnyTask, context: Context, payload: Any) -> None:
         """Awaits a coroutine handler and reports its end."""
         job.entered = True
+        current_job.set(job.claim)
         try:
             result = await self._tasks.handler(task.name)(context, payload)
         except GeneratorExit:  # the event loop is closed, and Python deletes the coroutine
@@ -245,6 +247,7 @@ class Attempts:
 
     def _finish(self, job: ClaimedJob, settlement: Settlement | None) -> None:
         """Reports the end of an attempt, once. The end of an abandoned attempt changes only their number."""
+        current_job.set(None)  # after a coroutine handler, the worker's code runs with the same context variables
         if job.ended:
             self._abandoned.discard(job)
             return

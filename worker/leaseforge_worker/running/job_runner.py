@@ -89,7 +89,7 @@ class JobRunner:
         self._forwarder = forwarder
         self._redis_status = redis_status
         self._meters = meters
-        self._recorder = JobRecorder(meters, verbose=verbose, traces=traces)
+        self._recorder = JobRecorder(meters, verbose=verbose, log_tracebacks=settings.log_tracebacks, traces=traces)
 
     @property
     def unsettled(self) -> int:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any
 
+from leaseforge.observability.logging import current_job
 from leaseforge_worker.running.job import ClaimedJob
 
 Deliver = Callable[[ClaimedJob, Any, BaseException | None], None]
@@ -63,8 +64,10 @@ class HandlerThreads:
             job, function = work
             result: Any = None
             error: BaseException | None = None
+            variables = contextvars.Context()
+            variables.run(current_job.set, job.claim)
             try:
-                result = contextvars.Context().run(function)
+                result = variables.run(function)
             except BaseException as raised:  # a handler may raise anything, even SystemExit
                 error = raised
             with self._lock:
@@ -73,7 +76,7 @@ class HandlerThreads:
             self._report(job, result, error)
             if abandoned:
                 return
-            del work, job, function, result, error  # free the memory while waiting for the next job
+            del work, job, function, variables, result, error  # free the memory while waiting for the next job
 
     def _report(self, job: ClaimedJob, result: Any, error: BaseException | None) -> None:
         """Hands the result to the event loop. Wakes it once for several results."""

@@ -2,7 +2,7 @@
 
 import time
 
-from leaseforge import Backoff, Context, task
+from leaseforge import Context, task
 
 
 @task
@@ -10,7 +10,7 @@ async def nothing(_ctx: Context, payload: dict[str, int]) -> None:
     """Does nothing."""
 
 
-@task(max_attempts=3, backoff=Backoff.FIXED, backoff_base_s=0.001)
+@task(max_attempts=3, retry_delay=0.001, max_retry_delay=0.001)
 async def fails(_ctx: Context, payload: dict[str, int]) -> None:
     """Always fails."""
     raise ValueError("as it should")

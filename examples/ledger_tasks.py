@@ -19,7 +19,7 @@ class Booking(msgspec.Struct):
     cents: int
 
 
-@task(max_attempts=5, timeout_s=30, backoff_base_s=2)
+@task(max_attempts=5, timeout=30, retry_delay=2)
 def book(ctx: Context, booking: Booking) -> dict[str, int]:
     """Stores a booking. A `def` task runs in a thread, so that a slow database does not delay other jobs.
 

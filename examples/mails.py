@@ -30,7 +30,7 @@ class NotSent(Exception):
     """The server does not accept the mail now. The job is retried."""
 
 
-@task(max_attempts=10, timeout_s=3 * TIMEOUT_S, backoff_base_s=5, backoff_cap_s=1800)
+@task(max_attempts=10, timeout=3 * TIMEOUT_S, retry_delay=5, max_retry_delay=1800)
 def send_mail(ctx: Context, mail: Mail) -> str:
     """Sends the mail and returns its Message-ID. This is a `def` task, because smtplib blocks."""
     message = compose(ctx, mail)

@@ -33,7 +33,7 @@ class Printed(msgspec.Struct):
     size: int
 
 
-@task(max_attempts=3, timeout_s=60)
+@task(max_attempts=3, timeout=60)
 def print_statement(ctx: Context, statement: Statement) -> Printed:
     """Writes the page to a file named after the job's id, so that a repeated attempt writes the same file.
 

@@ -26,7 +26,7 @@ class Stopped(Exception):
     """The attempt was stopped before it was finished."""
 
 
-@task(isolate=True, memory_mb=256, cpu_s=600, timeout_s=900, max_attempts=3)
+@task(isolate=True, memory_mb=256, cpu_time=600, timeout=900, max_attempts=3)
 def count_primes(ctx: Context, payload: Range) -> int:
     """Counts block by block. After each block it reports progress and checks whether it must stop.
 

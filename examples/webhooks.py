@@ -55,7 +55,7 @@ class _NoRedirects(HTTPRedirectHandler):
 _opener = build_opener(_NoRedirects)
 
 
-@task(max_attempts=8, timeout_s=2 * TIMEOUT_S, backoff_base_s=2, backoff_cap_s=900)
+@task(max_attempts=8, timeout=2 * TIMEOUT_S, retry_delay=2, max_retry_delay=900)
 def deliver_webhook(ctx: Context, payload: Webhook) -> Delivered:
     """Posts the event as JSON. Only hosts in WEBHOOK_HOSTS are called."""
     check_address(payload.url, allowed=os.environ.get("WEBHOOK_HOSTS", "").split(","))

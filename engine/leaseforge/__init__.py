@@ -26,12 +26,24 @@ if TYPE_CHECKING:
         StoreUnsuitable,
         TooManyFollowUps,
     )
-    from leaseforge.jobs import Backoff, Enqueued, Job, JobState, NewJob, Options, ResultCode
+    from leaseforge.job_options import named_job
+    from leaseforge.jobs import (
+        Backoff,
+        Enqueued,
+        Job,
+        JobOptions,
+        JobRef,
+        JobState,
+        NewJob,
+        Options,
+        ResultCode,
+        Seconds,
+    )
     from leaseforge.middleware import Middleware
     from leaseforge.queries.queues import QueueInfo
     from leaseforge.registry import Registry
     from leaseforge.retry_policy import Retry
-    from leaseforge.tasks import PermanentFailure, task
+    from leaseforge.tasks import PermanentFailure, Task, TaskError, task
     from leaseforge.validation import new_job
 
 __all__ = [
@@ -47,6 +59,8 @@ __all__ = [
     "InvalidTransition",
     "Job",
     "JobNotFound",
+    "JobOptions",
+    "JobRef",
     "JobState",
     "JournalFull",
     "LeaseforgeError",
@@ -60,11 +74,15 @@ __all__ = [
     "Registry",
     "ResultCode",
     "Retry",
+    "Seconds",
     "StoreError",
     "StoreFull",
     "StoreUnavailable",
     "StoreUnsuitable",
+    "Task",
+    "TaskError",
     "TooManyFollowUps",
+    "named_job",
     "new_job",
     "task",
 ]
@@ -82,6 +100,8 @@ _MODULES = {
     "InvalidTransition": "leaseforge.errors",
     "Job": "leaseforge.jobs",
     "JobNotFound": "leaseforge.errors",
+    "JobOptions": "leaseforge.jobs",
+    "JobRef": "leaseforge.jobs",
     "JobState": "leaseforge.jobs",
     "JournalFull": "leaseforge.errors",
     "LeaseforgeError": "leaseforge.errors",
@@ -95,11 +115,15 @@ _MODULES = {
     "Registry": "leaseforge.registry",
     "ResultCode": "leaseforge.jobs",
     "Retry": "leaseforge.retry_policy",
+    "Seconds": "leaseforge.jobs",
     "StoreError": "leaseforge.errors",
     "StoreFull": "leaseforge.errors",
     "StoreUnavailable": "leaseforge.errors",
     "StoreUnsuitable": "leaseforge.errors",
+    "Task": "leaseforge.tasks",
+    "TaskError": "leaseforge.tasks",
     "TooManyFollowUps": "leaseforge.errors",
+    "named_job": "leaseforge.job_options",
     "new_job": "leaseforge.validation",
     "task": "leaseforge.tasks",
 }

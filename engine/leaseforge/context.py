@@ -1,16 +1,16 @@
 """The context that a task gets as its first argument."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, Unpack, overload
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Backoff, NewJob, Options
+from leaseforge.jobs import Durability, JobOptions, JobRef, NewJob, Options
 from leaseforge.observability import tracing
 from leaseforge.observability.redaction import redact_and_cut
+from leaseforge.tasks import AnyTask, Payload, Result, Task, build_job
 from leaseforge.transitions.claim import Claim
-from leaseforge.validation import new_job
 
 
 class RunState(Protocol):
@@ -135,65 +135,37 @@ class Context:
         """True while the lease could not be renewed in time. Another worker may already run this job."""
         return self._state.lease_at_risk
 
+    @overload
     def enqueue(
-        self,
-        type: str,
-        payload: Any = None,
-        *,
-        queue: str | None = None,
-        priority: int = 0,
-        delay_ms: int = 0,
-        at: datetime | None = None,
-        id: str | None = None,
-        idempotency_key: str | None = None,
-        max_attempts: int | None = None,
-        timeout_ms: int | None = None,
-        backoff: Backoff | str | None = None,
-        backoff_base_ms: int | None = None,
-        backoff_cap_ms: int | None = None,
-        tags: tuple[str, ...] | list[str] = (),
-        content_type: str | None = None,
-        traceparent: str | None = None,
-        created_by: str | None = None,
-        unique_key: str | None = None,
-        unique_ttl_ms: int = 86_400_000,
-        tracestate: str | None = None,
-    ) -> str:
-        """Enqueues a follow-up job, which is stored only if this attempt completes. Returns its id.
+        self, task: Task[Payload, Result], payload: Payload, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, task: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, job: NewJob[Result], /) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
+    def enqueue(
+        self, task: AnyTask | NewJob | str, payload: object = None, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Any]:
+        """Enqueues a follow-up job, which is stored only if this attempt completes.
 
-        The arguments are those of `leaseforge.new_job`. The default queue is the queue of this job. An attempt can
-        enqueue 200 jobs with payloads of 4 MiB together. If the idempotency key was used for a different job, this
-        job's log says so.
+        The arguments are those of `Client.enqueue`. A task given by name goes to the queue of this job by default.
+        An attempt can enqueue 200 jobs with payloads of 4 MiB together. Duplicates are found only when the jobs are
+        stored, so `created` is always True. If the idempotency key was used for a different job, this job's log
+        says so.
 
         Raises BadInput, PayloadTooLarge, TooManyFollowUps or AttemptEnded.
         """
+        job = build_job(task, payload, options, default_queue=self._claimed.queue)
+        if job.durability is not Durability.LOCAL:
+            raise BadInput([FieldProblem("durability", "is not available for follow-up jobs: use Client.enqueue")])
+        traceparent, tracestate = job.traceparent, job.tracestate
         if traceparent is None:
-            job_trace = self._claimed.traceparent, self._claimed.tracestate
-            traceparent, tracestate = tracing.current_span() or job_trace
-        job = new_job(
-            type,
-            payload,
-            queue=self._claimed.queue if queue is None else queue,
-            priority=priority,
-            delay_ms=delay_ms,
-            at=at,
-            id=id,
-            idempotency_key=idempotency_key,
-            max_attempts=max_attempts,
-            timeout_ms=timeout_ms,
-            backoff=backoff,
-            backoff_base_ms=backoff_base_ms,
-            backoff_cap_ms=backoff_cap_ms,
-            tags=tags,
-            content_type=content_type,
-            traceparent=traceparent,
-            created_by=created_by,
-            unique_key=unique_key,
-            unique_ttl_ms=unique_ttl_ms,
-            tracestate=tracestate or None,
-        )
-        self._state.follow_up(job)
-        return job.id
+            traceparent, tracestate = tracing.current_span() or (self._claimed.traceparent, self._claimed.tracestate)
+        # Without the task, because a child process sends its jobs to the worker as data.
+        self._state.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
+        return JobRef(job.id, job.queue, created=True, task=job.task)
 
     def progress(self, percent: float, note: str = "") -> None:
         """Reports progress: 0 to 100 percent, and a note of at most 48 bytes.

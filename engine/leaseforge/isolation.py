@@ -75,7 +75,7 @@ class Isolation:
         """Returns a message for each invalid limit, with the name of the argument of `@task`."""
         limits: tuple[tuple[str, object, int], ...] = (
             ("memory_mb", self.memory_mb, MAX_MEMORY_MB),
-            ("cpu_s", self.cpu_s, MAX_CPU_S),
+            ("cpu_time", self.cpu_s, MAX_CPU_S),
         )
         return [
             f"{name} must be a whole number from 1 to {high}, not {value!r}"

@@ -1,11 +1,44 @@
 """Jobs, their states and options, and the result codes of actions on them."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from datetime import datetime
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
 import msgspec
+
+from leaseforge.errors import BadInput, FieldProblem
+
+if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
+    import typing_extensions
+
+    Out = typing_extensions.TypeVar("Out", covariant=True, default=Any)
+else:
+    Out = TypeVar("Out", covariant=True)
+
+Seconds = float | timedelta
+"""A duration: a number of seconds or a timedelta."""
+
+
+@overload
+def to_ms(duration: Seconds, field: str = ...) -> int: ...
+@overload
+def to_ms(duration: None, field: str = ...) -> None: ...
+def to_ms(duration: object, field: str = "duration") -> int | None:
+    """Returns a duration in whole milliseconds. Raises BadInput, which names `field`, if it is not a duration."""
+    if duration is None:
+        return None
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if isinstance(seconds, int | float) and not isinstance(seconds, bool):
+        with suppress(ValueError, OverflowError):  # NaN and infinity
+            return round(seconds * 1000)
+    raise BadInput([FieldProblem(field, f"must be a number of seconds or a timedelta, not {duration!r}")])
+
+
+def _to_seconds(ms: int | None) -> float | None:
+    return None if ms is None else ms / 1000
 
 
 class ResultCode(StrEnum):
@@ -68,6 +101,32 @@ class Durability(StrEnum):
     """In Redis and in Postgres. Requires the journal (docs/journal.md)."""
 
 
+class JobOptions(TypedDict, total=False):
+    """Options of one job. They take precedence over the options of `@task`."""
+
+    queue: str
+    priority: int
+    tags: Sequence[str]
+    id: str
+    delay: Seconds
+    at: datetime
+    unique: str
+    """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored."""
+    unique_for: Seconds
+    idempotency_key: str
+    """For 24 hours, the same request with this key returns the first job."""
+    max_attempts: int
+    timeout: Seconds
+    retry_delay: Seconds
+    max_retry_delay: Seconds
+    keep_result: Seconds
+    durability: Durability | Literal["local", "replicated", "journal"]
+    content_type: str
+    created_by: str
+    traceparent: str
+    tracestate: str
+
+
 @dataclass(frozen=True, slots=True)
 class Options:
     """Timeout and retries of a job or a task. None means the default.
@@ -80,6 +139,27 @@ class Options:
     backoff: Backoff | None = None
     backoff_base_ms: int | None = None
     backoff_cap_ms: int | None = None
+    keep_result_ms: int | None = None
+
+    @property
+    def timeout(self) -> float | None:
+        """Time limit of an attempt, in seconds."""
+        return _to_seconds(self.timeout_ms)
+
+    @property
+    def retry_delay(self) -> float | None:
+        """Longest delay after the first failure, in seconds."""
+        return _to_seconds(self.backoff_base_ms)
+
+    @property
+    def max_retry_delay(self) -> float | None:
+        """Longest delay after any failure, in seconds."""
+        return _to_seconds(self.backoff_cap_ms)
+
+    @property
+    def keep_result(self) -> float | None:
+        """Time for which the result is kept, in seconds."""
+        return _to_seconds(self.keep_result_ms)
 
     def encode(self) -> str:
         """Returns the options that are set as compact JSON, or '' if none is set."""
@@ -107,13 +187,14 @@ _OPTION_NAMES: Mapping[str, str] = {
     "b": "backoff",
     "bb": "backoff_base_ms",
     "bc": "backoff_cap_ms",
+    "kr": "keep_result_ms",
 }
 _NO_OPTIONS = Options()
 
 
 @dataclass(frozen=True, slots=True)
-class NewJob:
-    """A job to enqueue. Create it with `leaseforge.new_job`, which checks every field.
+class NewJob(Generic[Out]):
+    """A job to enqueue. Create it with `Task.job` or `named_job`, which check every field.
 
     A request can be repeated safely with the same `id` while the job is kept, or with the same `idempotency_key` for
     24 hours (per queue and creator). `delay_ms` counts from the moment Redis stores the job. `at` is a start time; a
@@ -138,6 +219,24 @@ class NewJob:
     unique_ttl_ms: int = 86_400_000
     tracestate: str | None = None
     durability: Durability = Durability.LOCAL
+    task: Any = field(default=None, compare=False, repr=False)
+    """The `Task` that created the job, or None. It decodes the result and is not stored."""
+
+    @property
+    def delay(self) -> float:
+        """Seconds until the job starts."""
+        return self.delay_ms / 1000
+
+
+@dataclass(frozen=True)
+class JobRef(Generic[Out]):
+    """An enqueued job. If `created` is False, the request was a duplicate and `id` is the id of the first job."""
+
+    id: str
+    queue: str
+    created: bool
+    task: Any = field(default=None, compare=False, repr=False)
+    """The `Task` that decodes the result, or None for a job enqueued by name."""
 
 
 @dataclass(frozen=True, slots=True)

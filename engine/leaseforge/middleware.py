@@ -1,17 +1,21 @@
 """Middleware: hooks that run before and after tasks."""
 
+from __future__ import annotations
+
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from leaseforge.context import Context
 from leaseforge.observability import log_events
+
+if TYPE_CHECKING:
+    from leaseforge.context import Context
 
 log = structlog.get_logger()
 
-Handler = Callable[[Context, Any], Any]
+Handler = Callable[["Context", Any], Any]
 """A task with its middleware. Takes the context and the decoded payload."""
 
 HOOKS: Final = ("before", "after", "error")

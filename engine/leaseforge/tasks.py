@@ -1,28 +1,36 @@
 """The `@task` decorator and the `Task` that it creates."""
 
+from __future__ import annotations
+
 import inspect
+import math
 import re
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
-from typing import Any, Final, Generic, ParamSpec, TypeVar, overload
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from dataclasses import replace
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, cast, overload
 
-import msgspec
-
-from leaseforge.errors import LeaseforgeError
+from leaseforge import payloads
+from leaseforge.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.isolation import Isolation
-from leaseforge.jobs import Backoff, Options
-from leaseforge.limits import MAX_ATTEMPTS, MAX_BACKOFF_MS, MAX_TIMEOUT_MS, MAX_TYPE_BYTES
+from leaseforge.job_options import named_job
+from leaseforge.jobs import JobOptions, NewJob, Options, Out, Seconds, to_ms
+from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
+from leaseforge.signatures import payload_parameter, resolve_annotation
 
-P = ParamSpec("P")
-R = TypeVar("R")
+if TYPE_CHECKING:
+    from leaseforge.context import Context
+
+In = TypeVar("In")
+Payload = TypeVar("Payload")
+Result = TypeVar("Result")
 
 _TASK_NAME = re.compile(r"[A-Za-z0-9._:/-]+", re.ASCII)
-_POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 
 
 class TaskError(LeaseforgeError):
-    """A task cannot be registered. The message names the task and the reason."""
+    """A task is not defined correctly. The message names the task and the reason."""
 
 
 class BadPayload(LeaseforgeError):
@@ -33,31 +41,41 @@ class PermanentFailure(Exception):
     """Raise this in a task to fail the job without further retries."""
 
 
-class Task(Generic[P, R]):
+class Task(Generic[In, Out]):
     """A function that runs jobs of one type. Calling the task calls the function, which helps in tests."""
 
     def __init__(
         self,
-        function: Callable[P, R],
+        function: Callable[..., Any],
         *,
         name: str,
         options: Options,
+        queue: str = "default",
+        priority: int = 0,
+        retry_on: tuple[type[Exception], ...] | None = None,
         middleware: Sequence[Middleware] = (),
         isolation: Isolation | None = None,
     ) -> None:
         self.function: Final = function
         self.name: Final = name
         self.options: Final = options
+        self.queue: Final = queue
+        self.priority: Final = priority
+        self.retry_on: Final = retry_on
         self.middleware: Final = tuple(middleware)
         self.isolation: Final = isolation
         self.is_async: Final = inspect.iscoroutinefunction(function)
-        self.takes_payload: Final = _takes_payload(name, function)
+        try:
+            self._payload_parameter = payload_parameter(function)
+        except TypeError as error:
+            raise TaskError(f"task '{name}' {error}") from None
+        self.takes_payload: Final = self._payload_parameter is not None
         self.__doc__ = function.__doc__
         self._decode: Callable[[bytes], Any] = _discard_payload
         self._payload_schema = b""
         self._is_prepared = False
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Calls the function directly, without middleware."""
         return self.function(*args, **kwargs)
 
@@ -69,14 +87,48 @@ class Task(Generic[P, R]):
         """The function's full name for messages, such as 'module.function'."""
         return f"{self.function.__module__}.{self.function.__qualname__}"
 
+    @overload
+    def job(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> NewJob[Result]: ...
+    @overload
+    def job(self, payload: In, /, **options: Unpack[JobOptions]) -> NewJob[Out]: ...
+    def job(self, payload: object = None, /, **options: Unpack[JobOptions]) -> NewJob[Any]:
+        """Creates a job of this task for `enqueue` or `enqueue_many`. Nothing is stored yet.
+
+        Raises BadInput if an option is invalid or the payload does not match the annotation, or PayloadTooLarge.
+        """
+        if payload is not None and not self.takes_payload:
+            raise BadInput([FieldProblem("payload", f"must be left out: task '{self.name}' takes none")])
+        if options.get("queue") is None:
+            options["queue"] = self.queue
+        if options.get("priority") is None:
+            options["priority"] = self.priority
+        job = named_job(self.name, payload, **options)
+        self.prepare()
+        try:
+            self.decode(job.payload)
+        except BadPayload as error:
+            raise BadInput([FieldProblem("payload", f"does not match task '{self.name}': {error.__cause__}")]) from None
+        return replace(job, task=self)
+
     def prepare(self) -> None:
-        """Resolves the payload annotation. Raises TaskError if it names something that does not exist.
+        """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.
 
         The registry calls this. The decorator cannot, because the annotation may name a class further down the module.
         """
-        if self.takes_payload and not self._is_prepared:
-            annotation = _payload_annotation(self.name, self.function)
-            self._decode, self._payload_schema = _payload_decoder(self.name, annotation), _json_schema(annotation)
+        if self._payload_parameter is None or self._is_prepared:
+            return
+        annotation = self._payload_parameter.annotation
+        try:
+            annotation = resolve_annotation(self.function, annotation)
+        except Exception as error:
+            raise TaskError(
+                f"task '{self.name}': cannot resolve its payload annotation {annotation!r}: {error}"
+            ) from error
+        try:
+            self._decode = payloads.decoder(annotation)
+        except (TypeError, NameError) as error:
+            raise TaskError(f"task '{self.name}': cannot decode JSON to its payload annotation: {error}") from error
+        self._payload_schema = payloads.json_schema(annotation)
         self._is_prepared = True
 
     @property
@@ -91,129 +143,156 @@ class Task(Generic[P, R]):
         """
         try:
             return self._decode(payload)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        except MemoryError:
+            raise
+        except Exception as error:  # validators of the payload's class can raise anything
             raise BadPayload(f"{type(error).__name__}: {error}") from error
+
+    def decode_result(self, result: bytes) -> Out:
+        """Converts a stored result to the type of the return annotation. Raises TaskError if it does not match."""
+        try:
+            return cast("Out", self._result_decoder(result))
+        except Exception as error:
+            raise TaskError(
+                f"task '{self.name}': cannot decode the result to its return annotation: {error}"
+            ) from error
+
+    @cached_property
+    def _result_decoder(self) -> Callable[[bytes], Any]:
+        return payloads.result_decoder(
+            resolve_annotation(self.function, inspect.signature(self.function).return_annotation)
+        )
+
+
+AnyTask = Task[Any, Any]
 
 
 def _discard_payload(_payload: bytes) -> None:
     return None
 
 
-def _takes_payload(name: str, function: Callable[..., Any]) -> bool:
-    """Returns whether the signature is `(ctx, payload)` rather than `(ctx)`. Raises TaskError for any other."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TaskError(f"task '{name}' is a generator: use return instead of yield")
-    try:
-        parameters = list(inspect.signature(function).parameters.values())
-    except (TypeError, ValueError) as error:
-        raise TaskError(f"task '{name}' cannot be inspected: {error}") from error
-    positional = [p for p in parameters if p.kind in _POSITIONAL]
-    required = [p for p in positional if p.default is p.empty]
-    required_keywords = [p for p in parameters if p.kind is p.KEYWORD_ONLY and p.default is p.empty]
-    if not positional or len(required) > 2 or required_keywords:
-        raise TaskError(f"task '{name}' must take (ctx) or (ctx, payload), not {inspect.signature(function)}")
-    return len(positional) >= 2
+def build_job(
+    target: AnyTask | NewJob | str, payload: object, options: JobOptions, *, default_queue: str = "default"
+) -> NewJob:
+    """Returns the job for the arguments of an `enqueue` method. `default_queue` applies to a task given by name."""
+    if isinstance(target, Task):
+        return target.job(payload, **options)
+    if isinstance(target, NewJob):
+        if payload is not None or options:
+            raise BadInput([FieldProblem("job", "is complete: pass the payload and options when you create it")])
+        return target
+    if not isinstance(target, str):
+        raise BadInput(
+            [FieldProblem("task", f"must be a function with @task or its name, not {type(target).__name__}")]
+        )
+    if options.get("queue") is None:
+        options = {**options, "queue": default_queue}
+    return named_job(target, payload, **options)
 
 
-def _payload_annotation(name: str, function: Callable[..., Any]) -> Any:
-    """Returns the resolved annotation of the second parameter, or Any without one."""
-    parameters = [p for p in inspect.signature(function).parameters.values() if p.kind in _POSITIONAL]
-    annotation = parameters[1].annotation
-    if isinstance(annotation, str):
-        try:
-            annotation = eval(annotation, inspect.unwrap(function).__globals__)  # noqa: S307 -- text of the task module
-        except Exception as error:
-            raise TaskError(f"task '{name}': cannot resolve its payload annotation {annotation!r}: {error}") from error
-    return Any if annotation in (inspect.Parameter.empty, object) else annotation
+class TaskDecorator(Protocol):
+    """The decorator that `task(...)` returns. Coroutines come first, because they match the later overloads too."""
 
-
-def _payload_decoder(name: str, annotation: Any) -> Callable[[bytes], Any]:
-    if annotation is bytes:
-        return bytes
-    try:
-        decode: Callable[[bytes], Any] = msgspec.json.Decoder(annotation).decode
-    except TypeError as error:
-        raise TaskError(f"task '{name}': cannot decode JSON to its payload annotation: {error}") from error
-    return decode
-
-
-def _json_schema(annotation: Any) -> bytes:
-    """Returns the annotation as JSON Schema, or b"" if there is no schema for it."""
-    if annotation in (bytes, Any):
-        return b""
-    try:
-        return msgspec.json.encode(msgspec.json.schema(annotation))
-    except (TypeError, ValueError, RecursionError, msgspec.MsgspecError):
-        return b""
+    @overload
+    def __call__(
+        self, function: Callable[[Context, Payload], Coroutine[Any, Any, Result]], /
+    ) -> Task[Payload, Result]: ...
+    @overload
+    def __call__(self, function: Callable[[Context], Coroutine[Any, Any, Result]], /) -> Task[None, Result]: ...
+    @overload
+    def __call__(self, function: Callable[[Context, Payload], Result], /) -> Task[Payload, Result]: ...
+    @overload
+    def __call__(self, function: Callable[[Context], Result], /) -> Task[None, Result]: ...
 
 
 @overload
-def task(function: Callable[P, R], /) -> Task[P, R]: ...
+def task(function: Callable[[Context, Payload], Coroutine[Any, Any, Result]], /) -> Task[Payload, Result]: ...
+@overload
+def task(function: Callable[[Context], Coroutine[Any, Any, Result]], /) -> Task[None, Result]: ...
+@overload
+def task(function: Callable[[Context, Payload], Result], /) -> Task[Payload, Result]: ...
+@overload
+def task(function: Callable[[Context], Result], /) -> Task[None, Result]: ...
 @overload
 def task(
     *,
     name: str | None = None,
+    queue: str = "default",
+    priority: int = 0,
     max_attempts: int | None = None,
-    timeout_s: float | None = None,
-    backoff: Backoff | str | None = None,
-    backoff_base_s: float | None = None,
-    backoff_cap_s: float | None = None,
+    timeout: Seconds | None = None,
+    retry_delay: Seconds | None = None,
+    max_retry_delay: Seconds | None = None,
+    retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
+    keep_result: Seconds | None = None,
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
-    cpu_s: int | None = None,
-) -> Callable[[Callable[P, R]], Task[P, R]]: ...
+    cpu_time: Seconds | None = None,
+) -> TaskDecorator: ...
 def task(
-    function: Callable[P, R] | None = None,
+    function: Callable[..., Any] | None = None,
     /,
     *,
     name: str | None = None,
+    queue: str = "default",
+    priority: int = 0,
     max_attempts: int | None = None,
-    timeout_s: float | None = None,
-    backoff: Backoff | str | None = None,
-    backoff_base_s: float | None = None,
-    backoff_cap_s: float | None = None,
+    timeout: Seconds | None = None,
+    retry_delay: Seconds | None = None,
+    max_retry_delay: Seconds | None = None,
+    retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
+    keep_result: Seconds | None = None,
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
-    cpu_s: int | None = None,
-) -> Task[P, R] | Callable[[Callable[P, R]], Task[P, R]]:
+    cpu_time: Seconds | None = None,
+) -> AnyTask | TaskDecorator:
     """Registers a function as the task for jobs of type `name` (default: the function's name).
 
     The function takes `(ctx, payload)` or `(ctx)`. Its return value becomes the job's result. `async def` runs on
     the worker's event loop, `def` in a thread. The payload is decoded from JSON to the type of its annotation; an
     annotation of `bytes` gets the raw payload.
 
-    A job's own options take precedence over the options here. `max_attempts=0` means no limit. `middleware` runs
-    inside the middleware of the worker, outermost first.
+    A job's own options take precedence over the options here. Durations are seconds or timedeltas. `queue` and
+    `priority` apply to jobs enqueued with the task object, not by name. `max_attempts=0` means no limit. The delay
+    before a retry starts at `retry_delay` and doubles up to `max_retry_delay`. With `retry_on`, other exceptions fail
+    the job without a retry. `middleware` runs inside the middleware of the worker, outermost first.
 
     `isolate=True` runs the task in a child process. Use it for code that can crash, leak memory or hold the GIL. The
     task must be at the top level of an importable module. `memory_mb` limits the memory that an attempt may add
-    (Linux only); `cpu_s` limits its processor time in seconds.
+    (Linux only); `cpu_time` limits its processor time, rounded up to whole seconds.
 
     Raises TaskError if the name, an option or the signature is invalid.
     """
 
-    def register(function: Callable[P, R]) -> Task[P, R]:
+    def register(function: Callable[..., Any]) -> AnyTask:
         task_name = name if name is not None else getattr(function, "__name__", "")
         if not inspect.isroutine(function) and not isinstance(function, partial):
             raise TaskError(f"@task must decorate a function, not {function!r}")
         if not _TASK_NAME.fullmatch(task_name) or len(task_name) > MAX_TYPE_BYTES:
             raise TaskError(f"task name {task_name!r} must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")
         _check_not_redefined(task_name, function)
-        options = Options(
-            max_attempts=max_attempts,
-            timeout_ms=_to_ms(timeout_s),
-            backoff=_parse_backoff(task_name, backoff),
-            backoff_base_ms=_to_ms(backoff_base_s),
-            backoff_cap_ms=_to_ms(backoff_cap_s),
-        )
-        if problems := _option_problems(options):
-            raise TaskError(f"task '{task_name}': {'; '.join(problems)}")
+        job_options: dict[str, Any] = {
+            "max_attempts": max_attempts,
+            "timeout": timeout,
+            "retry_delay": retry_delay,
+            "max_retry_delay": max_retry_delay,
+            "keep_result": keep_result,
+        }
+        try:
+            options = named_job(task_name, queue=queue, priority=priority, **job_options).options
+            cpu_s = None if cpu_time is None else math.ceil(to_ms(cpu_time, "cpu_time") / 1000)
+        except BadInput as error:
+            problems = "; ".join(f"{problem.field} {problem.message}" for problem in error.problems)
+            raise TaskError(f"task '{task_name}': {problems}") from None
         return Task(
             function,
             name=task_name,
             options=options,
+            queue=queue,
+            priority=priority,
+            retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),
             isolation=_parse_isolation(task_name, isolate=isolate, memory_mb=memory_mb, cpu_s=cpu_s),
         )
@@ -231,19 +310,13 @@ def check_middleware(owner: str, middleware: Iterable[Middleware]) -> tuple[Midd
     return tuple(item for item in items if isinstance(item, Middleware))
 
 
-def _option_problems(options: Options) -> list[str]:
-    """Returns a message for each option out of range, with the name of the argument of `@task`."""
-    ranges = (
-        ("max_attempts", options.max_attempts, 0, MAX_ATTEMPTS, ""),
-        ("timeout_s", options.timeout_ms, 1, MAX_TIMEOUT_MS, " ms"),
-        ("backoff_base_s", options.backoff_base_ms, 1, MAX_BACKOFF_MS, " ms"),
-        ("backoff_cap_s", options.backoff_cap_ms, 1, MAX_BACKOFF_MS, " ms"),
-    )
-    return [
-        f"{name} must be from {low} to {high}{unit}"
-        for name, value, low, high, unit in ranges
-        if value is not None and not low <= value <= high
-    ]
+def _parse_retry_on(name: str, retry_on: Any) -> tuple[type[Exception], ...] | None:
+    if retry_on is None:
+        return None
+    classes = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+    if not all(isinstance(cls, type) and issubclass(cls, Exception) for cls in classes):
+        raise TaskError(f"task '{name}': retry_on must be an exception class or a tuple of them, not {retry_on!r}")
+    return classes
 
 
 def _parse_isolation(name: str, *, isolate: object, memory_mb: int | None, cpu_s: int | None) -> Isolation | None:
@@ -251,23 +324,12 @@ def _parse_isolation(name: str, *, isolate: object, memory_mb: int | None, cpu_s
         raise TaskError(f"task '{name}': isolate must be True or False, not {isolate!r}")
     if not isolate:
         if memory_mb is not None or cpu_s is not None:
-            raise TaskError(f"task '{name}': memory_mb and cpu_s need isolate=True")
+            raise TaskError(f"task '{name}': memory_mb and cpu_time need isolate=True")
         return None
     isolation = Isolation(memory_mb=memory_mb, cpu_s=cpu_s)
     if problems := isolation.problems():
         raise TaskError(f"task '{name}': {'; '.join(problems)}")
     return isolation
-
-
-def _to_ms(seconds: float | None) -> int | None:
-    return None if seconds is None else round(seconds * 1000)
-
-
-def _parse_backoff(name: str, backoff: Backoff | str | None) -> Backoff | None:
-    try:
-        return None if backoff is None else Backoff(backoff)
-    except ValueError:
-        raise TaskError(f"task '{name}': backoff must be one of {', '.join(Backoff)}, not {backoff!r}") from None
 
 
 def _check_not_redefined(name: str, function: Callable[..., Any]) -> None:
@@ -279,6 +341,3 @@ def _check_not_redefined(name: str, function: Callable[..., Any]) -> None:
     lines = [getattr(getattr(f, "__code__", None), "co_firstlineno", 0) for f in (earlier.function, function)]
     if lines[0] != lines[1]:
         raise TaskError(f"task '{name}' is defined twice in {function.__module__} (lines {lines[0]} and {lines[1]})")
-
-
-AnyTask = Task[..., Any]

@@ -13,6 +13,7 @@ from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.jobs import Backoff, Durability, NewJob, Options
 from leaseforge.observability.trace_context import is_traceparent, is_tracestate
+from leaseforge.payloads import dump_model, encode_json
 from leaseforge.store.keys import SYSTEM
 
 JSON = "application/json"
@@ -71,6 +72,7 @@ def new_job(
     backoff: Backoff | str | None = None,
     backoff_base_ms: int | None = None,
     backoff_cap_ms: int | None = None,
+    keep_result_ms: int | None = None,
     tags: tuple[str, ...] | list[str] = (),
     content_type: str | None = None,
     traceparent: str | None = None,
@@ -98,7 +100,9 @@ def new_job(
         delay_ms=delay_ms,
         at=at,
         idempotency_key=idempotency_key,
-        options=Options(max_attempts, timeout_ms, _parse_backoff(backoff), backoff_base_ms, backoff_cap_ms),
+        options=Options(
+            max_attempts, timeout_ms, _parse_backoff(backoff), backoff_base_ms, backoff_cap_ms, keep_result_ms
+        ),
         tags=tuple(tags) if isinstance(tags, list) else tags,
         traceparent=traceparent,
         created_by=created_by,
@@ -141,9 +145,9 @@ def is_job_id(text: object) -> bool:
 
 def _json(payload: Any) -> bytes:
     try:
-        body = msgspec.json.encode(payload)
+        body = encode_json(payload)
         # The encoder writes NaN and infinity as null, so that the task would get another value.
-        if b"null" in body and _has_nan_or_infinity(msgspec.to_builtins(payload)):
+        if b"null" in body and _has_nan_or_infinity(msgspec.to_builtins(payload, enc_hook=dump_model)):
             raise ValueError("it contains NaN or infinity")
     except (TypeError, ValueError, OverflowError, RecursionError) as error:
         raise BadInput([FieldProblem("payload", f"cannot be encoded as JSON: {error}")]) from error
@@ -223,6 +227,7 @@ def _option_problems(options: Options) -> Iterator[FieldProblem]:
         ("timeout_ms", options.timeout_ms, 1, limits.MAX_TIMEOUT_MS),
         ("backoff_base_ms", options.backoff_base_ms, 0, limits.MAX_BACKOFF_MS),
         ("backoff_cap_ms", options.backoff_cap_ms, 0, limits.MAX_BACKOFF_MS),
+        ("keep_result_ms", options.keep_result_ms, 1000, limits.MAX_KEEP_RESULT_MS),
     )
     if options.backoff is not None and not isinstance(options.backoff, Backoff):
         yield FieldProblem("backoff", f"must be one of {', '.join(Backoff)}")

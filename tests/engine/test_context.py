@@ -1,17 +1,16 @@
 """What a handler may ask of its context, and what is refused at once."""
 
-import inspect
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
+import msgspec
 import pytest
 
-from leaseforge import limits
+from leaseforge import JobOptions, NewJob, limits, named_job, task
 from leaseforge.context import Context
 from leaseforge.errors import AttemptEnded, BadInput, PayloadTooLarge, TooManyFollowUps
 from leaseforge.jobs import Options
 from leaseforge.retry_policy import RetryPolicy
-from leaseforge.validation import new_job
 from leaseforge_worker.running import outcomes
 from leaseforge_worker.running.job import ClaimedJob
 from tests.worker.builders import Clock, claimed, held
@@ -33,44 +32,32 @@ def test_a_follow_up_inherits_queue_and_trace_unless_it_says_otherwise() -> None
 
     assert job.follow_ups is not None
     own, away = job.follow_ups.take()
-    assert (own.id, own.queue, own.traceparent, own.payload) == (first, "mail", TRACE, b'{"n":1}')
-    assert (away.id, away.queue, away.traceparent, away.priority) == (second, "print", other, 3)
+    assert (own.id, own.queue, own.traceparent, own.payload) == (first.id, "mail", TRACE, b'{"n":1}')
+    assert (away.id, away.queue, away.traceparent, away.priority) == (second.id, "print", other, 3)
 
 
-def test_a_follow_up_takes_every_field_of_a_job_and_passes_it_on() -> None:
-    fields, asked = (dict(inspect.signature(one).parameters) for one in (new_job, Context.enqueue))
-    del fields["durability"]  # a follow-up is stored together with the end of its parent
-    given: dict[str, Any] = {
-        "queue": "print",
-        "priority": -7,
-        "delay_ms": 5,
-        "id": "00000000-0000-4000-8000-000000000001",
-        "idempotency_key": "key",
-        "max_attempts": 9,
-        "timeout_ms": 8,
-        "backoff": "fixed",
-        "backoff_base_ms": 7,
-        "backoff_cap_ms": 6,
-        "tags": ["a"],
-        "content_type": "text/plain",
-        "traceparent": TRACE,
-        "created_by": "me",
-        "unique_key": "one",
-        "unique_ttl_ms": 5000,
-        "tracestate": "vendor=1",
-    }
-    later = {"at": datetime.now(UTC) + timedelta(days=1), "delay_ms": 0}
+def test_a_follow_up_takes_the_options_of_a_job() -> None:
+    options: JobOptions = {"id": "00000000-0000-4000-8000-000000000001", "queue": "print", "delay": 5, "unique": "one"}
+    options |= {"timeout": timedelta(minutes=1), "traceparent": TRACE, "tracestate": "vendor=1"}
+    ctx, job = attempt()
 
-    assert list(asked)[1:] == list(fields)
-    assert set(fields) - {"type", "payload"} == given.keys() | later.keys()
-    assert {name: one.default for name, one in asked.items() if name in fields and name != "queue"} == {
-        name: one.default for name, one in fields.items() if name != "queue"
-    }
-    for values in (given, given | later):
-        ctx, job = attempt()
-        ctx.enqueue("next", b"body", **values)
-        assert job.follow_ups is not None
-        assert job.follow_ups.take() == (new_job("next", b"body", **values),)
+    ctx.enqueue("next", b"body", **options)
+
+    assert job.follow_ups is not None
+    assert job.follow_ups.take() == (named_job("next", b"body", **options),)
+
+
+def test_a_follow_up_by_task_goes_to_the_queue_of_the_task() -> None:
+    @task(queue="print")
+    def label(ctx: Context, number: int) -> None: ...
+
+    ctx, job = attempt(queue="mail", traceparent=TRACE)
+
+    refs = [ctx.enqueue(label, 7), ctx.enqueue(label.job(7))]
+
+    assert job.follow_ups is not None
+    sent_by_child = msgspec.msgpack.decode(msgspec.msgpack.encode(job.follow_ups.take()), type=list[NewJob])
+    assert [(job.id, job.queue, job.traceparent) for job in sent_by_child] == [(ref.id, "print", TRACE) for ref in refs]
 
 
 def test_the_view_of_a_job_holds_what_its_claim_told() -> None:
@@ -90,11 +77,13 @@ def test_a_bad_request_is_refused_in_the_handler_and_keeps_the_others() -> None:
 
     with pytest.raises(BadInput, match="queue"):
         ctx.enqueue("next", queue="no such queue")
+    with pytest.raises(BadInput, match="durability"):
+        ctx.enqueue("next", durability="journal")
     with pytest.raises(PayloadTooLarge):
         ctx.enqueue("next", b"x" * (limits.MAX_PAYLOAD_BYTES + 1))
 
     assert job.follow_ups is not None
-    assert [one.id for one in job.follow_ups.take()] == [kept]
+    assert [one.id for one in job.follow_ups.take()] == [kept.id]
 
 
 def test_an_attempt_asks_for_at_most_200_follow_ups() -> None:

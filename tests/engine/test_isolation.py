@@ -27,7 +27,7 @@ def plain(ctx: Any) -> str:
     return "plain"
 
 
-@task(isolate=True, memory_mb=100, cpu_s=5)
+@task(isolate=True, memory_mb=100, cpu_time=5)
 def top(ctx: Any) -> str:
     return "top"
 
@@ -53,7 +53,7 @@ def test_limits_belong_to_the_task() -> None:
     assert top.isolation == Isolation(memory_mb=100, cpu_s=5)
     assert renamed.isolation == Isolation()
     assert task(plain).isolation is None
-    assert task(isolate=True, memory_mb=MAX_MEMORY_MB, cpu_s=MAX_CPU_S)(plain).isolation is not None
+    assert task(isolate=True, memory_mb=MAX_MEMORY_MB, cpu_time=MAX_CPU_S)(plain).isolation is not None
 
 
 @pytest.mark.parametrize(
@@ -62,9 +62,9 @@ def test_limits_belong_to_the_task() -> None:
         ({"memory_mb": 0}, "memory_mb must be a whole number from 1 to 1048576, not 0"),
         ({"memory_mb": MAX_MEMORY_MB + 1}, "memory_mb must"),
         ({"memory_mb": 1.5}, "not 1.5"),
-        ({"cpu_s": True}, "cpu_s must be a whole number from 1 to 604800, not True"),
-        ({"cpu_s": -1, "memory_mb": "1"}, "memory_mb must.*cpu_s must"),
-        ({"isolate": False, "cpu_s": 1}, "need isolate=True"),
+        ({"cpu_time": True}, "cpu_time must be a number of seconds or a timedelta, not True"),
+        ({"cpu_time": -1, "memory_mb": "1"}, "memory_mb must.*cpu_time must"),
+        ({"isolate": False, "cpu_time": 1}, "need isolate=True"),
         ({"isolate": False, "memory_mb": 1}, "need isolate=True"),
         ({"isolate": 1}, "isolate must be True or False, not 1"),
     ],

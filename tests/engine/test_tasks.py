@@ -19,7 +19,7 @@ class Mail(msgspec.Struct):
     copies: int = 1
 
 
-def decoder_of(handler: Task[..., Any]) -> Task[..., Any]:
+def decoder_of(handler: Task[Any, Any]) -> Task[Any, Any]:
     Registry([handler])
     return handler
 
@@ -42,14 +42,14 @@ async def test_a_task_can_be_called_like_the_function_it_is() -> None:
     async def send(ctx: Context, payload: Mail) -> str:
         return f"{payload.to} x{payload.copies}"
 
-    assert await send(None, Mail("ada", 2)) == "ada x2"  # type: ignore[arg-type] # the handler ignores its context
+    assert await send(None, Mail("ada", 2)) == "ada x2"
 
 
 def test_options_are_kept_in_milliseconds() -> None:
-    @task(name="t", max_attempts=5, timeout_s=1.5, backoff="fixed", backoff_base_s=0.25, backoff_cap_s=10)
+    @task(name="t", max_attempts=5, timeout=1.5, retry_delay=0.25, max_retry_delay=10)
     def handler(ctx: Context) -> None: ...
 
-    assert handler.options == Options(5, 1500, Backoff.FIXED, 250, 10_000)
+    assert handler.options == Options(max_attempts=5, timeout_ms=1500, backoff_base_ms=250, backoff_cap_ms=10_000)
     assert not handler.is_async
     assert not handler.takes_payload
 
@@ -59,11 +59,15 @@ def test_options_are_kept_in_milliseconds() -> None:
     [
         ({"max_attempts": -1}, "max_attempts"),
         ({"max_attempts": 10_001}, "max_attempts"),
-        ({"timeout_s": 0}, "timeout_s"),
-        ({"timeout_s": -2}, "timeout_s"),
-        ({"backoff": "linear"}, "backoff"),
-        ({"backoff_base_s": -1}, "backoff_base_s"),
-        ({"backoff_cap_s": 1e9}, "backoff_cap_s"),
+        ({"timeout": 0}, "timeout"),
+        ({"timeout": -2}, "timeout"),
+        ({"queue": "no such"}, "queue"),
+        ({"priority": 1.5}, "priority"),
+        ({"keep_result": 0}, "keep_result"),
+        ({"retry_on": [OSError]}, "retry_on"),
+        ({"retry_on": KeyboardInterrupt}, "retry_on"),
+        ({"retry_delay": -1}, "retry_delay"),
+        ({"max_retry_delay": 1e9}, "max_retry_delay"),
         ({"name": ""}, "name"),
         ({"name": "has space"}, "name"),
         ({"name": "x" * 129}, "name"),
@@ -78,9 +82,9 @@ def test_options_out_of_range_are_refused_by_name(options: dict[str, Any], word:
 
 
 def test_all_wrong_options_are_told_at_once() -> None:
-    with pytest.raises(TaskError, match=r"task 'both'.*max_attempts.*timeout_s"):
+    with pytest.raises(TaskError, match=r"task 'both'.*timeout.*max_attempts"):
 
-        @task(name="both", max_attempts=-1, timeout_s=0)
+        @task(name="both", max_attempts=-1, timeout=0)
         def handler(ctx: Context) -> None: ...
 
 
@@ -255,7 +259,7 @@ def test_a_declared_payload_is_told_as_json_schema() -> None:
 def test_a_payload_no_schema_can_tell_has_no_form_and_is_read_all_the_same() -> None:
     class Odd(msgspec.Struct):
         to: str
-        at: complex = 1j
+        at: object = None
 
     @task
     async def odd(ctx: Context, payload: Odd) -> None: ...

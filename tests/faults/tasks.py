@@ -140,9 +140,9 @@ def fans_out(ctx: Context, payload: dict[str, str]) -> list[str]:
     ctx.log("splitting")
     ctx.progress(40, "splitting")
     asked = [
-        ctx.enqueue("work", {"ms": 1}),
-        ctx.enqueue("work", {"ms": 1}, queue=payload["other"]),
-        ctx.enqueue("work", {"ms": 2}, queue=payload["other"], idempotency_key=payload["taken_key"]),
+        ctx.enqueue("work", {"ms": 1}).id,
+        ctx.enqueue("work", {"ms": 1}, queue=payload["other"]).id,
+        ctx.enqueue("work", {"ms": 2}, queue=payload["other"], idempotency_key=payload["taken_key"]).id,
     ]
     try:
         ctx.enqueue("work", queue="no such queue")

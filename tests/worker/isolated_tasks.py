@@ -140,7 +140,7 @@ def eats_memory(ctx: Context, payload: int) -> int:
     return len(bytearray(payload * 1024 * 1024)) and os.getpid()
 
 
-@task(isolate=True, cpu_s=1)
+@task(isolate=True, cpu_time=1)
 def eats_cpu(ctx: Context, payload: float) -> int:
     """Computes for so many seconds of processor time."""
     end = time.process_time() + payload
@@ -227,7 +227,7 @@ def speaks(ctx: Context) -> list[str]:
     """Uses all of its context."""
     ctx.log("first")
     ctx.progress(40, "splitting")
-    asked = [ctx.enqueue("echo", {"n": 1}), ctx.enqueue("echo", b"raw", queue="other", priority=3)]
+    asked = [ctx.enqueue("echo", {"n": 1}).id, ctx.enqueue("echo", b"raw", queue="other", priority=3).id]
     try:
         ctx.enqueue("echo", queue="no such queue")
     except BadInput as refused:

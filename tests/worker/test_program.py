@@ -200,7 +200,7 @@ def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
 def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_url: str) -> None:
     release = threading.Event()
 
-    @task(timeout_s=0.05, max_attempts=1)
+    @task(timeout=0.05, max_attempts=1)
     def hangs(ctx: Context) -> None:
         release.wait(60)
 

@@ -220,7 +220,7 @@ async def test_plain_functions_share_as_many_threads_as_there_are_slots(store: S
 
 
 async def test_a_timeout_is_an_ordinary_failure(store: Store, redis_url: str) -> None:
-    @task(timeout_s=0.05, max_attempts=2, backoff="fixed", backoff_base_s=0.01)
+    @task(timeout=0.05, max_attempts=2, retry_delay=0.01, max_retry_delay=0.01)
     async def forever(ctx: Context) -> None:
         await asyncio.Event().wait()
 
@@ -428,7 +428,7 @@ async def test_a_cancelled_run_gives_back_what_it_holds_at_once(store: Store, re
 async def test_a_worker_whose_threads_are_all_stuck_drains_and_says_so(store: Store, redis_url: str) -> None:
     release = threading.Event()
 
-    @task(timeout_s=0.05, max_attempts=5, backoff_base_s=60, backoff_cap_s=60)
+    @task(timeout=0.05, max_attempts=5, retry_delay=60, max_retry_delay=60)
     def stuck(ctx: Context) -> None:
         release.wait(20)
 

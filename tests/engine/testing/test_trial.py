@@ -35,7 +35,7 @@ class Mail(msgspec.Struct):
     copies: int = 1
 
 
-@task(max_attempts=3, backoff="fixed", backoff_base_s=7)
+@task(max_attempts=3, retry_delay=7, max_retry_delay=7)
 async def send(ctx: Context, mail: Mail) -> dict[str, Any]:
     ctx.progress(40, "connecting")
     ctx.progress(99.9, "sent")
@@ -55,7 +55,7 @@ def blocking(ctx: Context, payload: Any) -> str:
     return threading.current_thread().name
 
 
-@task(timeout_s=0.05)
+@task(timeout=0.05)
 async def endless(ctx: Context) -> None:
     await asyncio.Event().wait()
 
@@ -129,7 +129,7 @@ def test_a_plain_function_runs_in_a_thread_with_context_variables_of_its_own() -
 def test_a_timeout_fails_the_attempt(kind: str) -> None:
     release = threading.Event()
 
-    @task(timeout_s=0.05)
+    @task(timeout=0.05)
     def stuck(ctx: Context) -> None:
         release.wait(20)
 
@@ -142,7 +142,7 @@ def test_a_timeout_fails_the_attempt(kind: str) -> None:
 def test_a_coroutine_that_does_not_end_holds_up_no_test(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempt, "GRACE_S", 0.05)
 
-    @task(timeout_s=0.05)
+    @task(timeout=0.05)
     async def slow_to_end(ctx: Context) -> None:
         try:
             await asyncio.Event().wait()

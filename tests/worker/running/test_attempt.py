@@ -197,11 +197,11 @@ async def test_the_jobs_options_win_over_the_tasks_and_those_over_the_products(r
     def handler(ctx: Context, payload: Any) -> None:
         raise ValueError
 
-    fixed = {"backoff": "fixed", "backoff_base_s": 7.0}
+    fixed = {"retry_delay": 7.0, "max_retry_delay": 7.0}
     runner = running(as_task("async def", handler, max_attempts=5, **fixed))
 
     by_task = await runner.settlement("t")
-    by_job = await runner.settlement("t", options=Options(max_attempts=0, backoff_base_ms=20))
+    by_job = await runner.settlement("t", options=Options(max_attempts=0, backoff_base_ms=20, backoff_cap_ms=20))
 
     assert (by_task.max_attempts, by_task.delay_ms) == (5, 7_000)
     assert (by_job.max_attempts, by_job.delay_ms) == (0, 20)

@@ -17,7 +17,7 @@ from tests.worker.runner import Runner
 
 
 async def test_a_coroutine_over_its_time_is_cancelled_and_fails(running: Callable[..., Runner]) -> None:
-    @task(timeout_s=0.02)
+    @task(timeout=0.02)
     async def forever(ctx: Context) -> None:
         await asyncio.Event().wait()
 
@@ -33,7 +33,7 @@ async def test_a_coroutine_over_its_time_is_cancelled_and_fails(running: Callabl
 
 
 async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None:
-    @task(timeout_s=3600)
+    @task(timeout=3600)
     async def forever(ctx: Context) -> None:
         await asyncio.Event().wait()
 
@@ -48,7 +48,7 @@ async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None
 
 
 async def test_a_handler_that_finishes_although_told_to_stop_has_finished(running: Callable[..., Runner]) -> None:
-    @task(timeout_s=0.01)
+    @task(timeout=0.01)
     async def stubborn(ctx: Context) -> str:
         try:
             await asyncio.Event().wait()
@@ -68,7 +68,7 @@ async def test_a_handler_that_finishes_although_told_to_stop_has_finished(runnin
 async def test_a_thread_over_its_time_fails_at_once_and_is_abandoned(running: Callable[..., Runner]) -> None:
     release, told = threading.Event(), threading.Event()
 
-    @task(timeout_s=0.01)
+    @task(timeout=0.01)
     def blocks(ctx: Context) -> str:
         release.wait(20)
         if ctx.cancelled:
@@ -94,7 +94,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
 ) -> None:
     release = threading.Event()
 
-    @task(timeout_s=0.01)
+    @task(timeout=0.01)
     def blocks(ctx: Context) -> None:
         release.wait(20)
 
@@ -120,7 +120,7 @@ async def test_a_coroutine_that_will_not_end_is_given_up_after_a_grace(
     monkeypatch.setattr(attempt, "GRACE_S", 0.01)
     release = asyncio.Event()
 
-    @task(timeout_s=0.01)
+    @task(timeout=0.01)
     async def clings(ctx: Context) -> None:
         while not release.is_set():
             try:

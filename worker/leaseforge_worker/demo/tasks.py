@@ -36,25 +36,25 @@ class DemoFailure(Exception):
     """The error that `fail` raises."""
 
 
-@task(max_attempts=3, backoff_base_s=1)
+@task(max_attempts=3, retry_delay=1)
 async def echo(_ctx: Context, payload: Any) -> Any:
     """Returns its payload."""
     return payload
 
 
-@task(max_attempts=3, backoff_base_s=1)
+@task(max_attempts=3, retry_delay=1)
 async def sleep(_ctx: Context, payload: SleepPayload) -> None:
     """Sleeps for the given time."""
     await asyncio.sleep(payload.duration_ms / 1000)
 
 
-@task(max_attempts=3, backoff_base_s=1)
+@task(max_attempts=3, retry_delay=1)
 async def fail(_ctx: Context, payload: FailPayload | None) -> None:
     """Always fails."""
     raise DemoFailure((payload or FailPayload()).message)
 
 
-@task(max_attempts=3, backoff_base_s=1)
+@task(max_attempts=3, retry_delay=1)
 def generate_pdf(ctx: Context, payload: PdfPayload | None) -> bytes:
     """Returns a PDF with a title and lines of text."""
     page = payload or PdfPayload()

@@ -8,6 +8,7 @@ import msgspec
 
 from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability.redaction import redact_and_cut
+from leaseforge.payloads import encode_json
 from leaseforge.retry_policy import Retry, RetryPolicy, backoff_delay_ms
 from leaseforge.tasks import BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
@@ -22,8 +23,6 @@ PERMANENT = "permanent"
 
 _MAX_FRAMES = 30
 """A stored traceback keeps this many frames, the innermost ones."""
-
-_encode = msgspec.json.Encoder().encode
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -166,7 +165,7 @@ def _encoded(result: Any) -> bytes:
         if close is not None:
             close()  # else Python warns later about a coroutine that was never awaited
         raise TypeError("the task returned something to await; make it an async def")
-    return _encode(result)
+    return encode_json(result)
 
 
 def _message(error: BaseException) -> str:

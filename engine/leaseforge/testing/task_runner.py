@@ -5,18 +5,18 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import update_wrapper
-from typing import Any, ParamSpec
+from typing import Any, ParamSpec, Unpack
 
 from leaseforge.context import Context
 from leaseforge.errors import LeaseforgeError
-from leaseforge.jobs import Backoff, JobError, JobState, NewJob, Progress
+from leaseforge.job_options import named_job
+from leaseforge.jobs import JobError, JobOptions, JobState, NewJob, Progress
 from leaseforge.middleware import Middleware
 from leaseforge.registry import Registry
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.tasks import AnyTask, Task
 from leaseforge.transitions.claim import Claim
 from leaseforge.transitions.worker import Outcome, Settlement
-from leaseforge.validation import new_job
 from leaseforge_worker.event_loop import WorkerEventLoop
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.attempt import Attempts
@@ -37,7 +37,7 @@ class TaskResult:
     """The result of an attempt.
 
     `state` is the state of the job after it: completed, retrying, dead or cancelled. `reason` says why the job is dead
-    (attempts_exhausted, permanent, bad_payload). `retry_in_ms` is the delay before the next attempt. `result` is the
+    (attempts_exhausted, permanent, bad_payload). `retry_in` is the seconds before the next attempt. `result` is the
     return value of the task, `stored` its encoded form. `error` is the stored error, `exception` the original one.
     `follow_ups` are the jobs that the attempt enqueued; there are none if it did not complete. `progress` is the last
     progress, `log` has the log lines.
@@ -50,7 +50,7 @@ class TaskResult:
     exception: BaseException | None = None
     traceback: str = ""
     reason: str | None = None
-    retry_in_ms: int | None = None
+    retry_in: float | None = None
     follow_ups: tuple[NewJob, ...] = ()
     progress: Progress | None = None
     log: tuple[str, ...] = ()
@@ -70,43 +70,22 @@ async def run_task_async(
     payload: Any = None,
     *,
     middleware: Iterable[Middleware] = (),
-    queue: str = "default",
-    priority: int = 0,
-    id: str | None = None,
-    tags: tuple[str, ...] | list[str] = (),
-    traceparent: str | None = None,
-    max_attempts: int | None = None,
-    timeout_ms: int | None = None,
-    backoff: Backoff | str | None = None,
-    backoff_base_ms: int | None = None,
-    backoff_cap_ms: int | None = None,
     attempt: int = 1,
     failures: int = 0,
     fence: int = 1,
     cancelled: bool = False,
     lease_at_risk: bool = False,
+    **options: Unpack[JobOptions],
 ) -> TaskResult:
     """Runs one attempt of a task as a worker does, with payload decoding, middleware, timeout and retry rules.
 
-    The payload and the job's options are those of `leaseforge.new_job`. `middleware` is the worker's and runs outside
+    The payload and the job's options are those of `Client.enqueue`. `middleware` is the worker's and runs outside
     the task's own. `attempt`, `failures` (before this attempt), `fence`, `cancelled` and `lease_at_risk` set what the
     context shows. `async def` tasks run on this event loop, `def` tasks in a thread. Isolated tasks run in this
     process, so that patches apply to them. Raises BadInput or TaskError.
     """
-    job = new_job(
-        task.name,
-        payload,
-        queue=queue,
-        priority=priority,
-        id=id,
-        tags=tags,
-        traceparent=traceparent,
-        max_attempts=max_attempts,
-        timeout_ms=timeout_ms,
-        backoff=backoff,
-        backoff_base_ms=backoff_base_ms,
-        backoff_cap_ms=backoff_cap_ms,
-    )
+    options = {"queue": task.queue, "priority": task.priority, **options}
+    job = named_job(task.name, payload, **options)  # by name, so that a bad payload fails as it does in a worker
     lease_s = 0.0 if lease_at_risk else _LEASE_S
     claimed_job = ClaimedJob(_claim(job, attempt, failures, fence), confirmed_at=time.monotonic(), lease_s=lease_s)
     if cancelled:
@@ -213,7 +192,7 @@ def _task_result(claimed_job: ClaimedJob, recorder: _Recorder) -> TaskResult:
         exception=recorder.exception,
         traceback=settlement.traceback,
         reason=reason,
-        retry_in_ms=settlement.delay_ms if state is JobState.RETRYING else None,
+        retry_in=settlement.delay_ms / 1000 if state is JobState.RETRYING else None,
         follow_ups=settlement.follow_ups,
         progress=Progress(*report.progress) if report is not None and report.progress is not None else None,
         log=report.lines if report is not None else (),

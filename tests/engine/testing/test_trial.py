@@ -71,7 +71,7 @@ def test_a_completed_trial_tells_all_that_a_job_would_show() -> None:
     assert trial.state is JobState.COMPLETED
     assert trial.result == {"copies": 1, "attempt": 2}
     assert trial.stored == b'{"copies":1,"attempt":2}'
-    assert (trial.error, trial.exception, trial.reason, trial.retry_in_ms) == (None, None, None, None)
+    assert (trial.error, trial.exception, trial.reason, trial.retry_in) == (None, None, None, None)
     assert trial.progress is not None
     assert (trial.progress.percent, trial.progress.note) == (99, "sent")
     assert trial.log == ("sent to ada",)
@@ -83,7 +83,7 @@ def test_a_completed_trial_tells_all_that_a_job_would_show() -> None:
 def test_a_failed_trial_tells_why_and_what_comes_next_and_drops_the_follow_ups() -> None:
     trial = run_task(send, {"to": "nobody"}, failures=1)
 
-    assert (trial.state, trial.reason, trial.retry_in_ms) == (JobState.RETRYING, None, 7000)
+    assert (trial.state, trial.reason, trial.retry_in) == (JobState.RETRYING, None, 7)
     assert trial.error is not None
     assert (trial.error.kind, trial.error.message) == ("LookupError", "no such address")
     assert "in send" in trial.traceback
@@ -106,7 +106,7 @@ def test_a_failed_trial_tells_why_and_what_comes_next_and_drops_the_follow_ups()
 def test_a_dead_trial_tells_its_reason(payload: Any, fields: dict[str, Any], reason: str) -> None:
     trial = run_task(send, payload, **fields)
 
-    assert (trial.state, trial.reason, trial.retry_in_ms) == (JobState.DEAD, reason, None)
+    assert (trial.state, trial.reason, trial.retry_in) == (JobState.DEAD, reason, None)
 
 
 def test_a_payload_that_cannot_be_read_is_no_exception_of_the_tasks() -> None:

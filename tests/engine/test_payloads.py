@@ -1,0 +1,133 @@
+"""The types that payloads and results can have."""
+
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from typing import Any, Literal, TypedDict
+
+import msgspec
+import pytest
+from pydantic import BaseModel, Field, RootModel, SecretStr
+
+from leaseforge import BadInput, Context, Task, TaskError, named_job, task
+from leaseforge.registry import Registry
+from leaseforge.testing import run_task
+
+
+class Line(BaseModel, strict=True):
+    price: Decimal
+    due: date
+
+
+class Order(BaseModel):
+    number: int = Field(serialization_alias="orderNumber")
+    customer: str = Field(default="", alias="customerName")
+    lines: list[Line] = []
+
+
+class Login(BaseModel):
+    password: SecretStr
+
+
+class Reading(BaseModel):
+    value: float
+
+
+@dataclass
+class Parcel:
+    order: Order | None
+
+
+class Tree(msgspec.Struct):
+    children: list["Tree"]
+
+
+class Mail(TypedDict):
+    to: str
+
+
+class Connection:
+    pass
+
+
+@dataclass
+class Pool:
+    connections: dict[str, list[Connection]]
+
+
+ORDER = Order(number=7, customerName="ada", lines=[Line(price=Decimal("0.10"), due=date(2030, 1, 2))])
+
+
+def echo_task(annotation: Any) -> Task[Any, Any]:
+    async def echo(ctx: Context, payload: Any) -> Any:
+        return payload
+
+    echo.__annotations__ |= {"payload": annotation, "return": annotation}
+    return task(echo)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Order, ORDER),
+        (list["Order"], [ORDER]),
+        (Order | None, None),
+        (RootModel[Line | Order], RootModel[Line | Order](ORDER)),
+        (Parcel, Parcel(ORDER)),
+        (Parcel, Parcel(None)),
+        (Tree, Tree([Tree([])])),
+        (Mail, {"to": "ada"}),
+        (dict[str, object], {"a": [1]}),
+        (Literal["a"], "a"),
+        (bytes, b"12"),
+        (None, None),
+        (Any, None),
+        (Any, {"a": 1}),
+    ],
+)
+def test_a_value_arrives_unchanged_as_payload_and_as_result(annotation: Any, value: object) -> None:
+    echo = echo_task(annotation)
+
+    attempt = run_task(echo, echo.job(value).payload).raise_if_failed()
+
+    assert attempt.result == value
+    assert echo.decode_result(attempt.stored) == value
+
+
+@pytest.mark.parametrize("annotation", [Any, bytes, bytes | None])
+def test_a_binary_result_stays_bytes(annotation: Any) -> None:
+    assert echo_task(annotation).decode_result(b"\x89PNG") == b"\x89PNG"
+
+
+def test_a_result_of_another_type_names_the_task() -> None:
+    with pytest.raises(TaskError, match=r"task 'echo'.*Expected `int`"):
+        echo_task(int).decode_result(b'"seven"')
+
+
+@pytest.mark.parametrize("annotation", [Connection, Connection | None, Pool])
+def test_an_unsupported_type_is_refused_at_start(annotation: Any) -> None:
+    with pytest.raises(TaskError, match=r"task 'echo'.*Connection is not supported"):
+        Registry([echo_task(annotation)])
+
+
+def test_an_invalid_model_is_reported_without_its_values() -> None:
+    attempt = run_task(echo_task(Order), {"number": "hunter2"})
+
+    assert attempt.reason == "bad_payload"
+    assert "Order.number" in str(attempt.error)
+    assert "hunter2" not in f"{attempt.error}{attempt.traceback}"
+
+
+@pytest.mark.parametrize(
+    ("model", "message"), [(Login(password=SecretStr("x")), "asterisks"), (Reading(value=float("nan")), "NaN")]
+)
+def test_a_model_that_would_lose_a_value_is_refused(model: BaseModel, message: str) -> None:
+    with pytest.raises(BadInput, match=message):
+        named_job("echo", model)
+
+
+def test_the_schema_defines_nested_models_at_its_root() -> None:
+    schema = msgspec.json.decode(Registry([echo_task(list[Order])]).forms()["echo"])
+
+    assert schema["items"]["properties"]["lines"]["items"] == {"$ref": "#/$defs/Line"}
+    assert schema["$defs"]["Line"]["required"] == ["price", "due"]

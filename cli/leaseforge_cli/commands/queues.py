@@ -1,12 +1,15 @@
-"""`leaseforge queues`: lists, shows, pauses and purges queues."""
+"""`leaseforge queues`: lists, shows, limits, pauses and purges queues."""
 
+import contextlib
 from typing import Any
 
 import click
 
+from leaseforge.validation import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
+    SettingType,
     confirm,
     count_of,
     duration,
@@ -34,9 +37,24 @@ COLUMNS: Columns = {
 name_argument = click.argument("name")
 
 
+def _limit_type(name: str, number: type[float]) -> SettingType:
+    """Creates the type of an option that takes a number within the bounds of the limit, or `off`."""
+    low, high = LIMIT_BOUNDS[name]
+
+    def parse(text: str) -> float | str:
+        if text == "off":
+            return text
+        with contextlib.suppress(ValueError):
+            if low <= (value := number(text)) <= high:
+                return value
+        raise ValueError(f"must be a {'whole number' if number is int else 'number'} from {low:,} to {high:,}, or off")
+
+    return SettingType(parse)
+
+
 @click.group()
 def queues() -> None:
-    """List, show, pause, resume and purge queues."""
+    """List, show, limit, pause, resume and purge queues."""
 
 
 @queues.command("list")
@@ -56,6 +74,36 @@ def show(name: str, as_json: bool) -> None:
     """Show the limits of a queue and the number of jobs in each state."""
     with api_client() as client:
         _show(client.get(f"queues/{segment(name)}"), as_json=as_json)
+
+
+@queues.command("limit")
+@name_argument
+@click.option(
+    "--rate", "rate_per_second", type=_limit_type("rate", float), metavar="N|off", help="jobs that start per second"
+)
+@click.option(
+    "--burst",
+    type=_limit_type("burst", int),
+    metavar="N|off",
+    help="jobs that may start together (off: a tenth of the rate)",
+)
+@click.option("--max-running", type=_limit_type("max_running", int), metavar="N|off", help="jobs that run at once")
+@reason_option
+@json_option
+def set_limits(name: str, reason: str | None, as_json: bool, **options: float | str | None) -> None:
+    """Set the rate and concurrency limits of a queue, for all workers together.
+
+    `off` removes a limit. Limits that you omit do not change.
+    """
+    changes = {field: None if value == "off" else value for field, value in options.items() if value is not None}
+    if not changes:
+        raise click.UsageError("give at least one of --rate, --burst and --max-running")
+    with api_client() as client:
+        queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()
+    if as_json:
+        print_json(queue)
+    else:
+        print_fields({"queue": queue["name"]} | {field: queue["limits"][field] or "off" for field in sorted(options)})
 
 
 @queues.command()

@@ -98,3 +98,30 @@ def test_questions_are_asked_on_a_terminal(run: Run, api_store: SyncStore, monke
     assert declined.code == ExitCode.FAILED
     assert declined.err == "leaseforge: cancelled, nothing was changed\n"
     assert asked == ["Delete 1 ready job of cli.terminal permanently?"]
+
+
+def test_limits_are_set_kept_and_removed(run: Run, api_store: SyncStore) -> None:
+    fill(api_store, "cli.limit", 1)
+
+    first = run("queues", "limit", "cli.limit", "--rate", "0.5", "--max-running", "3")
+    second = run("queues", "limit", "cli.limit", "--max-running", "off", "--burst", "2", "--json").json()["limits"]
+
+    assert first.out.split() == ["queue", "cli.limit", "burst", "off", "max_running", "3", "rate_per_second", "0.5"]
+    assert (second["rate_per_second"], second["burst"], second["max_running"]) == (0.5, 2, None)
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "message"),
+    [
+        ("", ExitCode.USAGE, "give at least one of --rate"),
+        ("--rate 0", ExitCode.USAGE, "must be a number from 0.001"),
+        ("--rate nan", ExitCode.USAGE, "must be a number from 0.001"),
+        ("--max-running 1.5", ExitCode.USAGE, "must be a whole number from 1 to 1,000,000, or off"),
+        ("--rate 5", ExitCode.NOT_FOUND, "nowhere"),
+    ],
+)
+def test_invalid_limits_are_rejected(run: Run, options: str, code: ExitCode, message: str) -> None:
+    failed = run("queues", "limit", "nowhere", *options.split())
+
+    assert failed.code == code
+    assert message in failed.err

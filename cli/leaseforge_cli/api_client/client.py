@@ -112,6 +112,10 @@ class ApiClient:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connection. The next request opens a new one."""
         self._connection.close()
 
     def get(self, path: str, **query: Any) -> Any:

@@ -4,7 +4,9 @@ import uuid
 
 import click
 
-from leaseforge_cli.api_client.client import api_client, segment
+from leaseforge import limits
+from leaseforge_cli.api_client.bulk import run_bulk_operation
+from leaseforge_cli.api_client.client import api_client, printable, segment
 from leaseforge_cli.api_client.output import (
     Columns,
     ago,
@@ -20,7 +22,9 @@ from leaseforge_cli.api_client.output import (
     yes_option,
 )
 from leaseforge_cli.commands.jobs import error_text, ids_argument
+from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
+DEFAULT_RATE = 100
 COLUMNS: Columns = {
     "id": lambda job: job["id"],
     "queue": lambda job: job["queue"],
@@ -69,10 +73,28 @@ def groups(queue: str | None, limit: int, as_json: bool) -> None:
 
 
 @dlq.command()
-@ids_argument
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+@click.option("--group", metavar="KEY", help="retry a whole group of failures (see: leaseforge dlq groups)")
+@click.option("--queue", help="with --group: only this queue")
+@click.option(
+    "--rate",
+    type=click.IntRange(1, limits.MAX_OPERATION_RATE),
+    metavar="N",
+    help=f"with --group: jobs per second  [default: {DEFAULT_RATE}]",
+)
 @reason_option
-def retry(ids: tuple[str, ...], reason: str | None) -> int:
-    """Run dead jobs again, with all their attempts."""
+def retry(ids: tuple[str, ...], group: str | None, queue: str | None, rate: int | None, reason: str | None) -> int:
+    """Run dead jobs again, with all their attempts.
+
+    With --group, the command waits until the server has retried all jobs of the group. Ctrl-C aborts the retry.
+    """
+    if bool(ids) == (group is not None):
+        raise click.UsageError("give either job ids or --group")
+    if group is not None:
+        _retry_group(group, queue, rate or DEFAULT_RATE, reason)
+        return ExitCode.OK
+    if queue is not None or rate is not None:
+        raise click.UsageError("--queue and --rate need --group")
     body = {} if reason is None else {"reason": reason}
     with api_client() as client:
         return for_each(
@@ -108,3 +130,23 @@ def purge(queue: str | None, reason: str | None, yes: bool, as_json: bool) -> No
         print_json(answer)
     else:
         click.echo(f"deleted {count_of(answer['removed'], 'job')}")
+
+
+def _retry_group(group: str, queue: str | None, rate: int, reason: str | None) -> None:
+    """Retries a group as a bulk operation. Raises CommandFailed if the group is empty or some of its jobs remain."""
+    request = {"action": "retry", "filter": {"group": group, "queue": queue}, "rate_per_second": rate, "reason": reason}
+    with api_client() as client:
+        operation = run_bulk_operation(client, request)
+    counts, state = operation["counts"], operation["state"]
+    if state == "done" and not counts["total"]:
+        raise CommandFailed(f"no dead jobs in group {group!r}; see: leaseforge dlq groups", ExitCode.NOT_FOUND)
+    click.echo(f"retried {counts['done']:,} of {count_of(counts['total'], 'job')}")
+    if skipped := sum(counts["skipped"].values()):
+        click.echo(f"skipped {count_of(skipped, 'job')}: changed or deleted meanwhile")
+    problems = [f"{count_of(count, 'job')} not retried ({kind})" for kind, count in counts["failed"].items()]
+    if state != "done":
+        problems.append(operation["error"] or state)
+    if operation["cut"]:
+        problems.append("the group has more jobs, run the command again")
+    if problems:
+        raise CommandFailed(printable(f"bulk operation {operation['id']}: {'; '.join(problems)}"))

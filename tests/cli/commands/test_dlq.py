@@ -1,9 +1,13 @@
 """Dead letters from the command line."""
 
+from typing import Any
+
 import pytest
 
+from leaseforge.bulk.actions import list_operations
 from leaseforge.jobs import JobState
 from leaseforge.store.sync_store import SyncStore
+from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
 
@@ -49,3 +53,66 @@ def test_a_purge_counts_first_and_keeps_to_its_queue(run: Run, api_store: SyncSt
     assert run("dlq", "purge", "--queue", "cli.dlq.purge", "--yes", "--reason", "test").out == "deleted 2 jobs\n"
     assert state(api_store, kept) is JobState.DEAD
     assert run("dlq", "purge", "--queue", "nowhere", "--yes").code == ExitCode.NOT_FOUND
+
+
+def largest_group(run: Run, queue: str) -> str:
+    return str(run("dlq", "groups", "--queue", queue, "--json").json()["items"][0]["key"])
+
+
+def test_a_group_is_retried_in_one_queue_or_in_all(run: Run, api_store: SyncStore) -> None:
+    members = [kill(api_store, "cli.group", message=f"card {number} declined") for number in (17, 18)]
+    other_error = kill(api_store, "cli.group")
+    other_queue = kill(api_store, "cli.group.other", message="card 19 declined")
+    key = largest_group(run, "cli.group")
+
+    retried = run("dlq", "retry", "--group", key, "--queue", "cli.group", "--rate", "500", "--reason", "fixed")
+
+    assert (retried.code, retried.out, retried.err) == (ExitCode.OK, "retried 2 of 2 jobs\n", "")
+    assert [state(api_store, id_) for id_ in (*members, other_error, other_queue)] == ["ready", "ready", "dead", "dead"]
+    [operation] = api_store.run(list_operations(offset=0, limit=1)).items
+    assert (operation.order.rate_per_second, operation.run_reason) == (500, "fixed")
+    assert run("dlq", "retry", "--group", key).out == "retried 1 of 1 job\n"
+
+
+@pytest.mark.parametrize("code", [ExitCode.INTERRUPTED, ExitCode.FAILED], ids=["ctrl-c", "another operator"])
+def test_an_aborted_group_retry_leaves_the_remaining_jobs_dead(
+    run: Run, api_store: SyncStore, monkeypatch: pytest.MonkeyPatch, code: ExitCode
+) -> None:
+    queue = f"cli.aborted.{code}"
+    members = [kill(api_store, queue) for _ in range(30)]
+    key = largest_group(run, queue)
+    get = ApiClient.get
+
+    def abort_when_running(client: ApiClient, path: str) -> Any:
+        operation = get(client, path)
+        if operation["state"] != "running":
+            return operation
+        if code is ExitCode.INTERRUPTED:
+            raise KeyboardInterrupt
+        return client.post(f"{path}/abort")
+
+    monkeypatch.setattr(ApiClient, "get", abort_when_running)
+
+    aborted = run("dlq", "retry", "--group", key, "--queue", queue, "--rate", "1")
+
+    assert aborted.code == code
+    assert "aborted" in aborted.err
+    assert api_store.run(list_operations(offset=0, limit=1)).items[0].state == "aborted"
+    assert JobState.DEAD in {state(api_store, id_) for id_ in members}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        ("", ExitCode.USAGE, "either job ids or --group"),
+        ("an-id --group key", ExitCode.USAGE, "either job ids or --group"),
+        ("an-id --rate 5", ExitCode.USAGE, "need --group"),
+        ("--group key --rate 0", ExitCode.USAGE, "--rate"),
+        ("--group unknown", ExitCode.NOT_FOUND, "no dead jobs in group 'unknown'"),
+    ],
+)
+def test_an_invalid_retry_is_rejected(run: Run, arguments: str, code: ExitCode, message: str) -> None:
+    failed = run("dlq", "retry", *arguments.split())
+
+    assert failed.code == code
+    assert message in failed.err

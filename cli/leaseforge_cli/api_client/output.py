@@ -89,10 +89,12 @@ def print_page(page: Mapping[str, Any], columns: Columns, *, as_json: bool, noun
 
 
 def print_fields(fields: Mapping[str, object]) -> None:
-    """Prints one name and value per line, without empty values."""
-    shown = {name: cell(value) for name, value in fields.items() if value not in (None, "", [], {})}
+    """Prints names and values, without empty values. Indents further lines of a text."""
+    shown = {name: value for name, value in fields.items() if value not in (None, "", [], {})}
     width = max(map(len, shown), default=0)
-    for name, text in shown.items():
+    for name, value in shown.items():
+        lines = value.splitlines() if isinstance(value, str) else [value]
+        text = ("\n" + " " * (width + 2)).join(map(cell, lines))
         click.echo(f"{name.ljust(width)}  {text}")
 
 
@@ -104,7 +106,7 @@ def cell(value: object) -> str:
         return "yes" if value else "no"
     if isinstance(value, dict | list):
         return printable(msgspec.json.encode(value).decode())
-    return printable(str(value))
+    return printable(re.sub(r"[\r\n\t]+", " ", str(value)))
 
 
 def ago(instant: str | None) -> str:

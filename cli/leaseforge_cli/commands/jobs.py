@@ -70,6 +70,7 @@ def show(id: str, as_json: bool) -> None:
         print_json(job)
         return
     history = job.pop("history", [])
+    job["error"] = error_text(job)
     hidden_if_zero = ("failures", "recoveries", "replays", "releases", "cancel_requested", "payload_masked")
     print_fields({name: None if name in hidden_if_zero and not value else value for name, value in job.items()})
     if history:

@@ -1,5 +1,7 @@
 """Jobs from the command line."""
 
+import re
+
 import pytest
 
 from leaseforge.jobs import JobState
@@ -86,3 +88,12 @@ def test_what_a_job_logged_is_printed(run: Run, api_store: SyncStore) -> None:
 
     assert run("jobs", "log", job_id).out.split() == ["at", "line"]
     assert run("jobs", "log", job_id, "--json").json()["items"] == []
+
+
+def test_line_breaks_of_an_error_are_kept_in_fields_and_are_spaces_in_tables(run: Run, api_store: SyncStore) -> None:
+    job_id = kill(api_store, "cli.lines", message="2 problems\r\nname\tis missing")
+
+    fields, table = run("jobs", "show", job_id).out.split("\n\n")
+
+    assert re.search(r"^error +ValueError: 2 problems\n +name is missing$", fields, re.MULTILINE)
+    assert table.endswith("ValueError: 2 problems name is missing\n")

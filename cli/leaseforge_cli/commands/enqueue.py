@@ -22,7 +22,7 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
 
 @click.command()
 @click.argument("type")
-@click.argument("payload", required=False, metavar="[JSON | @FILE | -]")
+@click.argument("payload", default="null", metavar="[JSON | @FILE | -]")
 @click.option("--queue", help="queue  [default: default]")
 @click.option("--priority", type=int, help="jobs with a higher priority run first  [default: 0]")
 @click.option(
@@ -47,17 +47,14 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
 @click.option("--idempotency-key", help="make it safe to repeat this command within 24 hours")
 @json_option
-def enqueue(type: str, payload: str | None, idempotency_key: str | None, as_json: bool, **options: Any) -> None:
+def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool, **options: Any) -> None:
     """Enqueue a job and print its id. TYPE is the name of the task.
 
-    The payload is JSON: an argument, a file (@FILE) or standard input (-). The default is {}. The task receives the
+    The payload is JSON: an argument, a file (@FILE) or standard input (-). The default is null. The task receives the
     payload unchanged.
     """
     fields = {name: value for name, value in options.items() if value not in (None, ())}
-    content = _payload(payload)
-    request: dict[str, Any] = {"type": type} | fields
-    if content is not None:
-        request["payload"] = msgspec.Raw(content)
+    request = {"type": type, "payload": msgspec.Raw(_payload(payload))} | fields
     with api_client() as client:
         # The key makes retries safe.
         response = client.send("POST", "jobs", body=request, key=idempotency_key or str(uuid.uuid4()))
@@ -70,10 +67,8 @@ def enqueue(type: str, payload: str | None, idempotency_key: str | None, as_json
         click.echo(f"already enqueued by an earlier request; the job is {cell(job['status'])}", err=True)
 
 
-def _payload(text: str | None) -> bytes | None:
+def _payload(text: str) -> bytes:
     """Reads the payload. Raises CommandFailed if it cannot be read or is not JSON."""
-    if text is None:
-        return None
     try:
         if text == "-":
             content = sys.stdin.buffer.read()

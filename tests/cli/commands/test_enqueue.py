@@ -35,7 +35,7 @@ def test_the_payload_may_come_from_the_input_or_a_file(run: Run, api_store: Sync
         run("enqueue", "echo", "--queue", "cli.input").out.strip(),
     ]
 
-    assert [api_store.run(get_job(one)).payload for one in ids] == [b"[1,\n 2]", b'{"from": "\xc3\xa9"}', b"{}"]
+    assert [api_store.run(get_job(one)).payload for one in ids] == [b"[1,\n 2]", b'{"from": "\xc3\xa9"}', b"null"]
 
 
 def test_json_is_the_answer_of_the_server(run: Run) -> None:

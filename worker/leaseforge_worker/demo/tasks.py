@@ -43,9 +43,9 @@ async def echo(_ctx: Context, payload: Any) -> Any:
 
 
 @task(max_attempts=3, retry_delay=1)
-async def sleep(_ctx: Context, payload: SleepPayload) -> None:
+async def sleep(_ctx: Context, payload: SleepPayload | None) -> None:
     """Sleeps for the given time."""
-    await asyncio.sleep(payload.duration_ms / 1000)
+    await asyncio.sleep((payload or SleepPayload()).duration_ms / 1000)
 
 
 @task(max_attempts=3, retry_delay=1)

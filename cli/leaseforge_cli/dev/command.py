@@ -3,8 +3,8 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import Coroutine, Sequence
-from dataclasses import replace
+from collections.abc import AsyncIterator, Coroutine, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import click
@@ -23,6 +23,17 @@ from leaseforge_cli.dev.settings import DevSettings
 from leaseforge_worker.processes.process import restart_delays
 
 REDIS_CHECK_INTERVAL_S = 0.5
+DRAIN = "LEASEFORGE_DRAIN_SECONDS"
+RELOAD_DRAIN_S = 1.0
+"""Default drain time with --reload, so that a long job does not delay the new code."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerCode:
+    """The user's code: the arguments that name it for `leaseforge worker`, and its changes with --reload."""
+
+    arguments: Sequence[str]
+    changes: AsyncIterator[str] | None
 
 
 @click.command()
@@ -35,7 +46,8 @@ REDIS_CHECK_INTERVAL_S = 0.5
     help="Folder for the embedded Redis data and the signing secret.",
 )
 @click.option("--load/--no-load", default=None, help="Enqueue a few demo jobs a second (LEASEFORGE_DEMO_LOAD).")
-def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None) -> None:
+@click.option("--reload", is_flag=True, help="Restart the worker when a Python file below the current folder changes.")
+def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None, reload: bool) -> None:
     """Run everything on this machine: server, worker and an embedded Redis.
 
     The worker serves every queue, with the demo tasks and the tasks of the given modules. If LEASEFORGE_REDIS_URL is
@@ -45,21 +57,28 @@ def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None) -> None:
     settings = read_settings(DevSettings, os.environ)
     if load is not None:
         settings = replace(settings, demo_load=load)
+    changes = None
+    if reload:
+        from leaseforge_cli.dev.reload import watch_python_files  # needs the extra `local`
+
+        changes = watch_python_files(Path.cwd())
+        if not os.environ.get(DRAIN):
+            settings = replace(settings, drain_s=RELOAD_DRAIN_S)
     check_free(read_settings(HttpSettings, os.environ).api_addr)
-    asyncio.run(_run(settings, DataFolder(data_dir), modules))
+    asyncio.run(_run(settings, DataFolder(data_dir), WorkerCode(modules, changes)))
 
 
-async def _run(settings: DevSettings, folder: DataFolder, modules: Sequence[str]) -> None:
+async def _run(settings: DevSettings, folder: DataFolder, code: WorkerCode) -> None:
     """Starts the embedded Redis if none is configured, then everything else."""
     requests = StopRequests()
     if settings.redis_url is not None:
-        await _run_with_redis(settings.redis_url, settings, folder, modules, requests)
+        await _run_with_redis(settings.redis_url, settings, folder, code, requests)
         return
     redis = EmbeddedServer(folder.redis)
     await asyncio.to_thread(redis.start)
     _say("redis is already running" if redis.is_reused else f"redis started, data in {folder.redis}")
     try:
-        await _run_with_redis(redis.url, settings, folder, modules, requests, _keep_running(redis))
+        await _run_with_redis(redis.url, settings, folder, code, requests, _keep_running(redis))
     finally:
         await asyncio.to_thread(redis.stop)
         _say("redis stopped" if redis.pid is None else "redis keeps running: another program uses it")
@@ -69,7 +88,7 @@ async def _run_with_redis(
     redis_url: str,
     settings: DevSettings,
     folder: DataFolder,
-    modules: Sequence[str],
+    code: WorkerCode,
     requests: StopRequests,
     *background: Coroutine[object, object, None],
 ) -> None:
@@ -80,7 +99,7 @@ async def _run_with_redis(
         store = connect(redis_url)
         cleanup.push_async_callback(store.aclose)
         await store.check()
-        environ = {**os.environ, "LEASEFORGE_REDIS_URL": redis_url}
+        environ = {**os.environ, "LEASEFORGE_REDIS_URL": redis_url, DRAIN: f"{settings.drain_s:f}"}
         environ.pop("LEASEFORGE_REDIS_URL_FILE", None)  # the two variables exclude each other
         login = await first_login(store, environ, folder)
         server_environ = server_environment(environ, folder, login)
@@ -89,12 +108,13 @@ async def _run_with_redis(
         worker_environ = worker_environment(
             environ, api_port=server_settings.http.api_addr[1], has_demo_load=settings.demo_load
         )
-        worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1", *modules]
+        worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1", *code.arguments]
         processes = DevProcesses(
             worker=child_process(worker_arguments, worker_environ),
             server=child_process(["server"], server_environ),
             drain_s=settings.drain_s,
             say=_say,
+            file_changes=code.changes,
         )
         load = _show_login_and_load(store, settings, server_settings, folder, login)
         await processes.run(requests, load=load, background=background)

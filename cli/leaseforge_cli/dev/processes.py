@@ -1,9 +1,10 @@
 """The worker and the server that `leaseforge dev` starts: restarted after a crash, stopped in order."""
 
 import asyncio
+import contextlib
 import signal
 import sys
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -52,12 +53,16 @@ class StopRequests:
 
 @dataclass(frozen=True, slots=True)
 class DevProcesses:
-    """Keeps the worker and the server running. `drain_s` is how long the worker may finish running jobs."""
+    """Keeps the worker and the server running.
+
+    `drain_s` is how long the worker may finish running jobs. Each item of `file_changes` restarts the worker.
+    """
 
     worker: ChildProcess
     server: ChildProcess
     drain_s: float
     say: Callable[[str], None]
+    file_changes: AsyncIterator[str] | None = None
 
     async def run(
         self,
@@ -70,7 +75,12 @@ class DevProcesses:
 
         The demo load ends first, the background tasks end after the processes.
         """
-        keeping = (self._keep_running("server", self.server), self._keep_running("worker", self.worker))
+        changed = asyncio.Event()
+        keeping = (
+            self._reload_worker(changed),
+            self._keep_running("server", self.server, changed=asyncio.Event()),
+            self._keep_running("worker", self.worker, changed=changed),
+        )
         try:
             async with asyncio.TaskGroup() as group:
                 loading = group.create_task(load)
@@ -86,17 +96,33 @@ class DevProcesses:
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None
 
-    async def _keep_running(self, name: str, process: ChildProcess) -> None:
+    async def _reload_worker(self, changed: asyncio.Event) -> None:
+        """Ends the worker after each change of files. `_keep_running` starts the next one."""
+        if self.file_changes is None:
+            return
+        async for files in self.file_changes:
+            if not self.worker.is_stopping:
+                self.say(f"{files} changed; restarting the worker")
+                changed.set()
+                await self.worker.end_current_run(timeout_s=self.drain_s + WORKER_EXIT_TIMEOUT_S)
+
+    async def _keep_running(self, name: str, process: ChildProcess, *, changed: asyncio.Event) -> None:
         """Restarts the process until it is to stop. Raises CommandFailed if a restart cannot help."""
         while not process.is_stopping:
+            changed.clear()
             end = await process.run_once()
-            if process.is_stopping:
-                return
+            if changed.is_set() or process.is_stopping:
+                continue
+            if end.status == ExitCode.TASKS and self.file_changes is not None:
+                self.say(f"the {name} cannot start: fix the error above and save the file")
+                await changed.wait()
+                continue
             if end.status in PERMANENT_ERRORS:
                 raise CommandFailed(f"the {name} cannot start: see the error above", ExitCode(end.status))
             delay_s = process.restart_delay_s(end)
             self.say(f"{name} {end.description}; restarting it in {delay_s:.1f} s")
-            await asyncio.sleep(delay_s)
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), delay_s)
 
     async def _stop(self, requests: StopRequests) -> None:
         """Stops both in order, or kills them if that is requested meanwhile."""

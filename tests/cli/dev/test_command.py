@@ -213,6 +213,28 @@ def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     assert "stopping at once" in running.output()
 
 
+def test_reload_survives_a_syntax_error_and_runs_an_interrupted_job_with_the_new_code(development: Development) -> None:
+    shop = development.folder / "shop.py"
+    header = "import asyncio\nfrom leaseforge import task\n\n@task\nasync def charge(ctx):\n    "
+    shop.write_text(header + "await asyncio.sleep(600)")
+    running = development.start("shop", "--reload")
+    with development.store() as store:
+        job_id = store.run(enqueue_job(new_job("charge"))).id
+        eventually_sync(lambda: store.run(get_job(job_id)).state is JobState.RUNNING, within_s=60)
+
+        shop.write_text(header + "return (")
+        running.wait_for_output("fix the error above and save the file", within_s=60)
+        (development.folder / "notes.txt").touch()
+        shop.write_text(header + "return 42")
+
+        eventually_sync(lambda: store.run(get_job(job_id)).state is JobState.COMPLETED, within_s=60)
+        job = store.run(get_job(job_id))
+    assert (job.result, job.failures, job.recoveries) == (b"42", 0, 0)
+    running.signal(signal.SIGINT)
+    assert running.wait(within_s=60) == ExitCode.OK
+    assert set(re.findall(r"leaseforge: (.*); restarting", running.output())) == {"shop.py changed"}
+
+
 def test_tasks_that_cannot_be_loaded_end_everything_with_one_clear_line(development: Development) -> None:
     failed = development.start("nowhere", wait_for="")
 

@@ -89,6 +89,7 @@ class ChildProcess:
         self._on_started = on_started
         self._delays = restart_delays()
         self._process: asyncio.subprocess.Process | None = None
+        self._ending: asyncio.subprocess.Process | None = None
         self._last_signal: signal.Signals | None = None
 
     @property
@@ -151,14 +152,22 @@ class ChildProcess:
 
     async def stop(self, *, timeout_s: float) -> bool:
         """Drains the process and waits for its exit. Returns False if it was killed after the timeout."""
-        self.drain()
-        if self._process is None:
+        self._last_signal = signal.SIGTERM
+        return await self.end_current_run(timeout_s=timeout_s)
+
+    async def end_current_run(self, *, timeout_s: float) -> bool:
+        """Like `stop`, but the process may be started again."""
+        process = self._process
+        if process is None:
             return True
+        if process is not self._ending:  # a second signal would cut its drain short
+            self._ending = process
+            signal_child(process, signal.SIGTERM)
         try:
-            await asyncio.wait_for(self._process.wait(), timeout_s)
+            await asyncio.wait_for(process.wait(), timeout_s)
         except TimeoutError:
-            self.kill()
-            await self._process.wait()
+            signal_child(process, signal.SIGKILL)
+            await process.wait()
             return False
         return True
 

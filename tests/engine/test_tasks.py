@@ -108,7 +108,7 @@ def test_signatures_that_cannot_be_called_are_refused() -> None:
 
     for function in (none, three, keyword, stars):
         with pytest.raises(TaskError, match=rf"task '{function.__name__}' must take \(ctx\) or \(ctx, payload\)"):
-            task(function)
+            task(function)  # type: ignore[arg-type]
 
 
 def test_signatures_with_defaults_are_fine() -> None:

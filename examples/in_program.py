@@ -4,9 +4,8 @@ import os
 import time
 from collections.abc import Sequence
 
-from leaseforge import Client, Context, JobState, task
+from leaseforge import Client, Context, JobState, Worker, task
 from leaseforge.observability.logging import configure_logging
-from leaseforge_worker.worker import Worker
 
 URL = os.environ.get("LEASEFORGE_REDIS_URL", "redis://127.0.0.1:6379/0")
 
@@ -19,7 +18,7 @@ def word_count(ctx: Context, text: str) -> int:
 
 def count_words(url: str, texts: Sequence[str]) -> list[int]:
     """Enqueues a job for each text and waits for the results."""
-    with Client(url) as client, Worker.of([word_count], redis_url=url, queues="words", concurrency=4):
+    with Client(url) as client, Worker([word_count], redis_url=url, queues="words", concurrency=4):
         ids = [client.enqueue("word_count", text, queue="words").id for text in texts]
         return [int(_result(client, job_id)) for job_id in ids]
     # Leaving the block stops the worker: it finishes running jobs and gives back the others.

@@ -1,12 +1,11 @@
 """Middleware that adds more fields to all log lines of a task: `leaseforge worker job_logs --queues default`.
 
-`job_lines` is at the top level of a task module, so it applies to all tasks of the worker. To use it with your own
-tasks, load both modules: `leaseforge worker mytasks job_logs`.
+The App applies it to all tasks of the worker. For your own tasks: `leaseforge worker mytasks --app job_logs`.
 """
 
 import structlog
 
-from leaseforge import Context, Middleware, task
+from leaseforge import App, Context, Middleware, task
 
 log = structlog.get_logger()
 
@@ -20,6 +19,7 @@ class JobLines(Middleware):
 
 
 job_lines = JobLines()
+app = App(middleware=[job_lines])
 
 
 @task

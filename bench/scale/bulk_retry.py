@@ -21,7 +21,7 @@ from bench.harness.measuring import SlowLog, percentile
 from bench.harness.server import Bench
 from bench.scale.population import Population, job_id
 from bench.scale.requests import api_client
-from leaseforge import Context, Registry, task
+from leaseforge import Context, task
 from leaseforge.store.keys import queue_key
 from tests.support.leaseforge_processes import ServerProcess, start_worker
 from tests.support.processes import StartProcess
@@ -46,7 +46,7 @@ async def breaks(ctx: Context, payload: object) -> None:
     raise ValueError("broke again")
 
 
-registry = Registry([breaks, *(task(name=name)(wait) for name in ("rare", *(f"type-{n}" for n in range(40))))])
+tasks = [breaks, *(task(name=name)(wait) for name in ("rare", *(f"type-{n}" for n in range(40))))]
 
 
 def population(jobs: int) -> Population:
@@ -92,7 +92,7 @@ class BulkRetry:
         self._headers = self._server.login()
         [self._queue] = population(jobs).names()
         for _ in range(2):
-            start_worker(start, bench.url, "bench.scale.bulk_retry:registry", "--queues", self._queue)
+            start_worker(start, bench.url, "bench.scale.bulk_retry:tasks", "--queues", self._queue)
 
     def run(self, *, before_s: float = 20.0) -> Sequence[Row]:
         """Measures the clients alone, then during a retry, then a retry whose server is killed."""

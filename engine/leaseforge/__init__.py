@@ -7,6 +7,7 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from leaseforge.app import App
     from leaseforge.client import AsyncClient, Client
     from leaseforge.context import Context
     from leaseforge.errors import (
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
         JobNotFound,
         JournalFull,
         LeaseforgeError,
+        LifespanFailed,
         PayloadTooLarge,
         QueueNotFound,
         StoreError,
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
         StoreUnavailable,
         StoreUnsuitable,
         TooManyFollowUps,
+        WorkerStuck,
     )
     from leaseforge.job_options import named_job
     from leaseforge.jobs import (
@@ -41,12 +44,13 @@ if TYPE_CHECKING:
     )
     from leaseforge.middleware import Middleware
     from leaseforge.queries.queues import QueueInfo
-    from leaseforge.registry import Registry
     from leaseforge.retry_policy import Retry
     from leaseforge.tasks import PermanentFailure, Task, TaskError, task
     from leaseforge.validation import new_job
+    from leaseforge_worker.program import Worker
 
 __all__ = [
+    "App",
     "AsyncClient",
     "AttemptEnded",
     "Backoff",
@@ -64,6 +68,7 @@ __all__ = [
     "JobState",
     "JournalFull",
     "LeaseforgeError",
+    "LifespanFailed",
     "Middleware",
     "NewJob",
     "Options",
@@ -71,7 +76,6 @@ __all__ = [
     "PermanentFailure",
     "QueueInfo",
     "QueueNotFound",
-    "Registry",
     "ResultCode",
     "Retry",
     "Seconds",
@@ -82,12 +86,15 @@ __all__ = [
     "Task",
     "TaskError",
     "TooManyFollowUps",
+    "Worker",
+    "WorkerStuck",
     "named_job",
     "new_job",
     "task",
 ]
 
 _MODULES = {
+    "App": "leaseforge.app",
     "AsyncClient": "leaseforge.client",
     "AttemptEnded": "leaseforge.errors",
     "Backoff": "leaseforge.jobs",
@@ -105,6 +112,7 @@ _MODULES = {
     "JobState": "leaseforge.jobs",
     "JournalFull": "leaseforge.errors",
     "LeaseforgeError": "leaseforge.errors",
+    "LifespanFailed": "leaseforge.errors",
     "Middleware": "leaseforge.middleware",
     "NewJob": "leaseforge.jobs",
     "Options": "leaseforge.jobs",
@@ -112,7 +120,6 @@ _MODULES = {
     "PermanentFailure": "leaseforge.tasks",
     "QueueInfo": "leaseforge.queries.queues",
     "QueueNotFound": "leaseforge.errors",
-    "Registry": "leaseforge.registry",
     "ResultCode": "leaseforge.jobs",
     "Retry": "leaseforge.retry_policy",
     "Seconds": "leaseforge.jobs",
@@ -123,6 +130,8 @@ _MODULES = {
     "Task": "leaseforge.tasks",
     "TaskError": "leaseforge.tasks",
     "TooManyFollowUps": "leaseforge.errors",
+    "Worker": "leaseforge_worker.program",
+    "WorkerStuck": "leaseforge.errors",
     "named_job": "leaseforge.job_options",
     "new_job": "leaseforge.validation",
     "task": "leaseforge.tasks",

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, Protocol, Unpack, overload
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
@@ -11,6 +11,16 @@ from leaseforge.observability import tracing
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.tasks import AnyTask, Payload, Result, Task, build_job
 from leaseforge.transitions.claim import Claim
+
+if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
+    import typing_extensions
+
+    State = typing_extensions.TypeVar("State", default=Any)
+else:
+    State = TypeVar("State")
+
+NO_STATE: Final[Any] = object()
+"""The state of a worker without a lifespan."""
 
 
 class RunState(Protocol):
@@ -63,20 +73,31 @@ class JobFacts:
     options: Options
 
 
-class Context:
+class Context(Generic[State]):
     """The running attempt of a job: the first argument of every task.
 
     Use it from any thread. No method waits for Redis, so that `def` and `async def` tasks call it the same way.
     """
 
-    __slots__ = ("_claimed", "_state")
+    __slots__ = ("_claimed", "_run", "_state")
 
-    def __init__(self, claimed: Claim, state: RunState) -> None:
+    def __init__(self, claimed: Claim, run: RunState, state: State = NO_STATE) -> None:
         self._claimed = claimed
+        self._run = run
         self._state = state
 
     def __repr__(self) -> str:
         return f"<Context job={self.job_id} attempt={self.attempt}>"
+
+    @property
+    def state(self) -> State:
+        """The value that the lifespan of the `App` yielded. Write `ctx: Context[YourType]` to declare its type."""
+        if self._state is NO_STATE:
+            raise AttributeError(
+                "ctx.state needs App(lifespan=...): import the App in a task module, or pass it with --app or "
+                "Worker(app=...). In a test, use run_task(..., state=...)"
+            )
+        return self._state
 
     @property
     def job_id(self) -> str:
@@ -128,12 +149,12 @@ class Context:
 
         `async def` tasks are interrupted. A thread cannot be interrupted, so a long `def` task must check this.
         """
-        return self._state.cancelled
+        return self._run.cancelled
 
     @property
     def lease_at_risk(self) -> bool:
         """True while the lease could not be renewed in time. Another worker may already run this job."""
-        return self._state.lease_at_risk
+        return self._run.lease_at_risk
 
     @overload
     def enqueue(
@@ -164,7 +185,7 @@ class Context:
         if traceparent is None:
             traceparent, tracestate = tracing.current_span() or (self._claimed.traceparent, self._claimed.tracestate)
         # Without the task, because a child process sends its jobs to the worker as data.
-        self._state.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
+        self._run.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
         return JobRef(job.id, job.queue, created=True, task=job.task)
 
     def progress(self, percent: float, note: str = "") -> None:
@@ -177,7 +198,7 @@ class Context:
             raise BadInput([FieldProblem("percent", "must be a number from 0 to 100")])
         if not isinstance(note, str):
             raise BadInput([FieldProblem("note", "must be a string")])
-        self._state.report_progress(int(percent), redact_and_cut(note, limits.MAX_PROGRESS_NOTE_BYTES))
+        self._run.report_progress(int(percent), redact_and_cut(note, limits.MAX_PROGRESS_NOTE_BYTES))
 
     def log(self, text: str) -> None:
         """Adds a line of at most 1 KiB to the job's log. The console shows it within about a second.
@@ -187,7 +208,7 @@ class Context:
         """
         if not isinstance(text, str):
             raise BadInput([FieldProblem("text", "must be a string")])
-        self._state.add_log_line(redact_and_cut(text, limits.MAX_LOG_LINE_BYTES))
+        self._run.add_log_line(redact_and_cut(text, limits.MAX_LOG_LINE_BYTES))
 
 
 def _to_datetime(ms: int) -> datetime:

@@ -201,3 +201,11 @@ class ScriptFault(StoreError):
 
 class WrongKeyType(ScriptFault):
     """Another program has written one of our keys with another type. The message names the key."""
+
+
+class LifespanFailed(LeaseforgeError):
+    """The worker ended because the lifespan of its App raised an exception, which is in `__cause__`."""
+
+
+class WorkerStuck(LeaseforgeError):
+    """The worker ended because handlers that do not stop hold all of its slots."""

@@ -2,7 +2,7 @@
 
 import importlib
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from types import ModuleType
@@ -11,7 +11,6 @@ from typing import Any
 import msgspec
 
 from leaseforge.limits import MAX_CPU_S, MAX_MEMORY_MB
-from leaseforge.middleware import Middleware
 
 _MAIN = "__main__"
 
@@ -38,7 +37,8 @@ def find_import_path(value: object, *, modules: Iterable[str] = (), attribute: s
             return ImportPath(module, attribute)
     for module in (*preferred, *list(sys.modules)):
         loaded = sys.modules.get(module)
-        if module == _MAIN or not isinstance(loaded, ModuleType):
+        # multiprocessing lists the main program under a second name.
+        if loaded is sys.modules.get(_MAIN) or not isinstance(loaded, ModuleType):
             continue
         for name, candidate in list(vars(loaded).items()):
             if candidate is value:
@@ -87,21 +87,19 @@ class Isolation:
 class TaskReference(msgspec.Struct, frozen=True):
     """The module and name from which a child process imports a task.
 
-    `task` is the task or its undecorated function. `around` is the middleware of the worker around the task.
+    `task` is the task or its undecorated function. `app` is the App of the worker, if it has one.
     """
 
     name: str
     task: ImportPath
-    around: tuple[ImportPath, ...]
+    app: ImportPath | None
 
 
 class TaskNotImportable(Exception):
-    """A child process cannot import a task or its middleware. The message says why."""
+    """A child process cannot import a task or its App. The message says why."""
 
 
-def task_reference(
-    name: str, task: object, function: Callable[..., Any], around: Sequence[Middleware]
-) -> TaskReference:
+def task_reference(name: str, task: object, function: Callable[..., Any], app: object | None) -> TaskReference:
     """Returns where a child process imports a task from. Raises TaskNotImportable.
 
     If only the function of a task is importable, the child process creates the task again. That works only for a task
@@ -116,13 +114,12 @@ def task_reference(
         task_path = find_import_path(function, modules=(module,), attribute=qualname)
     if task_path is None:
         raise TaskNotImportable(_explain_not_importable(module, qualname))
-    middleware_paths = []
-    for middleware in around:
-        path = find_import_path(middleware, modules=(module, type(middleware).__module__))
-        if path is None:
-            raise TaskNotImportable(f"assign its middleware {type(middleware).__name__} to a variable of a module")
-        middleware_paths.append(path)
-    return TaskReference(name, task_path, tuple(middleware_paths))
+    if app is None:
+        return TaskReference(name, task_path, None)
+    app_path = find_import_path(app, modules=(module,))
+    if app_path is None:
+        raise TaskNotImportable("assign the App to a variable at the top level of a module, not of the main program")
+    return TaskReference(name, task_path, app_path)
 
 
 def _explain_not_importable(module: str, qualname: str) -> str:

@@ -28,10 +28,7 @@ class Middleware:
             def after(self, ctx, result):
                 ctx.log(f"{ctx.job.type} completed")
 
-        timing = Timing()
-
-    A worker applies each instance at the top level of a task module to all its tasks, in order of definition. To apply
-    it to one task only, write `@task(middleware=[timing])`. In a program, use `Registry(tasks, middleware=[...])`.
+    `App(middleware=[Timing()])` applies it to all tasks of a worker, `@task(middleware=[Timing()])` to one task.
 
     Hooks run in the same thread or event loop as the task, within its timeout. `async def` hooks need `async def`
     tasks. One instance handles many attempts at the same time, so do not store data of an attempt in it.

@@ -3,24 +3,24 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from leaseforge.app import App
 from leaseforge.isolation import TaskNotImportable, TaskReference, task_reference
-from leaseforge.middleware import Handler, Middleware, async_hooks, wrap_handler
-from leaseforge.tasks import AnyTask, TaskError, check_middleware
+from leaseforge.middleware import Handler, async_hooks, wrap_handler
+from leaseforge.tasks import AnyTask, TaskError
 
 
 class Registry:
-    """The tasks of a worker by name, and the middleware around all of them, outermost first."""
+    """The tasks of a worker by name, and its App."""
 
-    def __init__(self, tasks: Iterable[AnyTask] = (), *, middleware: Iterable[Middleware] = ()) -> None:
-        self.middleware: Final = check_middleware("registry", middleware)
+    def __init__(self, tasks: Iterable[AnyTask] = (), *, app: App | None = None) -> None:
+        self.app: Final[App] = app or App()
         self._tasks: dict[str, AnyTask] = {}
-        self._outer_middleware: dict[str, tuple[Middleware, ...]] = {}
         self._handlers: dict[str, Handler] = {}
         for task in tasks:
             self.add(task)
 
-    def add(self, task: AnyTask, *, middleware: Iterable[Middleware] = ()) -> None:
-        """Adds a task. `middleware` runs inside the registry's middleware and outside the task's own.
+    def add(self, task: AnyTask, *, with_app_middleware: bool = True) -> None:
+        """Adds a task. The middleware of the App runs outside the task's own.
 
         Adding the same task again has no effect. Middleware that is given twice runs once, in its first position.
         Raises TaskError if another task has the name, if the payload annotation cannot be resolved, or if a `def` task
@@ -31,7 +31,7 @@ class Registry:
             return
         if existing is not None:
             raise TaskError(f"two tasks are named '{task.name}': {existing.source} and {task.source}")
-        outer = (*self.middleware, *check_middleware(f"task '{task.name}'", middleware))
+        outer = self.app.middleware if with_app_middleware else ()
         # Compared by identity, because a user's class may define __eq__ or have no hash.
         layers = list({id(layer): layer for layer in (*outer, *task.middleware)}.values())
         hooks = [hook for layer in layers for hook in async_hooks(layer)]
@@ -41,7 +41,6 @@ class Registry:
         self._handlers[task.name] = wrap_handler(
             task.function, takes_payload=task.takes_payload, is_async=task.is_async, middleware=layers
         )
-        self._outer_middleware[task.name] = outer
         self._tasks[task.name] = task
 
     def get(self, name: str) -> AnyTask | None:
@@ -55,18 +54,15 @@ class Registry:
         """
         return self._handlers[name]
 
-    def middleware_of(self, name: str) -> tuple[Middleware, ...]:
-        """Returns the middleware around this task, without the task's own. Raises KeyError for an unknown type."""
-        return self._outer_middleware[name]
-
     def task_references(self) -> tuple[TaskReference, ...]:
         """Returns where child processes import the isolated tasks from. Raises TaskError if one is not importable."""
+        app = self.app if self.app.lifespan or self.app.middleware else None
         references = []
         for task in self:
             if task.isolation is None:
                 continue
             try:
-                references.append(task_reference(task.name, task, task.function, self._outer_middleware[task.name]))
+                references.append(task_reference(task.name, task, task.function, app))
             except TaskNotImportable as error:
                 raise TaskError(f"task '{task.name}' cannot run in a child process: {error}") from None
         return tuple(references)

@@ -86,7 +86,7 @@ def test_python_examples_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, re
     monkeypatch.syspath_prepend(tmp_path)
     try:
         loaded = load_tasks(["mytasks"], folder=tmp_path)
-        assert [type(one).__name__ for one in loaded.middleware_of("send_email")] == ["Announced"]
+        assert [type(one).__name__ for one in loaded.app.middleware] == ["Announced"]
         prime = loaded.get("largest_prime_below")
         assert prime is not None
         assert prime.isolation == Isolation(memory_mb=512, cpu_s=60)

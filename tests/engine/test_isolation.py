@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge import Middleware
+from leaseforge import App, Middleware
 from leaseforge.isolation import ImportPath, Isolation, TaskReference, find_import_path, import_object
 from leaseforge.limits import MAX_CPU_S, MAX_MEMORY_MB
 from leaseforge.registry import Registry
@@ -21,6 +21,7 @@ class Noted(Middleware):
 
 
 noted = Noted()
+app = App(middleware=[Noted()])
 
 
 def plain(ctx: Any) -> str:
@@ -78,7 +79,7 @@ def test_limits_that_make_no_sense_are_refused(options: dict[str, Any], word: st
 def test_a_task_is_found_where_it_is_written(one: Any, attribute: str) -> None:
     [found] = Registry([one]).task_references()
 
-    assert found == TaskReference(one.name, ImportPath(HERE, attribute), ())
+    assert found == TaskReference(one.name, ImportPath(HERE, attribute), None)
     assert import_object(found.task) is one
 
 
@@ -91,15 +92,15 @@ def test_a_task_is_found_where_it_is_kept() -> None:
 def test_a_task_made_of_an_importable_function_is_found_by_that() -> None:
     [found] = Registry([task(name="made", isolate=True)(plain)]).task_references()
 
-    assert found == TaskReference("made", ImportPath(HERE, "plain"), ())
+    assert found == TaskReference("made", ImportPath(HERE, "plain"), None)
 
 
-def test_what_surrounds_a_task_is_found_too_but_not_its_own() -> None:
-    [found] = Registry([top], middleware=[noted]).task_references()
+def test_the_app_is_found_if_there_is_one() -> None:
+    [found] = Registry([top], app=app).task_references()
     [own] = Registry([renamed]).task_references()
 
-    assert found.around == (ImportPath(HERE, "noted"),)
-    assert own.around == ()
+    assert found.app == ImportPath(HERE, "app")
+    assert own.app is None
 
 
 def test_tasks_that_share_the_workers_process_need_no_place() -> None:
@@ -120,6 +121,7 @@ def test_the_started_program_is_no_place(monkeypatch: pytest.MonkeyPatch) -> Non
     value = object()
     vars(main)["value"] = value
     monkeypatch.setitem(sys.modules, "__main__", main)
+    monkeypatch.setitem(sys.modules, "__mp_main__", main)
 
     assert find_import_path(value, modules=("__main__",), attribute="value") is None
 

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 import structlog
 
-from leaseforge import Context, Middleware, Registry, task
+from leaseforge import App, Context, Middleware, task
+from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, TaskError
 from tests.worker.builders import Clock, claimed, held
 
@@ -89,7 +90,7 @@ async def test_hooks_surround_the_handler_the_registrys_outside_the_tasks_own(ki
     notes: Notes = []
     made = noting(kind)
     one = task(middleware=[made(notes, "c")])(handler_of(kind, notes))
-    registry = Registry([one], middleware=[made(notes, "a"), made(notes, "b")])
+    registry = Registry([one], app=App(middleware=[made(notes, "a"), made(notes, "b")]))
 
     assert await call(registry, one) == "result"
     assert notes == [
@@ -103,7 +104,7 @@ async def test_an_error_goes_outwards_and_stays_what_it_was(kind: str) -> None:
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes, fails=True))
-    registry = Registry([one], middleware=[made(notes, "a"), made(notes, "b")])
+    registry = Registry([one], app=App(middleware=[made(notes, "a"), made(notes, "b")]))
 
     with pytest.raises(ValueError, match="handler failed"):
         await call(registry, one)
@@ -115,7 +116,9 @@ async def test_a_before_that_raises_keeps_the_handler_from_running(kind: str) ->
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes))
-    registry = Registry([one], middleware=[made(notes, "a"), made(notes, "b", fails="before"), made(notes, "c")])
+    registry = Registry(
+        [one], app=App(middleware=[made(notes, "a"), made(notes, "b", fails="before"), made(notes, "c")])
+    )
 
     with pytest.raises(LookupError, match=r"b\.before failed"):
         await call(registry, one)
@@ -127,7 +130,9 @@ async def test_an_after_that_raises_fails_the_attempt_and_each_is_told_the_end_o
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes))
-    registry = Registry([one], middleware=[made(notes, "a"), made(notes, "b", fails="after"), made(notes, "c")])
+    registry = Registry(
+        [one], app=App(middleware=[made(notes, "a"), made(notes, "b", fails="after"), made(notes, "c")])
+    )
 
     with pytest.raises(LookupError, match=r"b\.after failed"):
         await call(registry, one)
@@ -139,7 +144,7 @@ async def test_an_error_hook_that_raises_is_logged_and_hides_nothing(kind: str) 
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes, fails=True))
-    registry = Registry([one], middleware=[made(notes, "a"), made(notes, "b", fails="error")])
+    registry = Registry([one], app=App(middleware=[made(notes, "a"), made(notes, "b", fails="error")]))
 
     with structlog.testing.capture_logs() as logs, pytest.raises(ValueError, match="handler failed"):
         await call(registry, one)
@@ -195,7 +200,7 @@ async def test_one_middleware_given_twice_surrounds_once() -> None:
     both = Noting(notes, "both")
     one = task(middleware=[both])(handler_of("def", notes))
 
-    await call(Registry([one], middleware=[both]), one)
+    await call(Registry([one], app=App(middleware=[both])), one)
 
     assert notes == ["both.before", "handler payload", "both.after"]
 
@@ -205,7 +210,7 @@ def test_async_hooks_around_a_plain_function_are_refused_when_it_is_registered()
     def plain(ctx: Context) -> None: ...
 
     with pytest.raises(TaskError, match=r"task 'plain' is a `def`.*AsyncNoting\.before, AsyncNoting\.after"):
-        Registry([plain], middleware=[AsyncNoting([], "a")])
+        Registry([plain], app=App(middleware=[AsyncNoting([], "a")]))
 
 
 async def test_a_hook_that_hides_a_coroutine_fails_the_attempt_of_a_plain_function() -> None:
@@ -223,7 +228,7 @@ async def test_a_hook_that_hides_a_coroutine_fails_the_attempt_of_a_plain_functi
 @pytest.mark.parametrize("given", [Noting, "text", lambda: None])
 def test_what_is_no_instance_of_middleware_is_refused(given: Any) -> None:
     with pytest.raises(TaskError, match="middleware takes instances of Middleware"):
-        Registry([], middleware=[given])
+        Registry([], app=App(middleware=[given]))
     with pytest.raises(TaskError, match="task 'plain': middleware takes instances"):
 
         @task(middleware=[given])

@@ -32,4 +32,4 @@ def test_a_handlers_lines_name_queue_and_attempt() -> None:
 def test_it_surrounds_every_task_of_the_worker() -> None:
     registry = load_tasks(["examples.fan_out", "examples.job_logs"], folder=Path(__file__).parents[2])
 
-    assert {registry.middleware_of(name) for name in registry.names()} == {(job_lines,)}
+    assert registry.app.middleware == (job_lines,)

@@ -6,9 +6,8 @@ from typing import Any
 import pytest
 
 from examples.mails import NotSent, send_mail
-from leaseforge import Client, JobState
+from leaseforge import Client, JobState, Worker
 from leaseforge.testing import run_task
-from leaseforge_worker.worker import Worker
 from tests.examples.smtp_server import MailServer
 from tests.support import eventually_sync, free_port
 
@@ -92,7 +91,7 @@ def test_what_is_no_mail_is_refused_for_good_and_never_sent(
 
 
 def test_a_worker_sends_it(smtp: MailServer, redis_url: str) -> None:
-    with Client(redis_url) as client, Worker.of([send_mail], redis_url=redis_url, queues="mail"):
+    with Client(redis_url) as client, Worker([send_mail], redis_url=redis_url, queues="mail"):
         job_id = client.enqueue("send_mail", MAIL, queue="mail").id
         eventually_sync(lambda: client.job(job_id).state is JobState.COMPLETED)
 

@@ -8,8 +8,9 @@ import os
 import sys
 from unittest.mock import patch
 
-from leaseforge import Context, Registry, task
+from leaseforge import Context, task
 from leaseforge.config import read_settings
+from leaseforge.registry import Registry
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.main import run_worker
 from leaseforge_worker.settings import WorkerSettings

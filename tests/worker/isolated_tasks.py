@@ -268,7 +268,7 @@ class Marks(Middleware):
         ctx.log(f"{self.name} {os.getpid()}")
 
 
-outer, own = Marks("outer"), Marks("own")
+own = Marks("own")
 
 
 @task(isolate=True, middleware=[own])

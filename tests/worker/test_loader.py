@@ -38,8 +38,8 @@ def test_a_modules_tasks_are_found(write: Write, tmp_path: Path) -> None:
     assert load_tasks(["author_good"], folder=tmp_path).names() == ("b.two", "send")
 
 
-def test_one_task_or_a_registry_may_be_named(write: Write, tmp_path: Path) -> None:
-    write("author_named.py", GOOD + "from leaseforge import Registry\nsome = Registry([two])\n")
+def test_one_task_or_a_list_may_be_named(write: Write, tmp_path: Path) -> None:
+    write("author_named.py", GOOD + "some = [two]\n")
 
     assert load_tasks(["author_named:send"], folder=tmp_path).names() == ("send",)
     assert load_tasks(["author_named:some"], folder=tmp_path).names() == ("b.two",)
@@ -121,7 +121,7 @@ def test_two_modules_with_tasks_of_one_name_are_refused(write: Write, tmp_path: 
 
 
 HOOKS = (
-    "from leaseforge import Middleware\n"
+    "from leaseforge import App, Middleware\n"
     "class Hooks(Middleware):\n"
     "    def __init__(self, name): self.name = name\n"
     "    def before(self, ctx): ctx.append(self.name)\n"
@@ -135,42 +135,51 @@ def around(registry: Registry, name: str) -> list[str]:
     return seen
 
 
-def test_a_modules_middleware_surrounds_every_task_of_the_worker(write: Write, tmp_path: Path) -> None:
-    write("author_hooks.py", HOOKS + "outer = Hooks('outer')\ninner = Hooks('inner')\n")
-    write("author_tasks.py", "from leaseforge import task\nfrom author_hooks import outer\n@task\ndef t(ctx): ...\n")
+@pytest.mark.parametrize(
+    ("imported", "targets", "app", "hooks"),
+    [
+        ("app", ["author_tasks"], None, ["outer", "inner"]),
+        ("app", ["author_tasks:t"], "author_hooks:app", ["outer", "inner"]),
+        ("unused", ["author_tasks"], "author_hooks:app", ["outer", "inner"]),
+        ("unused", ["author_tasks"], "author_hooks", ["outer", "inner"]),
+        ("unused", ["author_tasks", "author_hooks"], None, ["outer", "inner"]),
+        ("unused", ["author_tasks"], None, []),
+    ],
+)
+def test_only_the_middleware_of_the_app_applies(
+    write: Write, tmp_path: Path, imported: str, targets: list[str], app: str | None, hooks: list[str]
+) -> None:
+    write("author_hooks.py", HOOKS + "unused = Hooks('x')\napp = App(middleware=[Hooks('outer'), Hooks('inner')])\n")
+    write("author_tasks.py", GOOD + f"from author_hooks import {imported}\n@task\ndef t(ctx): ...\n")
 
-    registry = load_tasks(["author_hooks", "author_tasks"], folder=tmp_path)
-
-    assert around(registry, "t") == ["outer", "inner"]
-
-
-def test_middleware_that_a_task_or_registry_names_is_theirs_alone(write: Write, tmp_path: Path) -> None:
-    source = HOOKS + (
-        "from leaseforge import Registry, task\n"
-        "every, own, shared = Hooks('every'), Hooks('own'), Hooks('shared')\n"
-        "@task(middleware=[own])\n"
-        "def one(ctx): ...\n"
-        "@task\n"
-        "def two(ctx): ...\n"
-        "some = Registry([two], middleware=[shared])\n"
-    )
-    write("author_own.py", source)
-
-    registry = load_tasks(["author_own:one", "author_own:some"], folder=tmp_path)
-
-    assert around(registry, "one") == ["every", "own"]
-    assert around(registry, "two") == ["every", "shared"]
+    assert around(load_tasks(targets, app=app, folder=tmp_path), "t") == hooks
 
 
-def test_middleware_alone_runs_no_jobs(write: Write, tmp_path: Path) -> None:
-    write("author_hooks.py", HOOKS + "outer = Hooks('outer')\n")
+@pytest.mark.parametrize(
+    ("targets", "app", "message"),
+    [
+        (["author_a"], None, "no tasks in author_a"),
+        (["author_a", "author_b"], None, "one App, but found author_a:app and author_b:app"),
+        (["author_b"], "author_a:app", "one App, but found author_a:app and author_b:app"),
+        (["author_b"], "author_b:send", "is not a leaseforge.App"),
+        (["author_b"], "json", "is not a leaseforge.App"),
+        (["author_b:app"], None, "write only 'author_b'"),
+    ],
+)
+def test_a_wrong_app_is_refused(
+    write: Write, tmp_path: Path, targets: list[str], app: str | None, message: str
+) -> None:
+    write("author_a.py", HOOKS + "app = App()\n")
+    write("author_b.py", HOOKS + GOOD + "app = App()\n")
 
-    with pytest.raises(LoadError, match="no tasks in author_hooks: middleware alone runs no jobs"):
-        load_tasks(["author_hooks"], folder=tmp_path)
+    with pytest.raises(LoadError, match=message):
+        load_tasks(targets, app=app, folder=tmp_path)
 
 
 def test_middleware_that_a_task_cannot_wait_for_is_told_in_one_line(write: Write, tmp_path: Path) -> None:
-    write("author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\nouter = Hooks('outer')\n")
+    write(
+        "author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\napp = App(middleware=[Hooks('a')])\n"
+    )
     write("author_tasks.py", GOOD)
 
     with pytest.raises(LoadError, match=r"task 'b\.two' is a `def` task and cannot await Hooks\.after"):
@@ -178,12 +187,13 @@ def test_middleware_that_a_task_cannot_wait_for_is_told_in_one_line(write: Write
 
 
 def test_tasks_that_join_an_authors_later_are_left_alone(write: Write, tmp_path: Path) -> None:
-    write("author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\nouter = Hooks('outer')\n")
+    write(
+        "author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\napp = App(middleware=[Hooks('a')])\n"
+    )
     write("author_tasks.py", "from leaseforge import task\n@task\nasync def t(ctx): ...\n")
 
     registry = load_tasks(["author_hooks", "author_tasks"], folder=tmp_path)
     for one in DEMO:
-        registry.add(one)
+        registry.add(one, with_app_middleware=False)
 
-    assert [type(one).__name__ for one in registry.middleware_of("t")] == ["Hooks"]
-    assert registry.middleware_of("generate_pdf") == ()
+    assert [one.name for one in registry if registry.handler(one.name) is not one.function] == ["t"]

@@ -4,14 +4,16 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
 import structlog
 
-from leaseforge import Client, Context, JobState, Registry, task
-from leaseforge.errors import SettingsError, StoreUnavailable
+from leaseforge import Client, Context, JobState, Worker, task
+from leaseforge.errors import SettingsError, StoreUnavailable, WorkerStuck
 from leaseforge.observability.health_server import AddressInUse
+from leaseforge.registry import Registry
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks import TaskError
 from leaseforge.workers.payload_schemas import payload_schema_call
@@ -19,7 +21,7 @@ from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.running import attempt
 from leaseforge_worker.settings import WorkerSettings, program_settings
-from leaseforge_worker.worker import OK, Worker, WorkerStuck
+from leaseforge_worker.worker import OK, BaseWorker
 from tests.support import eventually_sync, free_port
 
 
@@ -42,7 +44,7 @@ def completed(client: Client, job_id: str) -> bytes | None:
 
 @pytest.mark.parametrize("queues", ["default", "*"])
 def test_a_started_worker_claims_and_leaves_in_order(client: Client, redis_url: str, queues: str) -> None:
-    with Worker.of([double], redis_url=redis_url, queues=queues) as worker:
+    with Worker([double], redis_url=redis_url, queues=queues) as worker:
         assert worker.is_claiming
         job_id = client.enqueue("double", 21).id
         assert eventually_sync(lambda: completed(client, job_id)) == b"42"
@@ -52,12 +54,12 @@ def test_a_started_worker_claims_and_leaves_in_order(client: Client, redis_url: 
 
 
 def test_a_worker_tells_what_its_payloads_look_like(client: Client, redis_url: str) -> None:
-    with Worker.of([double], redis_url=redis_url, queues="default"), connect_sync(redis_url) as store:
+    with Worker([double], redis_url=redis_url, queues="default"), connect_sync(redis_url) as store:
         assert eventually_sync(lambda: store.run(payload_schema_call("double")) or False) == b'{"type":"integer"}'
 
 
 def test_it_starts_and_stops_in_threads_that_are_not_the_main_one(client: Client, redis_url: str) -> None:
-    worker = Worker(WorkerSettings(redis_url=redis_url, metrics_address=None), Registry([double]))
+    worker = BaseWorker(WorkerSettings(redis_url=redis_url, metrics_address=None), Registry([double]))
     starter = threading.Thread(target=worker.start)
     starter.start()
     starter.join(20)
@@ -83,7 +85,7 @@ def test_stop_waits_until_what_runs_is_done(client: Client, redis_url: str) -> N
         release.wait(20)
         return "done"
 
-    worker = Worker.of([slow], redis_url=redis_url).start()
+    worker = Worker([slow], redis_url=redis_url).start()
     job_id = client.enqueue("slow").id
     assert begun.wait(10)
     worker.ask_to_stop()
@@ -95,13 +97,13 @@ def test_stop_waits_until_what_runs_is_done(client: Client, redis_url: str) -> N
 
 
 def test_start_raises_what_run_would_raise(redis_url: str) -> None:
-    nobody = Worker.of([double], redis_url=f"redis://127.0.0.1:{free_port()}/0")
+    nobody = Worker([double], redis_url=f"redis://127.0.0.1:{free_port()}/0")
     with pytest.raises(StoreUnavailable):
         nobody.start()
 
-    with Worker.of([double], redis_url=redis_url, metrics_address="127.0.0.1:0") as worker:
+    with Worker([double], redis_url=redis_url, metrics_address="127.0.0.1:0") as worker:
         assert worker.health_address is not None
-        busy = Worker.of([double], redis_url=redis_url, metrics_address="{}:{}".format(*worker.health_address))
+        busy = Worker([double], redis_url=redis_url, metrics_address="{}:{}".format(*worker.health_address))
         with pytest.raises(AddressInUse):
             busy.start()
 
@@ -113,7 +115,7 @@ def test_an_isolated_task_that_no_child_process_can_find_is_refused_at_once(redi
     with pytest.raises(
         TaskError, match="'inside' cannot run in a child process: it is a lambda or defined inside a function"
     ):
-        Worker.of([inside], redis_url=redis_url)
+        Worker([inside], redis_url=redis_url)
 
 
 class Crashing(BackgroundRunner):
@@ -146,7 +148,7 @@ def test_what_ended_a_worker_is_raised_to_everybody_who_stops_it() -> None:
 
 
 def test_a_worker_runs_once(redis_url: str) -> None:
-    worker = Worker.of([double], redis_url=redis_url)
+    worker = Worker([double], redis_url=redis_url)
     with worker, pytest.raises(RuntimeError, match="runs once"):
         worker.start()
     with pytest.raises(RuntimeError, match="runs once"):
@@ -154,7 +156,7 @@ def test_a_worker_runs_once(redis_url: str) -> None:
 
 
 def test_a_worker_that_never_started_has_nothing_to_wait_for(redis_url: str) -> None:
-    worker = Worker.of([double], redis_url=redis_url)
+    worker = Worker([double], redis_url=redis_url)
 
     assert (worker.stop(), worker.stop()) == (OK, OK)
 
@@ -166,7 +168,7 @@ def test_a_handler_on_the_workers_loop_is_told_that_it_cannot_wait_for_its_own_e
     async def quits(ctx: Context) -> None:
         worker.stop()
 
-    worker = Worker.of([quits], redis_url=redis_url).start()
+    worker = Worker([quits], redis_url=redis_url).start()
     job_id = client.enqueue("quits").id
     eventually_sync(lambda: client.job(job_id).state is JobState.DEAD)
 
@@ -189,7 +191,7 @@ def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.Event().wait()
 
-    worker = Worker.of([stubborn], redis_url=redis_url, drain_s=0).start()
+    worker = Worker([stubborn], redis_url=redis_url, drain=0).start()
     job_id = client.enqueue("stubborn").id
     assert begun.wait(10)
 
@@ -204,7 +206,7 @@ def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_
     def hangs(ctx: Context) -> None:
         release.wait(60)
 
-    worker = Worker.of([hangs], redis_url=redis_url, concurrency=1).start()
+    worker = Worker([hangs], redis_url=redis_url, concurrency=1).start()
     assert not worker.wait(timeout=0)
     job_id = client.enqueue("hangs").id
 
@@ -224,7 +226,10 @@ def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_
         ({"queues": ("a", "b")}, WorkerSettings(queues=QueueSelection(("a", "b")))),
         ({"queues": {"a": 3, "b": 1}}, WorkerSettings(queues=parse_queues("a=3,b=1"))),
         ({"queues": None, "concurrency": 3}, WorkerSettings(concurrency=3)),
-        ({"lease_s": 2.5, "metrics_address": "off"}, WorkerSettings(lease_s=2.5, metrics_address=None)),
+        (
+            {"lease_s": timedelta(seconds=2.5), "metrics_address": "off"},
+            WorkerSettings(lease_s=2.5, metrics_address=None),
+        ),
     ],
 )
 def test_a_programs_settings_are_read_by_the_rules_of_the_environment(
@@ -235,15 +240,66 @@ def test_a_programs_settings_are_read_by_the_rules_of_the_environment(
 
 def test_every_wrong_setting_is_told_at_once() -> None:
     with pytest.raises(SettingsError) as told:
-        Worker.of([double], redis_url="http://x", queues=("a", "a"), concurrency=0, lease_s=float("nan"))
+        Worker([double], redis_url="http://x", queues=("a", "a"), concurrency=0, lease=float("nan"))
 
-    assert [problem.field for problem in told.value.problems] == ["redis_url", "queues", "concurrency", "lease_s"]
+    assert [problem.field for problem in told.value.problems] == ["redis_url", "queues", "concurrency", "lease"]
 
 
 def test_log_lines_are_the_programs_business(redis_url: str) -> None:
     before = structlog.get_config()
 
-    with Worker.of([double], redis_url=redis_url):
+    with Worker([double], redis_url=redis_url):
         pass
 
     assert structlog.get_config() == before
+
+
+@task(queue="second")
+async def pong(ctx: Context, left: int) -> None:
+    ctx.enqueue("ping", left - 1, queue="first")
+
+
+@task(queue="first")
+async def ping(ctx: Context, left: int) -> None:
+    if left:
+        ctx.enqueue(pong, left)
+
+
+def test_run_until_idle_runs_follow_ups_in_all_queues_of_the_tasks(client: Client, redis_url: str) -> None:
+    with Worker([ping, pong], redis_url=redis_url) as worker:
+        for total in (6, 12):
+            client.enqueue("ping", 5, queue="first")
+            worker.run_until_idle()
+            assert client.queue("first").counts[JobState.COMPLETED] == total
+
+
+@pytest.mark.parametrize(
+    ("skip_delays", "states"),
+    [(False, [JobState.RETRYING, JobState.SCHEDULED]), (True, [JobState.DEAD, JobState.COMPLETED])],
+)
+def test_run_until_idle_skips_delays_on_request(
+    client: Client, redis_url: str, skip_delays: bool, states: list[JobState]
+) -> None:
+    @task(max_attempts=3, retry_delay=600)
+    async def fails(ctx: Context) -> None:
+        raise ValueError
+
+    jobs = client.enqueue_many([fails.job(), double.job(1, delay=600)])
+    worker = Worker([fails, double], redis_url=redis_url)
+
+    worker.run_until_idle(skip_delays=skip_delays)
+
+    assert [client.job(job.id).state for job in jobs] == states
+    assert worker.wait(timeout=0)
+
+
+def test_run_until_idle_names_busy_queues_but_not_paused_ones(client: Client, redis_url: str) -> None:
+    @task
+    async def endless(ctx: Context) -> None:
+        await asyncio.Event().wait()
+
+    client.enqueue_many([endless.job(), ping.job(0)])
+    client.pause("first")
+
+    with pytest.raises(TimeoutError, match=r"in: default$"):
+        Worker([endless, ping], redis_url=redis_url, drain=0).run_until_idle(timeout=0)

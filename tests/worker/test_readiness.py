@@ -15,7 +15,7 @@ from leaseforge.transitions.operator import pause_queue
 from leaseforge_worker import readiness
 from leaseforge_worker.claiming import wait
 from leaseforge_worker.loops import queue_discovery
-from leaseforge_worker.worker import Worker
+from leaseforge_worker.worker import BaseWorker
 from tests.support.proxy import Proxy
 from tests.support.servers import OwnServer
 from tests.support.waiting import eventually
@@ -41,7 +41,7 @@ def release() -> Iterator[threading.Event]:
     event.set()
 
 
-async def stays_ready(worker: Worker) -> None:
+async def stays_ready(worker: BaseWorker) -> None:
     """Looks for longer than a worker may be late."""
     end = time.monotonic() + 2 * LATE_S
     while time.monotonic() < end:
@@ -49,7 +49,7 @@ async def stays_ready(worker: Worker) -> None:
         await asyncio.sleep(0.02)
 
 
-async def settles_ready(worker: Worker) -> None:
+async def settles_ready(worker: BaseWorker) -> None:
     """Waits until it is ready for good: calls that were under way may still time out once the first part is back."""
     ready_since = time.monotonic()
 

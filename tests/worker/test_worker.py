@@ -14,7 +14,7 @@ import pytest
 
 from leaseforge.context import Context
 from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.errors import StoreUnavailable
+from leaseforge.errors import StoreUnavailable, WorkerStuck
 from leaseforge.jobs import JobState
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge.registry import Registry
@@ -27,7 +27,7 @@ from leaseforge.workers.queries import list_workers
 from leaseforge.workers.registration import command_worker
 from leaseforge_worker.demo.tasks import TASKS
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import Worker, WorkerStuck
+from leaseforge_worker.worker import BaseWorker
 from tests.support.waiting import eventually, free_port
 from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, running, the_job, the_worker, until
 
@@ -356,7 +356,7 @@ async def test_a_worker_leaves_the_list_although_a_part_failed_before_and_had_no
 
 
 async def test_quiet_resume_and_stop_reach_the_worker(store: Store, redis_url: str) -> None:
-    async def tell(worker: Worker, command: str) -> None:
+    async def tell(worker: BaseWorker, command: str) -> None:
         assert await store.run(command_worker(worker.run_id, command))
 
     async with a_worker(redis_url, *DEMO, lease_s=0.6) as worker:
@@ -373,13 +373,13 @@ async def test_quiet_resume_and_stop_reach_the_worker(store: Store, redis_url: s
 async def test_an_unstarted_worker_process_tells_why(redis_url: str) -> None:
     nobody = WorkerSettings(redis_url=f"redis://127.0.0.1:{free_port()}/0", metrics_address=None)
     with pytest.raises(StoreUnavailable):
-        await Worker(nobody, Registry()).run()
+        await BaseWorker(nobody, Registry()).run()
 
     async with a_worker(redis_url, metrics_address=("127.0.0.1", 0)) as worker:
         await eventually(lambda: worker.health_address)
         busy = WorkerSettings(redis_url=redis_url, metrics_address=worker.health_address)
         with pytest.raises(AddressInUse):
-            await Worker(busy, Registry()).run()
+            await BaseWorker(busy, Registry()).run()
 
 
 async def test_a_drain_finishes_what_runs_and_gives_back_the_rest_uncharged(store: Store, redis_url: str) -> None:
@@ -413,7 +413,7 @@ async def test_a_cancelled_run_gives_back_what_it_holds_at_once(store: Store, re
         await asyncio.Event().wait()
 
     [job_id] = await enqueue(store, new_job("long"))
-    worker = Worker(WorkerSettings(redis_url=redis_url, metrics_address=None), Registry([long]))
+    worker = BaseWorker(WorkerSettings(redis_url=redis_url, metrics_address=None), Registry([long]))
     run = asyncio.create_task(worker.run())
     await running(store, 1)
 
@@ -432,7 +432,7 @@ async def test_a_worker_whose_threads_are_all_stuck_drains_and_says_so(store: St
     def stuck(ctx: Context) -> None:
         release.wait(20)
 
-    worker = Worker(WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2), Registry([stuck]))
+    worker = BaseWorker(WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2), Registry([stuck]))
     run = asyncio.create_task(worker.run())
     await enqueue(store, *many("stuck", 2))
 

@@ -17,7 +17,7 @@ from leaseforge.workers.model import WorkerInfo
 from leaseforge.workers.queries import list_workers
 from leaseforge_worker.claiming.queue_order import parse_queues
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import Worker
+from leaseforge_worker.worker import BaseWorker
 from tests.support.waiting import eventually
 
 ENDED = (JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED)
@@ -26,10 +26,12 @@ T = TypeVar("T")
 
 
 @contextlib.asynccontextmanager
-async def a_worker(url: str, *tasks: AnyTask, queues: str = "default", **settings: Any) -> AsyncIterator[Worker]:
+async def a_worker(url: str, *tasks: AnyTask, queues: str = "default", **settings: Any) -> AsyncIterator[BaseWorker]:
     """A worker in this loop, drained at the end; what `run` answered or raised shows then."""
     defaults: dict[str, Any] = {"metrics_address": None, "lease_s": 2.0, "drain_s": 5.0, "backoff_base_s": 1.0}
-    worker = Worker(WorkerSettings(redis_url=url, queues=parse_queues(queues), **defaults | settings), Registry(tasks))
+    worker = BaseWorker(
+        WorkerSettings(redis_url=url, queues=parse_queues(queues), **defaults | settings), Registry(tasks)
+    )
     running = asyncio.create_task(worker.run())
     try:
         yield worker

@@ -15,8 +15,8 @@ class WorkerEventLoop:
         self._executor = ThreadPoolExecutor(thread_name_prefix="to_thread")
         self.loop.set_default_executor(self._executor)
 
-    def close(self) -> bool:
-        """Closes the loop. Returns False if a handler still runs although it was cancelled."""
+    def close(self) -> int:
+        """Closes the loop. Returns the number of coroutines that still run although they were cancelled."""
         left = asyncio.all_tasks(self.loop)
         for task in left:
             task.cancel()
@@ -26,7 +26,7 @@ class WorkerEventLoop:
         if not left:
             self.loop.run_until_complete(self.loop.shutdown_asyncgens())
         self.loop.close()
-        return not left
+        return len(left)
 
 
 def in_event_loop(function: Callable[..., None]) -> Callable[..., None]:

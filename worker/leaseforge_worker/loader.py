@@ -1,14 +1,16 @@
-"""Imports the modules of a program and collects their tasks and middleware."""
+"""Imports the modules of a program and collects their tasks and their App."""
 
 import importlib
 import sys
 import traceback
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
+from leaseforge.app import App
 from leaseforge.errors import LeaseforgeError
-from leaseforge.middleware import Middleware
 from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, Task, TaskError
 
@@ -17,41 +19,31 @@ class LoadError(LeaseforgeError):
     """The tasks cannot be loaded. The message names the module or task and the reason."""
 
 
-def load_tasks(targets: Sequence[str], *, folder: Path | None = None) -> Registry:
-    """Imports each target and returns its tasks. Raises LoadError.
+def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path | None = None) -> Registry:
+    """Imports each target and returns its tasks, with their App. Raises LoadError.
 
-    A target is `module` (all tasks in the module) or `module:attribute` (one task or one Registry). Middleware in a
-    module applies to all tasks of all targets, except middleware that a task or a Registry already uses. Modules are
-    searched in `folder` first, by default the current folder, like `python -m` does.
+    A target is `module` (all tasks in the module) or `module:attribute` (a task or a list of tasks). The App is the
+    one in these modules, or the one that `app` names in the same form. Modules are searched in `folder` first, by
+    default the current folder, like `python -m` does.
     """
     add_to_import_path(folder or Path.cwd())
-    found: list[tuple[AnyTask, Sequence[Middleware]]] = []
-    middleware: list[Middleware] = []
+    apps = {} if app is None else _named_apps(app)
+    tasks: list[AnyTask] = []
     for target in targets:
         module_name, _, attribute = target.partition(":")
         module = _import(module_name, target)
-        found += _tasks_of(module, attribute, target)
-        middleware += [value for value in vars(module).values() if isinstance(value, Middleware)]
-    if targets and not found:
-        raise LoadError(f"no tasks in {', '.join(targets)}: middleware alone runs no jobs")
-    shared = _shared_middleware(middleware, found)
+        tasks += _tasks_of(module, attribute, target)
+        apps |= _apps_of(module)
+    if targets and not tasks:
+        raise LoadError(f"no tasks in {', '.join(targets)}: also name the modules that have the tasks")
+    if len(apps) > 1:
+        raise LoadError(f"a worker has one App, but found {' and '.join(apps.values())}: keep one and import it")
     try:
-        registry = Registry()
-        for task, own in found:
-            # Added to each task and not to the registry, because demo tasks may be added to the registry later.
-            registry.add(task, middleware=(*shared, *own))
+        registry = Registry(tasks, app=next(iter(apps), None))
         registry.task_references()
     except TaskError as error:
         raise LoadError(str(error)) from error
     return registry
-
-
-def _shared_middleware(
-    middleware: Iterable[Middleware], found: Iterable[tuple[AnyTask, Sequence[Middleware]]]
-) -> list[Middleware]:
-    """Returns the middleware that no task or registry uses itself, without duplicates, in order of definition."""
-    used = {id(layer) for task, own in found for layer in (*own, *task.middleware)}
-    return list({id(layer): layer for layer in middleware if id(layer) not in used}.values())
 
 
 def add_to_import_path(folder: Path) -> None:
@@ -98,21 +90,37 @@ def _place(error: Exception) -> str:
     return f" ({frames[-1].filename}, line {frames[-1].lineno})" if frames else ""
 
 
-def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[tuple[AnyTask, Sequence[Middleware]]]:
-    """Returns the tasks of a target, each with the middleware of its Registry."""
+def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
     if attribute:
-        found = module
-        for part in attribute.split("."):
-            if not hasattr(found, part):
-                raise LoadError(f"module '{module.__name__}' has no '{attribute}'")
-            found = getattr(found, part)
-        if isinstance(found, Task):
-            return [(found, ())]
-        if isinstance(found, Registry):
-            return [(task, found.middleware_of(task.name)) for task in found]
-        raise LoadError(f"'{target}' is not a task: put @task before the function, or name a Registry")
-    values = list(vars(module).values())
-    tasks = [value for value in values if isinstance(value, Task)]
-    if not tasks and not any(isinstance(value, Middleware) for value in values):
+        value = _get_attribute(module, attribute)
+        tasks = list(value) if isinstance(value, list | tuple) else [value]
+        if not all(isinstance(task, Task) for task in tasks):
+            advice = f"write only '{module.__name__}'" if isinstance(value, App) else "put @task before the function"
+            raise LoadError(f"'{target}' is not a task or a list of tasks: {advice}")
+        return tasks
+    tasks = [value for value in vars(module).values() if isinstance(value, Task)]
+    if not tasks and not _apps_of(module):
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
-    return [(task, ()) for task in tasks]
+    return tasks
+
+
+def _apps_of(module: ModuleType) -> dict[App, str]:
+    """Returns each App in a module with its name, such as 'shop:app'."""
+    return {value: f"{module.__name__}:{name}" for name, value in vars(module).items() if isinstance(value, App)}
+
+
+def _named_apps(target: str) -> dict[App, str]:
+    module_name, _, attribute = target.partition(":")
+    module = _import(module_name, target)
+    if attribute and isinstance(value := _get_attribute(module, attribute), App):
+        return {value: target}
+    if not attribute and (apps := _apps_of(module)):
+        return apps
+    raise LoadError(f"'{target}' is not a leaseforge.App: name one like `--app shop.app:app`")
+
+
+def _get_attribute(module: ModuleType, attribute: str) -> Any:
+    try:
+        return attrgetter(attribute)(module)
+    except AttributeError:
+        raise LoadError(f"module '{module.__name__}' has no '{attribute}'") from None

@@ -12,6 +12,7 @@ from types import FrameType
 
 import structlog
 
+from leaseforge.errors import LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
 from leaseforge.registry import Registry
@@ -20,7 +21,7 @@ from leaseforge_worker.loops.registration import new_run_id
 from leaseforge_worker.processes.parent_link import ParentChannel
 from leaseforge_worker.running.job import Clock
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import SLOTS_EXHAUSTED, Worker, WorkerStuck
+from leaseforge_worker.worker import SLOTS_EXHAUSTED, BaseWorker
 
 ECHO_S = 0.5
 """Programs such as make, uv or an init pass on a signal that the whole process group already got."""
@@ -67,7 +68,7 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
             from leaseforge_worker.tracing import JobTraces  # needs OpenTelemetry
 
             traces = JobTraces(recording, run_id)
-        worker = Worker(settings, tasks, run_id=run_id, began=began, traces=traces)
+        worker = BaseWorker(settings, tasks, run_id=run_id, began=began, traces=traces)
         with _stopping_signals(worker.ask_to_stop, lambda: parent is not None and not parent.is_closed):
             if parent is not None:
                 parent.stop_on_exit(worker.ask_to_stop)
@@ -75,13 +76,16 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
                 status = own.loop.run_until_complete(worker.run())
             except WorkerStuck:  # the worker has logged it
                 status = SLOTS_EXHAUSTED
+            except LifespanFailed:  # logged, too. It may have left threads that would block the exit
+                status = 1
     finally:
         if recording is not None:
             recording.end()
-        clean = own.close() and _threads_ended()
+        coroutines = own.close()
+        threads = _wait_for_threads(0.0 if coroutines else _TIDY_S)
         asyncio.set_event_loop(None)
-    if not clean:
-        log.warning(log_events.WORKER_CUT_OFF, worker=worker.run_id)
+    if coroutines or threads:
+        log.warning(log_events.WORKER_CUT_OFF, worker=worker.run_id, threads=threads, coroutines=coroutines)
         sys.stdout.flush()
         sys.stderr.flush()
         os._exit(status)
@@ -109,13 +113,11 @@ def _stopping_signals(stop: Callable[[], None], is_led: Callable[[], bool]) -> I
             signal.signal(number, handler)
 
 
-def _threads_ended() -> bool:
-    """Waits for threads of handlers. Returns False if one still runs: it would block Python's exit."""
-    deadline = time.monotonic() + _TIDY_S
-    for thread in threading.enumerate():
-        if thread.daemon or thread is threading.current_thread() or thread is threading.main_thread():
-            continue
+def _wait_for_threads(timeout_s: float) -> list[str]:
+    """Waits for the threads that would block Python's exit. Returns the names of those that still run."""
+    deadline = time.monotonic() + timeout_s
+    own = (threading.current_thread(), threading.main_thread())
+    threads = [thread for thread in threading.enumerate() if not thread.daemon and thread not in own]
+    for thread in threads:
         thread.join(max(0.0, deadline - time.monotonic()))
-        if thread.is_alive():
-            return False
-    return True
+    return [thread.name for thread in threads if thread.is_alive()]

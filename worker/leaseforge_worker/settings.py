@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import timedelta
 
 from leaseforge.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
@@ -100,12 +101,13 @@ def program_settings(**given: object) -> WorkerSettings:
     for name, value in given.items():
         if value is None:
             continue
+        argument = name.removesuffix("_s")  # as `Worker` names it
         try:
             values[name] = known[name].parse(_text(value))
         except BadInput as error:
-            problems += [FieldProblem(name, problem.message) for problem in error.problems]
+            problems += [FieldProblem(argument, problem.message) for problem in error.problems]
         except ValueError as error:
-            problems.append(FieldProblem(name, str(error)))
+            problems.append(FieldProblem(argument, str(error)))
     if problems:
         raise SettingsError(problems)
     return WorkerSettings(**values)  # type: ignore[arg-type]  # the parser of each field has checked its value
@@ -117,4 +119,4 @@ def _text(value: object) -> str:
         return ",".join(f"{name}={weight}" for name, weight in value.items())
     if isinstance(value, list | tuple):
         return ",".join(map(str, value))
-    return str(value)
+    return str(value.total_seconds() if isinstance(value, timedelta) else value)

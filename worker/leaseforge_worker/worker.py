@@ -2,15 +2,16 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from importlib.metadata import version
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING
 
 import structlog
 
-from leaseforge.errors import LeaseforgeError
+from leaseforge.errors import WorkerStuck
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
@@ -18,12 +19,12 @@ from leaseforge.observability.logging import level_of
 from leaseforge.registry import Registry
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.tasks import AnyTask
 from leaseforge.workers.model import WorkerState
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.event_loop import in_event_loop
+from leaseforge_worker.lifespan import run_lifespan
 from leaseforge_worker.loops.drain import drain
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
@@ -35,7 +36,7 @@ from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
 from leaseforge_worker.readiness import Readiness
 from leaseforge_worker.redis_status import RedisStatus
 from leaseforge_worker.running.job_runner import JobRunner
-from leaseforge_worker.settings import WorkerSettings, program_settings
+from leaseforge_worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from leaseforge_worker.tracing import JobTraces
@@ -50,21 +51,11 @@ _SHORTEST_TIMEOUT_S = 0.5
 _LONGEST_TIMEOUT_S = 5.0
 
 
-class WorkerStuck(LeaseforgeError):
-    """The worker ended because handlers that do not stop hold all of its slots."""
+class BaseWorker(BackgroundRunner):
+    """Runs jobs until it is stopped. main.py runs it as a process, program.py inside a user's program.
 
-
-class Worker(BackgroundRunner):
-    """Runs jobs until it is stopped. Each object runs once.
-
-    In an asyncio program, use `status = await worker.run()`. In other programs, the worker runs in a thread:
-
-        with Worker.of([send_email], redis_url="redis://127.0.0.1:6379/0", queues="mail,default"):
-            ...
-
-    The worker installs no signal handlers and does not configure logging (leaseforge_worker.main does both). `began`
-    is called once, in the event loop, when the worker starts to claim jobs. Raises TaskError if a child process could
-    not import an isolated task.
+    `began` is called once, in the event loop, when the worker starts to claim jobs. Raises TaskError if a child
+    process could not import an isolated task.
     """
 
     def __init__(
@@ -96,34 +87,6 @@ class Worker(BackgroundRunner):
         self._stop_soon: Callable[[], None] = self._stop_asked.set
         self._is_stopping = False
         self._is_stuck = False
-
-    @classmethod
-    def of(
-        cls,
-        tasks: Registry | Iterable[AnyTask],
-        *,
-        redis_url: str,
-        queues: str | Sequence[str] | Mapping[str, int] | None = None,
-        concurrency: int | None = None,
-        lease_s: float | None = None,
-        drain_s: float | None = None,
-        metrics_address: str | None = None,
-    ) -> Self:
-        """A worker inside a program. It takes the most used settings; the others have their defaults.
-
-        `queues`: the setting's text (`"a,b"`, `"a=3,b=1"`, `"*"`), a sequence of names in strict order, or a mapping
-        of names to weights. Without `metrics_address` it serves no metrics. Raises SettingsError, which names every
-        wrong setting, and TaskError.
-        """
-        settings = program_settings(
-            redis_url=redis_url,
-            queues=queues,
-            concurrency=concurrency,
-            lease_s=lease_s,
-            drain_s=drain_s,
-            metrics_address="off" if metrics_address is None else metrics_address,
-        )
-        return cls(settings, tasks if isinstance(tasks, Registry) else Registry(tasks))
 
     @property
     def state(self) -> WorkerState:
@@ -159,7 +122,7 @@ class Worker(BackgroundRunner):
     async def run(self) -> int:
         """Works until `ask_to_stop`, then drains and returns the exit status. If cancelled, it gives back all jobs.
 
-        Raises AddressInUse, StoreUnsuitable or StoreUnavailable if it cannot start, and WorkerStuck.
+        Raises AddressInUse, StoreUnsuitable or StoreUnavailable if it cannot start, LifespanFailed and WorkerStuck.
         """
         self._use()
         return await self._run()
@@ -180,7 +143,7 @@ class Worker(BackgroundRunner):
             async with connect(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as store:
                 await store.check()
                 with connect_sync(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as sync_store:
-                    await self._work(store, sync_store)
+                    await self._work_in_lifespan(store, sync_store)
         finally:
             if self._health is not None:
                 self._health.close()
@@ -191,7 +154,26 @@ class Worker(BackgroundRunner):
             )
         return OK
 
-    async def _work(self, store: Store, sync_store: SyncStore) -> None:
+    async def _work_in_lifespan(self, store: Store, sync_store: SyncStore) -> None:
+        """Works between the startup and the shutdown of the App. `ask_to_stop` cancels a startup that still runs."""
+
+        async def cancel_on_stop(startup: asyncio.Timeout) -> None:
+            await self._stop_asked.wait()
+            startup.reschedule(0)
+
+        async with AsyncExitStack() as stack:
+            try:
+                async with asyncio.timeout(None) as startup:
+                    watcher = asyncio.create_task(cancel_on_stop(startup))
+                    try:
+                        state = await stack.enter_async_context(run_lifespan(self._tasks.app))
+                    finally:
+                        watcher.cancel()
+            except TimeoutError:
+                return
+            await self._work(store, sync_store, state)
+
+    async def _work(self, store: Store, sync_store: SyncStore, state: object) -> None:
         """Starts the loops of the worker, waits for `ask_to_stop`, and drains."""
         heartbeats, redis_status, meters = self.heartbeats, self.redis_status, self.meters
         forwarder = FollowUpForwarder(
@@ -200,6 +182,7 @@ class Worker(BackgroundRunner):
         jobs = self._jobs = JobRunner(
             self._settings,
             self._tasks,
+            state=state,
             run_id=self.run_id,
             store=store,
             forwarder=forwarder,

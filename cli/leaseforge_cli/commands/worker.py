@@ -47,6 +47,7 @@ def setting_option(flag: str, field: str, metavar: str) -> Callable[[Callable[..
 
 @click.command(cls=WorkerCommand)
 @click.argument("modules", nargs=-1, metavar="[MODULE[:TASK]]...")
+@click.option("--app", metavar="MODULE:NAME", help="the App with lifespan and middleware, if no task module has it")
 @click.option("--demo", is_flag=True, help="add the demo tasks: echo, sleep, fail, generate_pdf")
 @setting_option("--queues", "queues", "a,b | a=3,b=1 | *")
 @setting_option("--concurrency", "concurrency", "N")
@@ -63,6 +64,7 @@ def worker(
     ctx: click.Context,
     /,
     modules: tuple[str, ...],
+    app: str | None,
     demo: bool,
     parent_fd: int | None,
     process_number: int,
@@ -94,7 +96,7 @@ def worker(
             return run_processes(
                 settings, lambda number, fd: _child_command(number, fd, arguments), fatal_statuses=SAID_WHY
             )
-        return run_worker(settings, _tasks(modules, demo), parent=parent)
+        return run_worker(settings, _tasks(modules, app, demo), parent=parent)
     except AddressInUse as error:
         raise CommandFailed(str(error), ExitCode.ADDRESS_IN_USE) from error
     except ProcessesFailed as error:
@@ -114,11 +116,11 @@ def _parent(descriptor: int) -> ParentChannel:
         raise click.UsageError("--parent-fd is for processes that --processes starts") from error
 
 
-def _tasks(modules: tuple[str, ...], demo: bool) -> Registry:
+def _tasks(modules: tuple[str, ...], app: str | None, demo: bool) -> Registry:
     try:
-        tasks = load_tasks(modules)
+        tasks = load_tasks(modules, app=app)
         for task in DEMO_TASKS if demo else ():
-            tasks.add(task)
+            tasks.add(task, with_app_middleware=False)  # its `async def` hooks would not fit the `def` tasks
     except (LoadError, TaskError) as error:
         raise CommandFailed(str(error), ExitCode.TASKS) from error
     return tasks

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
 
-from leaseforge.context import Context
+from leaseforge.app import App
+from leaseforge.context import NO_STATE, Context
 from leaseforge.errors import LeaseforgeError
 from leaseforge.job_options import named_job
 from leaseforge.jobs import JobError, JobOptions, JobState, NewJob, Progress
@@ -69,6 +70,7 @@ async def run_task_async(
     task: AnyTask,
     payload: Any = None,
     *,
+    state: object = NO_STATE,
     middleware: Iterable[Middleware] = (),
     attempt: int = 1,
     failures: int = 0,
@@ -82,7 +84,9 @@ async def run_task_async(
     The payload and the job's options are those of `Client.enqueue`. `middleware` is the worker's and runs outside
     the task's own. `attempt`, `failures` (before this attempt), `fence`, `cancelled` and `lease_at_risk` set what the
     context shows. `async def` tasks run on this event loop, `def` tasks in a thread. Isolated tasks run in this
-    process, so that patches apply to them. Raises BadInput or TaskError.
+    process, so that patches apply to them. No lifespan runs: `state` becomes `ctx.state`.
+
+    Raises BadInput or TaskError.
     """
     options = {"queue": task.queue, "priority": task.priority, **options}
     job = named_job(task.name, payload, **options)  # by name, so that a bad payload fails as it does in a worker
@@ -92,7 +96,7 @@ async def run_task_async(
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
     local_task: AnyTask = Task(task.function, name=task.name, options=task.options, middleware=task.middleware)
-    await _run_attempt(claimed_job, Registry([local_task], middleware=[recorder, *middleware]))
+    await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
     return _task_result(claimed_job, recorder)
 
 
@@ -137,11 +141,12 @@ class _Recorder(Middleware):
         self.exception = error
 
 
-async def _run_attempt(claimed_job: ClaimedJob, registry: Registry) -> None:
+async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: object) -> None:
     ended = asyncio.Event()
     attempts = Attempts(
         registry,
         RetryPolicy(),
+        state=state,
         slots=1,
         ended=lambda _job: ended.set(),
         slots_exhausted=lambda: None,

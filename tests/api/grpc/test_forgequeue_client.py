@@ -9,11 +9,10 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
 
-from leaseforge import Context, task
+from leaseforge import Context, Worker, task
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import get_job
 from leaseforge.store.async_store import Store
-from leaseforge_worker.worker import Worker
 from tests.api.grpc.conftest import gateway
 from tests.support import eventually
 
@@ -65,7 +64,7 @@ async def test_its_job_is_enqueued_without_a_token_and_completes(messages: Any, 
         )
         answer: Any = await enqueue_task(request)
 
-    with Worker.of([send_email], redis_url=redis_url):
+    with Worker([send_email], redis_url=redis_url):
 
         async def completed() -> bool:
             return (await store.run(get_job(answer.task_id))).state is JobState.COMPLETED

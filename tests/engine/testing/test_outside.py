@@ -20,7 +20,7 @@ import time
 
 from leaseforge import Client, JobState
 from leaseforge.testing import run_task
-from leaseforge_worker.worker import Worker
+from leaseforge import Worker
 from mytasks import shout
 
 
@@ -31,7 +31,7 @@ def test_without_redis():
 
 def test_with_a_server(leaseforge_client, leaseforge_url):
     job_id = leaseforge_client.enqueue("shout", "hello").id
-    with Worker.of([shout], redis_url=leaseforge_url):
+    with Worker([shout], redis_url=leaseforge_url):
         while leaseforge_client.job(job_id).state is not JobState.COMPLETED:
             time.sleep(0.02)
     assert leaseforge_client.job(job_id).result == b'"HELLO"'

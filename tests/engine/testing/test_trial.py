@@ -20,13 +20,13 @@ from leaseforge import (
     Middleware,
     PermanentFailure,
     TooManyFollowUps,
+    Worker,
     new_job,
     task,
 )
 from leaseforge.tasks import AnyTask
 from leaseforge.testing import TaskNotCompleted, TaskResult, run_task, run_task_async
 from leaseforge_worker.running import attempt
-from leaseforge_worker.worker import Worker
 from tests.support import eventually_sync
 
 
@@ -262,7 +262,7 @@ def test_a_worker_on_a_server_agrees_with_every_trial(client: Client, redis_url:
     trials = [run_task(one, payload, **fields) for one, payload, fields in cases]
     jobs = [new_job(one.name, payload, **fields) for one, payload, fields in cases]
 
-    with Worker.of([send, blocking, endless, unwritable], redis_url=redis_url, queues="default"):
+    with Worker([send, blocking, endless, unwritable], redis_url=redis_url, queues="default"):
         client.enqueue_many(jobs)
         for job, trial in zip(jobs, trials, strict=True):
             eventually_sync(partial(agrees, client, job.id, trial))

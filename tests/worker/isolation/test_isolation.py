@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from leaseforge import App
 from leaseforge.jobs import Options
 from leaseforge.limits import MAX_RESULT_BYTES
 from leaseforge.registry import Registry
@@ -336,8 +337,11 @@ async def test_a_context_of_an_ended_attempt_takes_nothing_more(shared: Runner) 
     assert await result(shared, "keeps_its_context") == "ended"
 
 
+app_with_middleware = App(middleware=[tasks.Marks("outer")])
+
+
 async def test_middleware_surrounds_a_handler_in_its_process(running: Run) -> None:
-    runner = running(registry=Registry([tasks.marked], middleware=[tasks.outer]))
+    runner = running(registry=Registry([tasks.marked], app=app_with_middleware))
     job = runner.start("marked")
     settlement = await runner.end(job)
 
@@ -481,12 +485,12 @@ def test_what_a_child_could_not_find_is_refused_at_once(how: str) -> None:
     functions: dict[str, Any] = {"local": local, "lambda": lambda ctx: None, "main": main, "middleware": tasks.bare}
     middleware = [tasks.Marks("nowhere")] if how == "middleware" else []
     one: AnyTask = task(name="t", isolate=True)(functions[how])
-    registry = Registry([one], middleware=middleware)
+    registry = Registry([one], app=App(middleware=middleware))
 
     with pytest.raises(TaskError, match="task 't' cannot run in a child process: ") as refused:
         registry.task_references()
 
-    word = {"local": "top level of a module", "lambda": "lambda", "main": "main program", "middleware": "Marks"}[how]
+    word = {"local": "top level of a module", "lambda": "lambda", "main": "main program", "middleware": "App"}[how]
     assert word in str(refused.value)
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from leaseforge import Worker
 from leaseforge.jobs import Enqueued, JobState
 from leaseforge.queries.jobs import get_job
 from leaseforge.registry import Registry
@@ -20,7 +21,7 @@ from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.transitions.operator import cancel_job
 from leaseforge.validation import new_job
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import Worker
+from leaseforge_worker.worker import BaseWorker
 from tests.support.processes import Process
 from tests.support.waiting import eventually, eventually_sync
 from tests.worker import isolated_tasks as tasks
@@ -161,7 +162,7 @@ async def test_a_stop_sent_to_the_worker_and_its_children_is_obeyed_by_the_worke
 def test_a_worker_beside_a_program_runs_isolated_tasks_and_leaves_no_process(
     sync_store: SyncStore, redis_url: str
 ) -> None:
-    with Worker.of([tasks.who], redis_url=redis_url, concurrency=2):
+    with Worker([tasks.who], redis_url=redis_url, concurrency=2):
         stored = sync_store.run(enqueue_jobs(many("who", 6)))
         eventually_sync(lambda: len(_results(sync_store, stored)) == 6, within_s=40)
         pids = {json.loads(result)["pid"] for result in _results(sync_store, stored)}
@@ -181,4 +182,4 @@ def test_a_worker_refuses_a_task_that_its_children_could_not_find() -> None:
     def local(ctx: Any) -> None: ...
 
     with pytest.raises(TaskError, match="'local' cannot run in a child process"):
-        Worker(WorkerSettings(), Registry([local]))
+        BaseWorker(WorkerSettings(), Registry([local]))

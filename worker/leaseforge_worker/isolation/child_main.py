@@ -1,7 +1,7 @@
 """The main program of a child process: imports the isolated tasks once, then runs one job at a time.
 
 The main thread runs the handlers. A second thread reads the worker's messages meanwhile. The process ends when it is
-killed or when the worker closes its end of the socket.
+killed, or when the worker sends Exit or closes its end of the socket.
 """
 
 import asyncio
@@ -19,11 +19,11 @@ from collections.abc import Awaitable, Callable
 from queue import SimpleQueue
 from typing import Any
 
+from leaseforge.app import App
 from leaseforge.config import read_settings
-from leaseforge.context import Context
+from leaseforge.context import NO_STATE, Context
 from leaseforge.isolation import TaskReference, import_object
 from leaseforge.jobs import Options
-from leaseforge.middleware import Middleware
 from leaseforge.observability import tracing
 from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing.settings import TracingSettings
@@ -34,6 +34,7 @@ from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameW
 from leaseforge_worker.isolation.protocol import (
     BadFrame,
     Begin,
+    Exit,
     FrameReader,
     Raised,
     Ready,
@@ -43,8 +44,10 @@ from leaseforge_worker.isolation.protocol import (
     Started,
     StopRun,
     TaskUnavailable,
+    ToChild,
     decode_to_child,
 )
+from leaseforge_worker.lifespan import run_lifespan
 from leaseforge_worker.running import outcomes
 from leaseforge_worker.running.outcomes import Failure
 
@@ -83,15 +86,17 @@ class Child:
         self._channel = channel
         self._writer = FrameWriter(channel)
         self._frames = FrameReader()
-        self._runs: SimpleQueue[ChildRun] = SimpleQueue()
+        self._runs: SimpleQueue[ChildRun | None] = SimpleQueue()
         self._current: ChildRun | None = None
         self._registry = Registry()
         self._tasks: dict[str, AnyTask] = {}
         self._runner = asyncio.Runner()
         self._context = contextvars.copy_context()
+        self._state: object = NO_STATE
+        self._is_exiting = asyncio.Event()
 
     def serve(self) -> None:
-        """Runs jobs until the process is killed. Returns only if the tasks cannot be imported."""
+        """Runs jobs until the process ends. Returns only if it cannot start."""
         try:
             begin = self._receive_begin()
             if begin.log_level:
@@ -103,14 +108,42 @@ class Child:
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS
                 )
+            lifespan = self._runner.run(self._start_lifespan()) if self._registry.app.lifespan else None
         except BaseException as error:  # a module of the author may raise anything, even SystemExit
             self._writer.send(TaskUnavailable(_describe(error)))
             return
         threading.Thread(target=self._listen, name="worker", daemon=True).start()
         growth = MemoryGrowth()
         self._writer.send(Ready())
-        while True:
-            self._writer.send(self._run(self._runs.get(), growth))
+        while (run := self._runs.get()) is not None:
+            self._writer.send(self._run(run, growth))
+        try:
+            self._is_exiting.set()
+            if lifespan is not None:
+                self._runner.run(asyncio.wait([lifespan]))
+            sys.stdout.flush()
+        finally:
+            os._exit(0)  # threads of handlers would block a normal exit
+
+    async def _start_lifespan(self) -> asyncio.Task[None]:
+        """Enters the lifespan in an asyncio task that also leaves it, as task groups require. Returns that task."""
+        started: asyncio.Future[None] = asyncio.Future()
+
+        async def hold() -> None:
+            try:
+                async with run_lifespan(self._registry.app) as self._state:
+                    self._context = contextvars.copy_context()
+                    started.set_result(None)
+                    await self._is_exiting.wait()
+            finally:
+                if started.done() and not self._is_exiting.is_set():
+                    os._exit(1)  # a background task of the lifespan failed: no job may use the closed state
+
+        holder = asyncio.create_task(hold())
+        await asyncio.wait([started, holder], return_when=asyncio.FIRST_COMPLETED)
+        if holder.done():
+            holder.result()
+        return holder
 
     def _receive_begin(self) -> Begin:
         while True:
@@ -151,7 +184,7 @@ class Child:
 
     def _call_handler(self, task: AnyTask, run: ChildRun, payload: Any) -> tuple[Any, BaseException | None]:
         """Calls the handler with new context variables. Returns its result and the error that it raised."""
-        context, handler = Context(run.job, run), self._registry.handler(task.name)
+        context, handler = Context(run.job, run, self._state), self._registry.handler(task.name)
         variables = self._context.copy() if task.is_async else contextvars.Context()
         variables.run(current_job.set, run.job)
         variables.run(tracing.enter_span, *run.trace)
@@ -179,7 +212,7 @@ class Child:
             # The worker is gone: ends this process and the programs that its handlers started.
             os.killpg(0, signal.SIGKILL)
 
-    def _handle(self, message: Begin | Run | Renewed | StopRun) -> None:
+    def _handle(self, message: ToChild) -> None:
         match message:
             case Run():
                 self._current = ChildRun(message, self._writer)
@@ -188,6 +221,8 @@ class Child:
                 self._current.lease_until = message.lease_until
             case StopRun() if self._current is not None:
                 self._current.stop()
+            case Exit():
+                self._runs.put(None)
 
     def _read(self) -> bytes:
         data = self._channel.recv(_READ_BYTES)
@@ -217,16 +252,19 @@ def _call_sync(handler: Callable[..., Any], context: Context, payload: Any) -> t
 
 
 def _import_tasks(tasks: tuple[TaskReference, ...]) -> Registry:
-    """Imports the tasks with their middleware. Raises TaskError if they differ from the worker's."""
-    registry = Registry()
+    """Imports the tasks with their App. Raises TaskError if they differ from the worker's."""
+    path = tasks[0].app
+    app = App() if path is None else import_object(path)
+    if not isinstance(app, App):
+        raise TaskError(f"{path} is not an App in the child process")
+    registry = Registry(app=app)
     for reference in tasks:
         task = import_object(reference.task)
         if not isinstance(task, Task):
             if not callable(task):
                 raise TaskError(f"{reference.task} is not a task in the child process")
             task = Task(task, name=reference.name, options=Options())
-        middleware = [import_object(name) for name in reference.around]
-        registry.add(task, middleware=[layer for layer in middleware if isinstance(layer, Middleware)])
+        registry.add(task)
         if reference.name not in registry:
             raise TaskError(f"{reference.task} is named '{task.name}' in the child process, not '{reference.name}'")
     return registry

@@ -14,6 +14,7 @@ from leaseforge.registry import Registry
 from leaseforge_worker.isolation.process import NOT_STARTED, ChildProcess, Crashed, End, NotStarted, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,
+    Exit,
     FromChild,
     ProgressFrame,
     Raised,
@@ -24,7 +25,9 @@ from leaseforge_worker.isolation.protocol import (
     Started,
     StopRun,
     TaskUnavailable,
+    ToChild,
 )
+from leaseforge_worker.lifespan import SHUTDOWN_S
 from leaseforge_worker.running.job import ClaimedJob
 from leaseforge_worker.running.outcomes import Failure
 
@@ -33,7 +36,7 @@ log = structlog.get_logger()
 IDLE_S = 60.0
 """A child process that is idle for this long is ended."""
 START_S = 60.0
-"""Time limit for a child process to import its tasks."""
+"""Time limit for a child process to import its tasks and start the lifespan."""
 START_AT_ONCE = 4
 """At most this many child processes start at the same time."""
 _END_S = 1.0
@@ -57,7 +60,7 @@ class _Child:
             self.timer.cancel()
         self.timer = timer
 
-    def send(self, message: Run | Renewed | StopRun) -> None:
+    def send(self, message: ToChild) -> None:
         if self.process is not None:
             self.process.send(message)
 
@@ -84,6 +87,7 @@ class ChildPool:
     ) -> None:
         """`records`: child processes record traces. Raises TaskError for a task that they cannot import."""
         self._begin = Begin(tasks.task_references(), *configured_logging(), records)
+        self._has_lifespan = tasks.app.lifespan is not None
         self._loop = loop
         self._started = started
         self._ended = ended
@@ -121,16 +125,22 @@ class ChildPool:
             self._discard(child, "its attempt did not stop")
 
     def close(self) -> None:
-        """Kills all child processes and waits until they have ended."""
+        """Ends all child processes and waits until they have ended."""
         self._waiting.clear()
         if self._renewal_timer is not None:
             self._renewal_timer.cancel()
-        for child in (*self._idle, *self._busy.values(), *self._starting):
+        for child in (*self._busy.values(), *self._starting):
             self._discard(child, "the worker ends")
+        for child in list(self._idle):
+            self._shut_down(child, "the worker ends")
+        processes = [child.process for child in self._dying if child.process is not None]
+        deadline = time.monotonic() + (SHUTDOWN_S if self._has_lifespan else 0.0)
+        for process in processes:
+            process.wait(max(0.0, deadline - time.monotonic()))
+            process.kill("the worker ends")
         deadline = time.monotonic() + _END_S
-        for child in self._dying:
-            if child.process is not None:
-                child.process.wait(max(0.0, deadline - time.monotonic()))
+        for process in processes:
+            process.wait(max(0.0, deadline - time.monotonic()))
 
     # Starting and ending child processes
 
@@ -191,6 +201,17 @@ class ChildPool:
         child.kill(why)
         self._start_some()
 
+    def _shut_down(self, child: _Child, why: str) -> None:
+        """Ends a child process that runs no handler. It gets time to leave the lifespan."""
+        if not self._has_lifespan:
+            self._discard(child, why)
+            return
+        self._detach(child)
+        child.set_timer(self._loop.call_later(SHUTDOWN_S, child.kill, why))
+        self._dying.add(child)
+        child.send(Exit())
+        self._start_some()
+
     def _detach(self, child: _Child) -> ClaimedJob | None:
         """Removes a child process from all lists. Returns the job it ran."""
         job, child.job = child.job, None
@@ -208,7 +229,7 @@ class ChildPool:
         job = next(iter(self._waiting), None)
         if job is None:
             self._idle.append(child)
-            child.set_timer(self._loop.call_later(IDLE_S, self._discard, child, "it was idle"))
+            child.set_timer(self._loop.call_later(IDLE_S, self._shut_down, child, "it was idle"))
             return
         child.set_timer(None)
         child.job, child.isolation = job, self._waiting.pop(job)
@@ -242,7 +263,7 @@ class ChildPool:
                     job.report_progress(*message.progress)
             case Returned() | Raised():
                 if message.must_replace:
-                    self._discard(child, "it uses too much memory")
+                    self._shut_down(child, "it uses too much memory")
                 else:
                     self._detach(child)
                     self._occupy(child)

@@ -105,7 +105,7 @@ class ChildProcess(asyncio.Protocol):
                 self._kill_group()
 
     def wait(self, within_s: float) -> None:
-        """Waits until a killed process has ended, and closes its socket."""
+        """Waits until the process has ended, and closes its socket."""
         self._reaper.join(within_s)
         if self._transport is not None:
             self._transport.close()

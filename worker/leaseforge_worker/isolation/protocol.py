@@ -55,12 +55,16 @@ class StopRun(msgspec.Struct, tag=True):
     """To a child: stop the handler."""
 
 
+class Exit(msgspec.Struct, tag=True):
+    """To an idle child: leave the lifespan and exit."""
+
+
 class Ready(msgspec.Struct, tag=True):
-    """From a child: the tasks are imported."""
+    """From a child: the tasks are imported, and the lifespan has started."""
 
 
 class TaskUnavailable(msgspec.Struct, tag=True):
-    """From a child: a task cannot be imported."""
+    """From a child: a task cannot be imported, or the lifespan failed."""
 
     message: str
 
@@ -91,7 +95,7 @@ class Raised(msgspec.Struct, tag=True):
     must_replace: bool
 
 
-ToChild = Begin | Run | Renewed | StopRun
+ToChild = Begin | Run | Renewed | StopRun | Exit
 FromChild = Ready | TaskUnavailable | Started | ProgressFrame | Returned | Raised
 
 _encode = msgspec.msgpack.Encoder().encode

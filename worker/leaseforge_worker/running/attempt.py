@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from leaseforge.context import Context
+from leaseforge.context import NO_STATE, Context
 from leaseforge.jobs import Options
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import current_job
@@ -54,12 +54,14 @@ class Attempts:
         ended: Callable[[ClaimedJob], None],
         slots_exhausted: Callable[[], None],
         meters: WorkerMetrics,
+        state: object = NO_STATE,
         clock: Clock = time.monotonic,
         verbose: bool = False,
         traces: "JobTraces | None" = None,
     ) -> None:
         loop = asyncio.get_running_loop()
         self._tasks = tasks
+        self._state = state
         self._defaults = defaults
         self._policies = {task.name: defaults.with_options(task.options) for task in tasks}
         self._slots = slots
@@ -107,7 +109,7 @@ class Attempts:
             self._fail(job, outcomes.failure_from(error))
             return
         self._begin(job, task)
-        context = Context(job.claim, job)
+        context = Context(job.claim, job, self._state)
         if task.is_async:
             # Its own copy of the worker's context: this code may run at the end of another job's handler.
             run = self._on_loop(job, task, context, payload)

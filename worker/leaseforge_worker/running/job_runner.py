@@ -41,6 +41,7 @@ class JobRunner:
         settings: WorkerSettings,
         tasks: Registry,
         *,
+        state: object,
         run_id: str,
         store: Store,
         forwarder: FollowUpForwarder,
@@ -65,6 +66,7 @@ class JobRunner:
         self.attempts = Attempts(
             tasks,
             settings.policy,
+            state=state,
             slots=settings.concurrency,
             ended=self._attempt_ended,
             slots_exhausted=slots_exhausted,

@@ -25,14 +25,15 @@ print(json.dumps(sorted({name for name in sys.modules if name.startswith(("opent
 # A worker that runs 50 jobs one after the other, with one retry and one dead letter.
 WORK = """
 import asyncio, sys
-from leaseforge import Registry, task
+from leaseforge import task
+from leaseforge.registry import Registry
 from leaseforge.validation import new_job
 from leaseforge.observability import tracing
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.config import read_settings
 from leaseforge.store.async_store import connect
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import Worker
+from leaseforge_worker.worker import BaseWorker
 import os
 
 TRACE = "00-" + "1" * 32 + "-" + "2" * 16 + "-01"
@@ -59,7 +60,7 @@ async def main():
         if recording:
             from leaseforge_worker.tracing import JobTraces
             traces = JobTraces(recording, "test")
-        worker = Worker(settings, Registry([work]), traces=traces)
+        worker = BaseWorker(settings, Registry([work]), traces=traces)
         running = asyncio.create_task(worker.run())
         await done.wait()
         worker.ask_to_stop()

@@ -1,0 +1,103 @@
+"""`leaseforge.Worker`: a worker inside a program or a test."""
+
+import time
+import uuid
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import nullcontext
+
+from leaseforge.app import App
+from leaseforge.jobs import JobState, Seconds, to_ms
+from leaseforge.queries.jobs import list_jobs
+from leaseforge.queries.queues import QueueInfo, get_queues, list_queues
+from leaseforge.registry import Registry
+from leaseforge.store.sync_store import SyncStore, connect_sync
+from leaseforge.tasks import AnyTask
+from leaseforge.transitions.operator import promote_call
+from leaseforge.transitions.worker import sweep_call
+from leaseforge_worker.settings import program_settings
+from leaseforge_worker.worker import BaseWorker
+
+_POLL_S = 0.01
+_DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
+
+
+class Worker(BaseWorker):
+    """Runs jobs inside your program. Each object runs once.
+
+        with Worker([send_email], app=app):  # in a thread
+            ...
+
+    In an asyncio program, use `await worker.run()`. The worker installs no signal handlers and does not configure
+    logging.
+
+    `redis_url` has the same default as the URL of `Client`. `queues` is the setting's text (`"a,b"`, `"a=3,b=1"`,
+    `"*"`), a sequence of names in strict order, or a mapping of names to weights. The default is the queues of the
+    tasks, with equal weights. Raises SettingsError, which names every wrong setting, and TaskError.
+    """
+
+    def __init__(
+        self,
+        tasks: Iterable[AnyTask],
+        *,
+        app: App | None = None,
+        redis_url: str | None = None,
+        queues: str | Sequence[str] | Mapping[str, int] | None = None,
+        concurrency: int | None = None,
+        lease: Seconds | None = None,
+        drain: Seconds | None = None,
+        metrics_address: str = "off",
+    ) -> None:
+        registry = Registry(tasks, app=app)
+        settings = program_settings(
+            redis_url=redis_url,
+            queues={task.queue: 1 for task in registry} if queues is None else queues,
+            concurrency=concurrency,
+            lease_s=lease,
+            drain_s=drain,
+            metrics_address=metrics_address,
+        )
+        super().__init__(settings, registry)
+
+    def run_until_idle(self, *, timeout: Seconds = 30, skip_delays: bool = False) -> None:
+        """Blocks until no job of the worker's queues is ready or running, follow-up jobs included.
+
+        With `skip_delays`, scheduled jobs and retries also run at once. Jobs of paused queues keep waiting. A worker
+        that was not started runs only during this call. Raises TimeoutError, and the errors of `run`.
+        """
+        timeout_s = to_ms(timeout, "timeout") / 1000
+        with self if self._thread is None else nullcontext(), connect_sync(self._settings.redis_url) as store:
+            deadline = time.monotonic() + timeout_s
+            while busy := self._busy_queues(store, skip_delays):
+                if self.wait(_POLL_S):
+                    raise RuntimeError(f"the worker has stopped, but jobs are left in: {', '.join(busy)}")
+                if time.monotonic() >= deadline:
+                    raise TimeoutError(f"jobs are still ready or running after {timeout_s:g} s in: {', '.join(busy)}")
+
+    def _busy_queues(self, store: SyncStore, skip_delays: bool) -> list[str]:
+        """Makes due jobs ready, and returns the queues that still have work."""
+        before = self._read_queues(store)
+        policy = self._settings.policy
+        busy = set()
+        for queue in before:
+            if skip_delays:
+                _promote_delayed(store, queue)
+            sweep = sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms)
+            if store.run(sweep).follow_ups:
+                busy.add(queue)
+        # Queues are read one by one. Only equal totals prove that no job has enqueued another one in between.
+        for queue, info in self._read_queues(store).items():
+            has_jobs = info.counts[JobState.RUNNING] or (info.counts[JobState.READY] and not info.paused)
+            if has_jobs or queue not in before or info.totals != before[queue].totals:
+                busy.add(queue)
+        return sorted(busy)
+
+    def _read_queues(self, store: SyncStore) -> dict[str, QueueInfo]:
+        queues = self._settings.queues
+        return {info.name: info for info in store.run(list_queues() if queues.every else get_queues(queues.names))}
+
+
+def _promote_delayed(store: SyncStore, queue: str) -> None:
+    """Makes one page of scheduled jobs and one of retrying jobs ready."""
+    for state in _DELAYED:
+        for job in store.run(list_jobs(queue, state)).items:
+            store.run(promote_call(queue, job.id, action_id=uuid.uuid4().hex))

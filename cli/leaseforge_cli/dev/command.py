@@ -38,6 +38,7 @@ class WorkerCode:
 
 @click.command()
 @click.argument("modules", nargs=-1, metavar="[MODULE[:TASK]]...")
+@click.option("--app", metavar="MODULE:NAME", help="The App with lifespan and middleware, if no task module has it.")
 @click.option(
     "--data-dir",
     type=click.Path(file_okay=False, path_type=Path),
@@ -47,7 +48,7 @@ class WorkerCode:
 )
 @click.option("--load/--no-load", default=None, help="Enqueue a few demo jobs a second (LEASEFORGE_DEMO_LOAD).")
 @click.option("--reload", is_flag=True, help="Restart the worker when a Python file below the current folder changes.")
-def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None, reload: bool) -> None:
+def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | None, reload: bool) -> None:
     """Run everything on this machine: server, worker and an embedded Redis.
 
     The worker serves every queue, with the demo tasks and the tasks of the given modules. If LEASEFORGE_REDIS_URL is
@@ -57,6 +58,7 @@ def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None, reload: boo
     settings = read_settings(DevSettings, os.environ)
     if load is not None:
         settings = replace(settings, demo_load=load)
+    arguments = modules if app is None else ("--app", app, *modules)
     changes = None
     if reload:
         from leaseforge_cli.dev.reload import watch_python_files  # needs the extra `local`
@@ -65,7 +67,7 @@ def dev(modules: tuple[str, ...], data_dir: Path, load: bool | None, reload: boo
         if not os.environ.get(DRAIN):
             settings = replace(settings, drain_s=RELOAD_DRAIN_S)
     check_free(read_settings(HttpSettings, os.environ).api_addr)
-    asyncio.run(_run(settings, DataFolder(data_dir), WorkerCode(modules, changes)))
+    asyncio.run(_run(settings, DataFolder(data_dir), WorkerCode(arguments, changes)))
 
 
 async def _run(settings: DevSettings, folder: DataFolder, code: WorkerCode) -> None:

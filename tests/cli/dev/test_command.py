@@ -217,7 +217,11 @@ def test_reload_survives_a_syntax_error_and_runs_an_interrupted_job_with_the_new
     shop = development.folder / "shop.py"
     header = "import asyncio\nfrom leaseforge import task\n\n@task\nasync def charge(ctx):\n    "
     shop.write_text(header + "await asyncio.sleep(600)")
-    running = development.start("shop", "--reload")
+    (development.folder / "resources.py").write_text(
+        "import contextlib, leaseforge\n\n@contextlib.asynccontextmanager\nasync def lifespan():\n    yield 42\n\n"
+        "app = leaseforge.App(lifespan=lifespan)\n"
+    )
+    running = development.start("shop", "--app", "resources:app", "--reload")
     with development.store() as store:
         job_id = store.run(enqueue_job(new_job("charge"))).id
         eventually_sync(lambda: store.run(get_job(job_id)).state is JobState.RUNNING, within_s=60)
@@ -225,7 +229,7 @@ def test_reload_survives_a_syntax_error_and_runs_an_interrupted_job_with_the_new
         shop.write_text(header + "return (")
         running.wait_for_output("fix the error above and save the file", within_s=60)
         (development.folder / "notes.txt").touch()
-        shop.write_text(header + "return 42")
+        shop.write_text(header + "return ctx.state")
 
         eventually_sync(lambda: store.run(get_job(job_id)).state is JobState.COMPLETED, within_s=60)
         job = store.run(get_job(job_id))

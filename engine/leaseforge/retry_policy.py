@@ -48,6 +48,7 @@ class RetryPolicy:
     backoff: Backoff = Backoff.EXPONENTIAL
     backoff_base_ms: int = 5_000
     backoff_cap_ms: int = 600_000
+    keep_result_ms: int = 0
 
     def with_options(self, options: Options) -> "RetryPolicy":
         """Returns a policy in which the options that are set replace the values of this one."""
@@ -57,6 +58,7 @@ class RetryPolicy:
             backoff=_value_or(options.backoff, self.backoff),
             backoff_base_ms=_value_or(options.backoff_base_ms, self.backoff_base_ms),
             backoff_cap_ms=_value_or(options.backoff_cap_ms, self.backoff_cap_ms),
+            keep_result_ms=_value_or(options.keep_result_ms, self.keep_result_ms),
         )
 
 

@@ -136,7 +136,8 @@ def problems(seen: Snapshot, *, foreign: int = 0) -> list[str]:
 def _record_problems(seen: Snapshot, job_id: str, record: Mapping[str, str], places: list[str]) -> list[str]:
     found = []
     state = record.get("state", "")
-    if places != [state]:
+    is_kept_after_trim = state == "completed" and "keep_until" in record and not places
+    if places != [state] and not is_kept_after_trim:
         found.append(f"{job_id} is {state!r} and stands in {places}")
     if state == "ready":
         entry = f"{_number(record.get('seq')):0{SEQUENCE_DIGITS}d}{job_id}"

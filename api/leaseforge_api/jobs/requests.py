@@ -47,7 +47,7 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     Give either `delay_seconds` or `scheduled_at`, a time with a time zone. `max_attempts` 0 means no limit. While
     another unfinished job of the queue has the same `unique_key`, for at most `unique_ttl_seconds`, no new job is
     created and the response has the existing one. With the `durability` journal, the response comes when Postgres has
-    the job, too.
+    the job, too. A completed job and its result stay readable by id for at least `keep_result_seconds`.
     """
 
     type: Annotated[str, Meta(examples=["send_email"])]
@@ -59,6 +59,7 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     scheduled_at: Annotated[datetime, Meta(tz=True)] | None = None
     timeout_seconds: Annotated[float, Meta(gt=0, le=limits.MAX_TIMEOUT_MS / 1000)] | None = None
     backoff: BackoffRequest | None = None
+    keep_result_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_KEEP_RESULT_MS / 1000)] | None = None
     unique_key: str | None = None
     unique_ttl_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_UNIQUE_TTL_MS / 1000)] = DAY_S
     tags: list[str] = []
@@ -160,6 +161,7 @@ def job_from(
             backoff=backoff.kind,
             backoff_base_ms=_ms(backoff.base_seconds),
             backoff_cap_ms=_ms(backoff.cap_seconds),
+            keep_result_ms=_ms(request.keep_result_seconds),
             unique_key=request.unique_key,
             unique_ttl_ms=round(request.unique_ttl_seconds * 1000),
             tags=request.tags,

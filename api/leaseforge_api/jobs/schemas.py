@@ -84,6 +84,7 @@ class JobShown(Struct, frozen=True):
     max_attempts: int | None
     timeout_seconds: float | None
     backoff: BackoffShown | None
+    keep_result_seconds: float | None
     created_at: Instant | None
     scheduled_at: Instant | None
     due_at: Instant | None
@@ -129,6 +130,7 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         backoff=BackoffShown(options.backoff, seconds(options.backoff_base_ms), seconds(options.backoff_cap_ms))
         if has_backoff
         else None,
+        keep_result_seconds=options.keep_result,
         created_at=instant_or_none(job.created_at),
         scheduled_at=instant_or_none(job.scheduled_at),
         due_at=instant_or_none(job.due_at),
@@ -231,6 +233,7 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
         max_attempts=options.max_attempts,
         timeout_seconds=seconds(options.timeout_ms),
         backoff=None,
+        keep_result_seconds=None,
         created_at=None,
         scheduled_at=instant_or_none(asked.at),
         due_at=None,

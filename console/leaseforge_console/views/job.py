@@ -197,6 +197,7 @@ def _facts(job: Job) -> tuple[tuple[str, str], ...]:
         ("Max attempts", "without limit" if limit == 0 else f"{limit:,}" if limit else "the task's own"),
         ("Timeout", span(options.timeout_ms / 1000) if options.timeout_ms else "the task's own"),
         ("Backoff", backoff or "the task's own"),
+        ("Result kept for", span(options.keep_result) if options.keep_result else ""),
         ("Unique key", job.unique_key or ""),
     )
     return tuple((label, value) for label, value in facts if value)

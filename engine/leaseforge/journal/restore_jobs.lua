@@ -51,6 +51,7 @@ local function remove_older(K, id, state, seq, group, unique_key)
     leave_group(K, id, group)
   end
   free_unique(id, unique_key)
+  persist_job(id)
   redis.call('UNLINK', record_key(id), record_key(id) .. ':out')
 end
 

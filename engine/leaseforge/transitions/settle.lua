@@ -3,7 +3,7 @@
 -- Ends up to 200 attempts. Each needs the token of its claim, so a worker that lost the lease can change nothing: it
 -- gets fenced. A token that has settled its job already gets already_done. Both leave the job as it is.
 --
--- complete   completed; the only outcome that stores follow-ups
+-- complete   completed; the only outcome that stores follow-ups, and `keep_until` for trim.lua
 -- fail       retrying, or dead when no attempts are left or the failure is permanent
 -- snooze     retrying, without counting a failure
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
@@ -118,7 +118,10 @@ local function unpack_follow_ups(parent, packed, own, parents, outgoing)
 end
 
 -- Ends one attempt that completed. `values` holds the record fields that `settle` has read.
-local function complete(key, values, token, result)
+local function complete(key, values, token, result, detail)
+  if detail and detail.keep then
+    redis.call('HSET', key, 'keep_until', text(NOW + int_or_zero(detail.keep)))
+  end
   if result ~= '' then
     redis.call('SET', key .. ':out', result)
   end
@@ -184,7 +187,7 @@ local function settle(K, A)
     changed(id)
     count_duration(K, 'run', NOW - (tonumber(values[3]) or NOW), values[5])
     if A[at + 2] == 'complete' then
-      complete(key, values, token, A[at + 3])
+      complete(key, values, token, A[at + 3], details[m])
       completed[#completed + 1] = NOW_TEXT
       completed[#completed + 1] = id
       local job_type = values[5] or 'unknown'

@@ -4,6 +4,8 @@
 -- queue's own retention settings override the arguments. Jobs that ended less than `recent_ms` ago are kept, because
 -- their producer may still repeat the enqueue: without the record the job would be stored again.
 --
+-- A completed job whose `keep_until` has not passed only leaves its set. Its keys expire at that time.
+--
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
 -- KEYS[3] counts    hash totals of all transitions
@@ -17,7 +19,7 @@
 -- ARGV[4] keep        int maximum number of completed, and of cancelled jobs
 -- ARGV[5] dead_age_ms int maximum age of dead jobs
 -- ARGV[6] dead_keep   int maximum number of dead jobs
--- returns number of jobs deleted, 1 if the limit was reached
+-- returns number of jobs removed, 1 if the limit was reached
 -- flags allow-oom
 -- uses queue
 local function trim(K, A)
@@ -35,9 +37,14 @@ local function trim(K, A)
         -- The job is in another state, so only this wrong entry is removed, never the job.
         local ended = {}
         for _, id in ipairs(ids) do
-          local values = read_record(id, 'fp')
+          local values = read_record(id, 'fp', 'keep_until')
           if values and values[1] ~= state then
             count('dropped')
+          elseif values and state == 'completed' and int_or_zero(values[3]) > NOW then
+            for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+              redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(values[3])))
+            end
+            removed = removed + 1
           else
             ended[#ended + 1] = id
             leave_group(K, id, values and values[2])

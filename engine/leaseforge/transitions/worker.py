@@ -60,6 +60,7 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     """The result of one attempt. `token` is the one from its claim.
 
     Completion: `result`, and up to 200 validated `follow_ups`, which are stored only if the completion is accepted.
+    The job stays readable for at least `keep_result_ms`.
     Failure: the job is dead after `max_attempts` failures (0: no limit), or at once with the reason `permanent`.
     Crash: the job is dead after more than `max_recoveries` crashes and lost leases.
     Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind` and `error_message`
@@ -81,6 +82,7 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     max_recoveries: int = limits.MAX_RECOVERIES
     job_type: str = ""
     follow_ups: tuple[NewJob, ...] = ()
+    keep_result_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +147,7 @@ def exchange_call(
             settlement.token,
             _OUTCOME_BYTES[outcome],
             settlement.result,
-            _pack_error(settlement) if outcome in _WITH_ERROR else b"",
+            _pack_error(settlement) if outcome in _WITH_ERROR else _pack_retention(settlement),
             pack_follow_ups(queue, settlement.follow_ups) if settlement.follow_ups else b"",
         )
         follow_ups += len(settlement.follow_ups)
@@ -240,6 +242,10 @@ def _read_sweep(raw: Sequence[Any]) -> SweepResult:
 
 _WITH_ERROR = frozenset({Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH})
 _OUTCOME_BYTES = {outcome: outcome.value.encode() for outcome in Outcome}
+
+
+def _pack_retention(settlement: Settlement) -> bytes:
+    return _pack({"keep": settlement.keep_result_ms}) if settlement.keep_result_ms else b""
 
 
 def _pack_error(settlement: Settlement) -> bytes:

@@ -25,6 +25,7 @@ async def test_a_job_is_answered_with_its_place_and_all_its_fields(client: Clien
         "max_attempts": 5,
         "delay_seconds": 90.5,
         "timeout_seconds": 2.5,
+        "keep_result_seconds": 3600.0,
         "backoff": {"kind": "fixed", "base_seconds": 0.5},
         "tags": ["blue", "eu"],
     }

@@ -5,6 +5,7 @@ import pytest
 from leaseforge import limits
 from leaseforge.errors import JobNotFound
 from leaseforge.queries.queues import get_queue
+from leaseforge.transitions.operator import delete_job, requeue_job
 from leaseforge.transitions.worker import Outcome, Settlement
 from tests.support.live_queue import LiveQueue, trim_call
 
@@ -117,3 +118,55 @@ def test_dead_jobs_are_counted_apart(line: LiveQueue) -> None:
 
     info = line.run(get_queue(line.name))
     assert (info.counts["completed"], info.counts["dead"]) == (2, 1)  # type: ignore[index]  # StrEnum keys are strings
+
+
+def complete_with_kept_result(line: LiveQueue) -> str:
+    """Completes a job with `keep_result` and makes it old enough for the next sweep."""
+    job_id = line.add()
+    line.settle(line.claim_one(), Outcome.COMPLETE, result=b"42", keep_result_ms=DAY_MS)
+    line.age("completed", [job_id], limits.KEEP_ENDED_MS + 1000)
+    return job_id
+
+
+def expiry_times(line: LiveQueue, job_id: str) -> set[int]:
+    return {line.raw.pexpiretime(key) for key in line.raw.keys(line.record_key(job_id, "*"))}
+
+
+def test_kept_result_is_readable_after_the_trim_until_it_expires(line: LiveQueue) -> None:
+    job_id = complete_with_kept_result(line)
+
+    assert line.sweep().trimmed == 1
+
+    assert line.snapshot().job_ids("completed") == []
+    assert line.job(job_id).result == b"42"
+    assert expiry_times(line, job_id) == {int(line.field(job_id, "finished_at") or 0) + DAY_MS}
+
+
+def test_trim_deletes_a_job_whose_keep_result_has_passed(line: LiveQueue) -> None:
+    job_id = complete_with_kept_result(line)
+    line.raw.hset(line.record_key(job_id), "keep_until", line.now_ms() - 1)
+
+    line.sweep()
+
+    assert line.raw.keys(line.record_key(job_id, "*")) == []
+
+
+def test_deleting_a_trimmed_job_deletes_its_kept_result(line: LiveQueue) -> None:
+    job_id = complete_with_kept_result(line)
+    line.sweep()
+    line.foreign = 1  # counted as trimmed and as deleted
+
+    line.run(delete_job(job_id))
+
+    assert line.raw.keys(line.record_key(job_id, "*")) == []
+
+
+def test_trimmed_job_no_longer_expires_once_it_is_requeued(line: LiveQueue) -> None:
+    job_id = complete_with_kept_result(line)
+    line.sweep()
+    line.foreign = 1  # counted as trimmed, and in the queue again
+
+    line.run(requeue_job(job_id, action_id="again"))
+
+    assert (expiry_times(line, job_id), line.field(job_id, "keep_until")) == ({-1}, None)
+    assert line.claim_one().id == job_id

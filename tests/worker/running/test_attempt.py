@@ -207,6 +207,15 @@ async def test_the_jobs_options_win_over_the_tasks_and_those_over_the_products(r
     assert (by_job.max_attempts, by_job.delay_ms) == (0, 20)
 
 
+async def test_completion_carries_keep_result_of_the_job_or_else_the_task(running: Callable[..., Runner]) -> None:
+    runner = running(as_task("async def", lambda ctx, payload: None, keep_result=60))
+
+    by_task = await runner.settlement("t")
+    by_job = await runner.settlement("t", options=Options(keep_result_ms=5_000))
+
+    assert (by_task.keep_result_ms, by_job.keep_result_ms) == (60_000, 5_000)
+
+
 async def test_the_pause_grows_with_the_failures_before(running: Callable[..., Runner]) -> None:
     defaults = RetryPolicy(backoff=Backoff.EXPONENTIAL, backoff_base_ms=1_000_000, backoff_cap_ms=8_000_000)
     runner = running(defaults=defaults)

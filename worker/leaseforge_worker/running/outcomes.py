@@ -72,7 +72,14 @@ def settlement_for(
         body = encode_result(result)
         if not isinstance(body, Failure):
             follow_ups = () if job.follow_ups is None else job.follow_ups.take()
-            return Settlement(claim.id, claim.token, Outcome.COMPLETE, body, follow_ups=follow_ups)
+            return Settlement(
+                claim.id,
+                claim.token,
+                Outcome.COMPLETE,
+                body,
+                follow_ups=follow_ups,
+                keep_result_ms=policy.keep_result_ms,
+            )
         failure = body
     elif job.stop is Stop.CANCELLED:
         return Settlement(claim.id, claim.token, Outcome.CANCELLED)

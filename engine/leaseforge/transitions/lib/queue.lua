@@ -348,17 +348,25 @@ local function refuse_follow_up(parent, note)
   end
 end
 
+local JOB_KEY_SUFFIXES = { '', ':in', ':out', ':log', ':history', ':corrupt' }
+
+-- Removes the expiry that trim.lua may have set. Every script that runs a completed job again must call it.
+local function persist_job(id)
+  if redis.call('HDEL', record_key(id), 'keep_until') == 1 then
+    for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+      redis.call('PERSIST', record_key(id) .. suffix)
+    end
+  end
+end
+
 -- Deletes all keys of the given jobs. The caller removes them from the queue's sets.
 local function delete_jobs(ids)
   local keys = {}
   for _, id in ipairs(ids) do
     local key = record_key(id)
-    keys[#keys + 1] = key
-    keys[#keys + 1] = key .. ':in'
-    keys[#keys + 1] = key .. ':out'
-    keys[#keys + 1] = key .. ':log'
-    keys[#keys + 1] = key .. ':history'
-    keys[#keys + 1] = key .. ':corrupt'
+    for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+      keys[#keys + 1] = key .. suffix
+    end
   end
   if #keys > 0 then
     redis.call('UNLINK', unpack(keys))

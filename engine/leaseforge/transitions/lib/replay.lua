@@ -20,6 +20,7 @@ local function replay(K, id, action_id, may_replay, payload)
     return { 'conflict', values[1], holder }
   end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
+  persist_job(id)
   redis.call('ZREM', K[values[1]], id)
   if values[1] == 'dead' then
     leave_group(K, id, values[7])

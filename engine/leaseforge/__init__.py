@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     )
     from leaseforge.job_options import named_job
     from leaseforge.jobs import (
-        Backoff,
         Enqueued,
         Job,
         JobOptions,
@@ -53,7 +52,6 @@ __all__ = [
     "App",
     "AsyncClient",
     "AttemptEnded",
-    "Backoff",
     "BadInput",
     "Client",
     "Context",
@@ -97,7 +95,6 @@ _MODULES = {
     "App": "leaseforge.app",
     "AsyncClient": "leaseforge.client",
     "AttemptEnded": "leaseforge.errors",
-    "Backoff": "leaseforge.jobs",
     "BadInput": "leaseforge.errors",
     "Client": "leaseforge.client",
     "Context": "leaseforge.context",

@@ -83,13 +83,6 @@ ENDED = (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD)
 """States of jobs that no worker runs again, unless an operator retries them."""
 
 
-class Backoff(StrEnum):
-    """The growth of the delay before a retry: none, or doubled with each failure."""
-
-    FIXED = "fixed"
-    EXPONENTIAL = "exponential"
-
-
 class Durability(StrEnum):
     """The places where a job must be stored before an enqueue returns."""
 
@@ -136,7 +129,6 @@ class Options:
 
     max_attempts: int | None = None
     timeout_ms: int | None = None
-    backoff: Backoff | None = None
     backoff_base_ms: int | None = None
     backoff_cap_ms: int | None = None
     keep_result_ms: int | None = None
@@ -172,10 +164,8 @@ class Options:
         if not text:
             return _NO_OPTIONS
         try:
-            fields = msgspec.json.decode(text, type=dict[str, int | str])
+            fields = msgspec.json.decode(text, type=dict[str, object])
             values = {_OPTION_NAMES[short]: value for short, value in fields.items() if short in _OPTION_NAMES}
-            if "backoff" in values:
-                values["backoff"] = Backoff(str(values["backoff"]))
             return msgspec.convert(values, cls)
         except (msgspec.MsgspecError, ValueError):
             return _NO_OPTIONS
@@ -184,7 +174,6 @@ class Options:
 _OPTION_NAMES: Mapping[str, str] = {
     "m": "max_attempts",
     "t": "timeout_ms",
-    "b": "backoff",
     "bb": "backoff_base_ms",
     "bc": "backoff_cap_ms",
     "kr": "keep_result_ms",

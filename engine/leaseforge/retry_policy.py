@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
 
-from leaseforge.jobs import Backoff, Options
+from leaseforge.jobs import Options
 from leaseforge.limits import MAX_BACKOFF_MS
 
 T = TypeVar("T")
@@ -45,47 +45,33 @@ class RetryPolicy:
 
     max_attempts: int = 10
     timeout_ms: int | None = None
-    backoff: Backoff = Backoff.EXPONENTIAL
     backoff_base_ms: int = 5_000
     backoff_cap_ms: int = 600_000
     keep_result_ms: int = 0
 
     def with_options(self, options: Options) -> "RetryPolicy":
         """Returns a policy in which the options that are set replace the values of this one."""
+        # An inherited cap must not shorten a delay that was chosen explicitly.
+        cap_ms = max(self.backoff_cap_ms, options.backoff_base_ms or 0)
         return RetryPolicy(
             max_attempts=_value_or(options.max_attempts, self.max_attempts),
             timeout_ms=_value_or(options.timeout_ms, self.timeout_ms),
-            backoff=_value_or(options.backoff, self.backoff),
             backoff_base_ms=_value_or(options.backoff_base_ms, self.backoff_base_ms),
-            backoff_cap_ms=_value_or(options.backoff_cap_ms, self.backoff_cap_ms),
+            backoff_cap_ms=_value_or(options.backoff_cap_ms, cap_ms),
             keep_result_ms=_value_or(options.keep_result_ms, self.keep_result_ms),
         )
+
+    def retry_delay_ms(self, failures: int, *, draw: Callable[[], float] = random.random) -> int:
+        """Returns the delay after failure number `failures` (from 1). `draw` returns a number in [0, 1).
+
+        The delay doubles with each failure, up to the cap. Jitter shortens it by up to half, so that jobs that failed
+        together are not retried together. If base and cap are equal, the delay is exactly that.
+        """
+        if self.backoff_base_ms == self.backoff_cap_ms:
+            return self.backoff_base_ms
+        longest_ms = min(self.backoff_base_ms << min(max(failures - 1, 0), _MAX_DOUBLINGS), self.backoff_cap_ms)
+        return longest_ms - int(draw() * longest_ms / 2)
 
 
 def _value_or(value: T | None, default: T) -> T:
     return default if value is None else value
-
-
-def backoff_ceiling_ms(kind: Backoff, *, base_ms: int, cap_ms: int, failures: int) -> int:
-    """Returns the longest delay after failure number `failures` (from 1), before jitter.
-
-    A fixed backoff returns the base. An exponential backoff doubles the base with each further failure. The cap
-    applies to both.
-    """
-    if kind is Backoff.FIXED:
-        return min(base_ms, cap_ms)
-    return min(base_ms << min(max(failures - 1, 0), _MAX_DOUBLINGS), cap_ms)
-
-
-def backoff_delay_ms(
-    kind: Backoff, *, base_ms: int, cap_ms: int, failures: int, draw: Callable[[], float] = random.random
-) -> int:
-    """Returns the delay before the next attempt, after failure number `failures` (from 1).
-
-    A fixed backoff waits exactly its base. An exponential backoff waits a random time from 1 ms to its ceiling (full
-    jitter), so that jobs that failed together are not retried together. `draw` returns a number in [0, 1).
-    """
-    ceiling = backoff_ceiling_ms(kind, base_ms=base_ms, cap_ms=cap_ms, failures=failures)
-    if kind is Backoff.FIXED or ceiling <= 1:
-        return ceiling
-    return 1 + int(draw() * ceiling)

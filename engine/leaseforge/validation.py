@@ -11,7 +11,7 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
-from leaseforge.jobs import Backoff, Durability, NewJob, Options
+from leaseforge.jobs import Durability, NewJob, Options
 from leaseforge.observability.trace_context import is_traceparent, is_tracestate
 from leaseforge.payloads import dump_model, encode_json
 from leaseforge.store.keys import SYSTEM
@@ -69,7 +69,6 @@ def new_job(
     idempotency_key: str | None = None,
     max_attempts: int | None = None,
     timeout_ms: int | None = None,
-    backoff: Backoff | str | None = None,
     backoff_base_ms: int | None = None,
     backoff_cap_ms: int | None = None,
     keep_result_ms: int | None = None,
@@ -100,9 +99,7 @@ def new_job(
         delay_ms=delay_ms,
         at=at,
         idempotency_key=idempotency_key,
-        options=Options(
-            max_attempts, timeout_ms, _parse_backoff(backoff), backoff_base_ms, backoff_cap_ms, keep_result_ms
-        ),
+        options=Options(max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms),
         tags=tuple(tags) if isinstance(tags, list) else tags,
         traceparent=traceparent,
         created_by=created_by,
@@ -173,13 +170,6 @@ def _check_size(payload: bytes) -> None:
         raise PayloadTooLarge([FieldProblem("payload", message)])
 
 
-def _parse_backoff(kind: Backoff | str | None) -> Backoff | None:
-    try:
-        return None if kind is None else Backoff(kind)
-    except ValueError:
-        raise BadInput([FieldProblem("backoff", f"must be one of {', '.join(Backoff)}")]) from None
-
-
 def _parse_durability(durability: Durability | str) -> Durability:
     try:
         return Durability(durability)
@@ -229,8 +219,6 @@ def _option_problems(options: Options) -> Iterator[FieldProblem]:
         ("backoff_cap_ms", options.backoff_cap_ms, 0, limits.MAX_BACKOFF_MS),
         ("keep_result_ms", options.keep_result_ms, 1000, limits.MAX_KEEP_RESULT_MS),
     )
-    if options.backoff is not None and not isinstance(options.backoff, Backoff):
-        yield FieldProblem("backoff", f"must be one of {', '.join(Backoff)}")
     for name, value, low, high in bounds:
         if value is not None:
             yield from _integer_problems(name, value, low, high)

@@ -1,6 +1,6 @@
 from datetime import timedelta
 
-from leaseforge.jobs import Backoff, JobError, JobState, Lease, Options
+from leaseforge.jobs import JobError, JobState, Lease, Options
 from leaseforge_console.views.job import JobPage, build, contents_of
 from tests.console.sample import NOW, ago, attempt, job
 
@@ -101,15 +101,13 @@ def test_an_action_is_bound_to_the_revision_that_was_shown() -> None:
 
 
 def test_options_are_told_in_words() -> None:
-    options = Options(
-        max_attempts=0, timeout_ms=30_000, backoff=Backoff.EXPONENTIAL, backoff_base_ms=2_000, backoff_cap_ms=60_000
-    )
+    options = Options(max_attempts=0, timeout_ms=30_000, backoff_base_ms=2_000, backoff_cap_ms=60_000)
 
     facts = dict(build(job(options=options), NOW, may_read_payload=True).facts)
 
     assert facts["Max attempts"] == "without limit"
     assert facts["Timeout"] == "30 s"
-    assert facts["Backoff"] == "exponential from 2.0 s to 1 min"
+    assert (facts["Retry delay"], facts["Max retry delay"]) == ("2.0 s", "1 min")
 
 
 def test_a_trace_id_is_read_only_from_a_whole_traceparent() -> None:

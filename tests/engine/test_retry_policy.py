@@ -1,54 +1,32 @@
-"""Pauses before a retry."""
+"""Whether and when a failed job is retried."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from leaseforge.jobs import Backoff
-from leaseforge.retry_policy import backoff_ceiling_ms, backoff_delay_ms
+from leaseforge.jobs import Options
+from leaseforge.retry_policy import RetryPolicy
 
 
-@pytest.mark.parametrize(("failures", "ceiling"), [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (500, 60_000)])
-def test_exponential_pauses_double_up_to_the_cap(failures: int, ceiling: int) -> None:
-    assert backoff_ceiling_ms(Backoff.EXPONENTIAL, base_ms=1_000, cap_ms=60_000, failures=failures) == ceiling
-
-
-def test_fixed_pauses_are_exact_and_never_above_the_cap() -> None:
-    assert [backoff_delay_ms(Backoff.FIXED, base_ms=700, cap_ms=60_000, failures=n) for n in (1, 2, 9)] == [
-        700,
-        700,
-        700,
-    ]
-    assert backoff_delay_ms(Backoff.FIXED, base_ms=700, cap_ms=500, failures=1) == 500
-
-
-def test_full_jitter_reaches_from_one_ms_to_the_ceiling() -> None:
-    def pause(draw: float) -> int:
-        return backoff_delay_ms(Backoff.EXPONENTIAL, base_ms=1_000, cap_ms=60_000, failures=2, draw=lambda: draw)
-
-    assert pause(0.0) == 1
-    assert pause(0.5) == 1_001
-    assert pause(0.999_999) == 2_000
-
-
-@given(
-    kind=st.sampled_from(Backoff),
-    base_ms=st.integers(0, 2_592_000_000),
-    cap_ms=st.integers(0, 2_592_000_000),
-    failures=st.integers(1, 10_000),
-    draw=st.floats(0, 1, exclude_max=True),
+@pytest.mark.parametrize(
+    ("options", "failures", "shortest_ms", "longest_ms"),
+    [
+        (Options(), 1, 2_501, 5_000),
+        (Options(), 3, 10_001, 20_000),
+        (Options(), 10_000, 300_001, 600_000),
+        (Options(backoff_base_ms=0), 5, 0, 0),
+        (Options(backoff_base_ms=5), 1, 3, 5),
+        (Options(backoff_cap_ms=500), 1, 251, 500),
+        (Options(backoff_base_ms=700, backoff_cap_ms=700), 9, 700, 700),
+        (Options(backoff_base_ms=3_600_000), 2, 3_600_000, 3_600_000),
+    ],
 )
-def test_a_pause_is_never_negative_nor_above_the_cap(
-    kind: Backoff, base_ms: int, cap_ms: int, failures: int, draw: float
+def test_delay_doubles_up_to_the_cap_with_jitter_of_up_to_half(
+    options: Options, failures: int, shortest_ms: int, longest_ms: int
 ) -> None:
-    pause = backoff_delay_ms(kind, base_ms=base_ms, cap_ms=cap_ms, failures=failures, draw=lambda: draw)
+    policy = RetryPolicy().with_options(options)
 
-    assert 0 <= pause <= cap_ms
-    assert pause <= backoff_ceiling_ms(kind, base_ms=base_ms, cap_ms=cap_ms, failures=failures)
+    assert policy.retry_delay_ms(failures, draw=lambda: 0.999_999_9) == shortest_ms
+    assert policy.retry_delay_ms(failures, draw=lambda: 0.0) == longest_ms
 
 
-def test_a_first_failure_waits_at_most_the_base_even_below_a_second() -> None:
-    pauses = {backoff_delay_ms(Backoff.EXPONENTIAL, base_ms=5, cap_ms=60_000, failures=1) for _ in range(200)}
-
-    assert pauses <= set(range(1, 6))
-    assert len(pauses) > 1
+def test_jobs_that_fail_together_get_different_delays() -> None:
+    assert len({RetryPolicy().retry_delay_ms(1) for _ in range(20)}) > 1

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from leaseforge.context import Context
-from leaseforge.jobs import Backoff, Options
+from leaseforge.jobs import Options
 from leaseforge.registry import Registry
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.tasks import BadPayload, Task, TaskError, task
@@ -244,7 +244,7 @@ def test_a_jobs_own_options_win_over_its_tasks_and_those_over_the_defaults() -> 
     policy = defaults.with_options(Options(max_attempts=5, timeout_ms=900)).with_options(Options(max_attempts=0))
 
     assert policy == RetryPolicy(max_attempts=0, timeout_ms=900)
-    assert defaults == RetryPolicy(10, None, Backoff.EXPONENTIAL, 5_000, 600_000)
+    assert defaults == RetryPolicy(10, None, 5_000, 600_000)
 
 
 def test_a_declared_payload_is_told_as_json_schema() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, PayloadTooLarge
-from leaseforge.jobs import Backoff, NewJob, Options
+from leaseforge.jobs import NewJob, Options
 from leaseforge.validation import BYTES, JSON, check_job, is_job_id, new_job
 
 SOON = datetime.now(UTC) + timedelta(hours=1)
@@ -79,8 +79,7 @@ def test_a_job_gets_an_id_of_its_own() -> None:
         {"max_attempts": limits.MAX_ATTEMPTS},
         {"timeout_ms": 1},
         {"timeout_ms": limits.MAX_TIMEOUT_MS},
-        {"backoff": "fixed"},
-        {"backoff": Backoff.EXPONENTIAL, "backoff_base_ms": 0, "backoff_cap_ms": limits.MAX_BACKOFF_MS},
+        {"backoff_base_ms": 0, "backoff_cap_ms": limits.MAX_BACKOFF_MS},
         {"tags": ["x" * limits.MAX_TAG_BYTES] * limits.MAX_TAGS},
         {"content_type": "text/plain; charset=utf-8"},
         {"traceparent": TRACEPARENT},
@@ -121,7 +120,6 @@ UNSEEN = (
         *(("idempotency_key", text) for text in ("", "a\tb", "k" * (limits.MAX_KEY_BYTES + 1), 7)),
         *(("max_attempts", n) for n in (-1, limits.MAX_ATTEMPTS + 1, "3", True)),
         *(("timeout_ms", n) for n in (0, -1, limits.MAX_TIMEOUT_MS + 1)),
-        *(("backoff", kind) for kind in ("linear", "", 7)),
         *(("backoff_base_ms", n) for n in (-1, limits.MAX_BACKOFF_MS + 1)),
         ("backoff_cap_ms", -1),
         *(("tags", tags) for tags in ("mail", ("a", ""), ["x" * 65], ("a",) * 17, ("a", 7), {"a": 1}, 7, None)),
@@ -190,7 +188,7 @@ def test_a_payload_over_the_limit_is_refused_with_its_size(payload: Any) -> None
     [
         ("payload", "text"),
         ("tags", ["a"]),
-        ("options", Options(backoff="linear")),  # type: ignore[arg-type]  # what a careless caller does
+        ("options", Options(backoff_base_ms="soon")),  # type: ignore[arg-type]  # what a careless caller does
         ("traceparent", "x"),
         ("id", "x"),
     ],
@@ -209,7 +207,7 @@ def test_a_job_id_is_a_lower_case_uuid(text: object) -> None:
 
 
 def test_options_are_stored_compactly_and_read_back() -> None:
-    options = Options(3, 5000, Backoff.FIXED, 10, 20)
+    options = Options(3, 5000, 10, 20)
 
     assert Options.decode(options.encode()) == options
     assert Options().encode() == ""

@@ -57,7 +57,7 @@ def make(number: int, id: str) -> NewJob:
         case 0:
             return new_job("needs_number", 1, id=id, delay_ms=500)
         case 1:
-            return new_job("breaks", id=id, max_attempts=2, backoff="fixed", backoff_base_ms=50)
+            return new_job("breaks", id=id, max_attempts=2, backoff_base_ms=50, backoff_cap_ms=50)
         case 2:
             return new_job("work", {"ms": 1500}, id=id)
         case _:

@@ -73,7 +73,7 @@ async def test_whatever_is_written_into_a_queue_the_whole_jobs_end_and_every_pag
 
 async def _jobs_in_every_state(store: Store, count: int) -> dict[str, list[str]]:
     """So many jobs of the damaged queue in each state, which is then paused."""
-    later: dict[str, Any] = {"backoff": "fixed", "backoff_base_ms": FAR_MS}
+    later: dict[str, Any] = {"backoff_base_ms": FAR_MS, "backoff_cap_ms": FAR_MS}
     plan: dict[str, Callable[[], Any]] = {
         "running": lambda: new_job("wait_for_gate", queue=DAMAGED),
         "scheduled": lambda: new_job("work", {"ms": 1}, queue=DAMAGED, delay_ms=FAR_MS),

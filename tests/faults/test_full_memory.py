@@ -26,7 +26,7 @@ async def test_a_full_server_refuses_new_jobs_and_lets_all_others_end(
     server = faulty_server(fsync="no")
     crew = Crew(processes, server.url, ledger)
     workers = crew.workers(2, lease_s=1.5, concurrency=4, LEASEFORGE_WORKER_QUEUES="default,other")
-    retried = {"max_attempts": 3, "backoff": "fixed", "backoff_base_ms": 200}
+    retried = {"max_attempts": 3, "backoff_base_ms": 200, "backoff_cap_ms": 200}
     async with connect(server.url) as store, a_site(server.url) as site:
         with server.client() as client:
             running = await enqueue(store, *many("wait_for_gate", 4), *many("thread_until_gate", 4))

@@ -59,7 +59,7 @@ async def test_every_job_ends_when_workers_are_killed_at_random(
     store: Store, crew: Crew, ledger: Ledger, produced: Produced, redis_url: str, chance: random.Random
 ) -> None:
     """A job that is there each time becomes poison: that is its budget, not a loss."""
-    fast = {"max_attempts": 2, "backoff": "fixed", "backoff_base_ms": 10}
+    fast = {"max_attempts": 2, "backoff_base_ms": 10, "backoff_cap_ms": 10}
     jobs = [
         *many("work", 200, {"ms": 20}),
         *many("work_in_thread", 50, {"ms": 20}),

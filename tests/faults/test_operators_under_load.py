@@ -106,7 +106,7 @@ class Operator(threading.Thread):
 
 async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, operators: int, kills: int) -> None:
     produced = Produced()
-    fast: dict[str, Any] = {"max_attempts": 2, "backoff": "fixed", "backoff_base_ms": 20}
+    fast: dict[str, Any] = {"max_attempts": 2, "backoff_base_ms": 20, "backoff_cap_ms": 20}
     kinds: list[Callable[[str], NewJob]] = [
         lambda id: new_job("work", {"ms": 10}, id=id),
         lambda id: new_job("work_in_thread", {"ms": 5}, id=id),

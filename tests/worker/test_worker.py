@@ -54,7 +54,7 @@ async def test_mixed_kinds_of_jobs_each_end_as_they_should(store: Store, redis_u
     async def value_error(ctx: Context) -> None:
         raise ValueError("no")
 
-    fast = {"max_attempts": 2, "backoff": "fixed", "backoff_base_ms": 5}
+    fast = {"max_attempts": 2, "backoff_base_ms": 5, "backoff_cap_ms": 5}
     jobs = [
         *many("echo", 30, {"a": 1}),
         *many("generate_pdf", 10, {"title": "t", "lines": ["l"]}),

@@ -9,7 +9,7 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
-from leaseforge.jobs import Backoff, NewJob
+from leaseforge.jobs import NewJob
 from leaseforge.observability.trace_context import TraceContext
 from leaseforge.validation import check_json_depth, new_job
 from leaseforge_api.field_types import Reason
@@ -28,14 +28,6 @@ IdempotencyKey = Annotated[
 ]
 
 NO_PAYLOAD = Raw(b"{}")
-
-
-class BackoffRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """Delay before retries. Missing values come from the task, then from the worker's settings."""
-
-    kind: Backoff | None = None
-    base_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_BACKOFF_MS / 1000)] | None = None
-    cap_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_BACKOFF_MS / 1000)] | None = None
 
 
 DAY_S = 86_400.0
@@ -58,7 +50,8 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     delay_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_DELAY_MS / 1000)] | None = None
     scheduled_at: Annotated[datetime, Meta(tz=True)] | None = None
     timeout_seconds: Annotated[float, Meta(gt=0, le=limits.MAX_TIMEOUT_MS / 1000)] | None = None
-    backoff: BackoffRequest | None = None
+    retry_delay_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_BACKOFF_MS / 1000)] | None = None
+    max_retry_delay_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_BACKOFF_MS / 1000)] | None = None
     keep_result_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_KEEP_RESULT_MS / 1000)] | None = None
     unique_key: str | None = None
     unique_ttl_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_UNIQUE_TTL_MS / 1000)] = DAY_S
@@ -123,8 +116,8 @@ _FIELDS: Mapping[str, str] = {
     "delay_ms": "delay_seconds",
     "at": "scheduled_at",
     "timeout_ms": "timeout_seconds",
-    "backoff_base_ms": "backoff.base_seconds",
-    "backoff_cap_ms": "backoff.cap_seconds",
+    "backoff_base_ms": "retry_delay_seconds",
+    "backoff_cap_ms": "max_retry_delay_seconds",
     "idempotency_key": "Idempotency-Key",
     "unique_ttl_ms": "unique_ttl_seconds",
 }
@@ -144,7 +137,6 @@ def job_from(
     """
     if request.delay_seconds is not None and request.scheduled_at is not None:
         raise BadInput([FieldProblem(prefix + "scheduled_at", "cannot be combined with delay_seconds")])
-    backoff = request.backoff or BackoffRequest()
     payload = NO_PAYLOAD if request.payload is UNSET else request.payload
     check_json_depth(bytes(payload), prefix + "payload")
     try:
@@ -158,9 +150,8 @@ def job_from(
             idempotency_key=idempotency_key,
             max_attempts=request.max_attempts,
             timeout_ms=_ms(request.timeout_seconds),
-            backoff=backoff.kind,
-            backoff_base_ms=_ms(backoff.base_seconds),
-            backoff_cap_ms=_ms(backoff.cap_seconds),
+            backoff_base_ms=_ms(request.retry_delay_seconds),
+            backoff_cap_ms=_ms(request.max_retry_delay_seconds),
             keep_result_ms=_ms(request.keep_result_seconds),
             unique_key=request.unique_key,
             unique_ttl_ms=round(request.unique_ttl_seconds * 1000),

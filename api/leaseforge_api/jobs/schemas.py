@@ -39,14 +39,6 @@ class AttemptShown(Struct, frozen=True):
     traceback: str
 
 
-class BackoffShown(Struct, frozen=True):
-    """Retry delays chosen by the producer. Null means the default of the task or the worker."""
-
-    kind: str | None
-    base_seconds: float | None
-    cap_seconds: float | None
-
-
 class ProgressShown(Struct, frozen=True):
     """Progress reported by the running attempt."""
 
@@ -83,7 +75,8 @@ class JobShown(Struct, frozen=True):
     releases: int
     max_attempts: int | None
     timeout_seconds: float | None
-    backoff: BackoffShown | None
+    retry_delay_seconds: float | None
+    max_retry_delay_seconds: float | None
     keep_result_seconds: float | None
     created_at: Instant | None
     scheduled_at: Instant | None
@@ -113,7 +106,6 @@ class JobShown(Struct, frozen=True):
 def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShown:
     """Builds the response for a job. Items of lists have no payload, result and history."""
     options = job.options
-    has_backoff = (options.backoff, options.backoff_base_ms, options.backoff_cap_ms) != (None, None, None)
     return JobShown(
         id=job.id,
         queue=job.queue,
@@ -127,9 +119,8 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         releases=job.releases,
         max_attempts=options.max_attempts,
         timeout_seconds=seconds(options.timeout_ms),
-        backoff=BackoffShown(options.backoff, seconds(options.backoff_base_ms), seconds(options.backoff_cap_ms))
-        if has_backoff
-        else None,
+        retry_delay_seconds=options.retry_delay,
+        max_retry_delay_seconds=options.max_retry_delay,
         keep_result_seconds=options.keep_result,
         created_at=instant_or_none(job.created_at),
         scheduled_at=instant_or_none(job.scheduled_at),
@@ -232,7 +223,8 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
         releases=0,
         max_attempts=options.max_attempts,
         timeout_seconds=seconds(options.timeout_ms),
-        backoff=None,
+        retry_delay_seconds=None,
+        max_retry_delay_seconds=None,
         keep_result_seconds=None,
         created_at=None,
         scheduled_at=instant_or_none(asked.at),

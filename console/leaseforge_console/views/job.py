@@ -177,12 +177,7 @@ def _log(lines: Sequence[LogLine], job: Job) -> Iterator[LogRow]:
 
 
 def _facts(job: Job) -> tuple[tuple[str, str], ...]:
-    options, base = job.options, job.options.backoff_base_ms
-    backoff = options.backoff.value if options.backoff else ("exponential" if base else "")
-    if base:
-        backoff += f" from {span(base / 1000)}"
-    if options.backoff_cap_ms:
-        backoff += f" to {span(options.backoff_cap_ms / 1000)}"
+    options = job.options
     limit = options.max_attempts
     before = f", {job.attempts_base:,} of them before the last retry by hand" if job.attempts_base else ""
     facts = (
@@ -196,7 +191,8 @@ def _facts(job: Job) -> tuple[tuple[str, str], ...]:
         ("Retried by hand", f"{job.replays:,}" if job.replays else ""),
         ("Max attempts", "without limit" if limit == 0 else f"{limit:,}" if limit else "the task's own"),
         ("Timeout", span(options.timeout_ms / 1000) if options.timeout_ms else "the task's own"),
-        ("Backoff", backoff or "the task's own"),
+        ("Retry delay", "the task's own" if options.retry_delay is None else span(options.retry_delay)),
+        ("Max retry delay", "" if options.max_retry_delay is None else span(options.max_retry_delay)),
         ("Result kept for", span(options.keep_result) if options.keep_result else ""),
         ("Unique key", job.unique_key or ""),
     )

@@ -94,7 +94,7 @@ async def handed_in(coalescing: EnqueueBatcher, asked: list[NewJob]) -> "list[as
 @either_way
 async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: EnqueueBatcher, store: Store) -> None:
     kinds = [
-        new_job("echo", {"a": 1}, priority=3, tags=["x"], max_attempts=2, backoff="fixed", timeout_ms=1500),
+        new_job("echo", {"a": 1}, priority=3, tags=["x"], max_attempts=2, backoff_base_ms=20, timeout_ms=1500),
         new_job("echo", b"\xff", delay_ms=60_000, created_by="ada", unique_key="k"),
         new_job("echo", queue="mail", traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
     ]

@@ -26,7 +26,8 @@ async def test_a_job_is_answered_with_its_place_and_all_its_fields(client: Clien
         "delay_seconds": 90.5,
         "timeout_seconds": 2.5,
         "keep_result_seconds": 3600.0,
-        "backoff": {"kind": "fixed", "base_seconds": 0.5},
+        "retry_delay_seconds": 0.5,
+        "max_retry_delay_seconds": 8.0,
         "tags": ["blue", "eu"],
     }
 
@@ -37,10 +38,9 @@ async def test_a_job_is_answered_with_its_place_and_all_its_fields(client: Clien
     assert answer.headers["location"] == f"/api/jobs/{job['id']}"
     assert uuid.UUID(job["id"]).version == 4
     assert job["status"] == "scheduled"
-    assert {name: job[name] for name in asked if name not in ("backoff", "delay_seconds")} == {
-        name: value for name, value in asked.items() if name not in ("backoff", "delay_seconds")
+    assert {name: job[name] for name in asked if name != "delay_seconds"} == {
+        name: value for name, value in asked.items() if name != "delay_seconds"
     }
-    assert job["backoff"] == {"kind": "fixed", "base_seconds": 0.5, "cap_seconds": None}
     assert job["created_by"] == "admin"
     assert len(job["created_at"]) == len("2026-08-19T15:30:00.000Z")
     assert job["created_at"] < job["scheduled_at"]
@@ -53,7 +53,7 @@ async def test_a_job_that_only_names_its_type_is_ready_with_an_empty_payload(
     job = (await client.post("/api/jobs", json={"type": "echo"}, headers=admin)).json()
 
     assert (job["queue"], job["status"], job["priority"], job["payload"]) == ("default", "ready", 0, {})
-    assert (job["max_attempts"], job["timeout_seconds"], job["backoff"]) == (None, None, None)
+    assert (job["max_attempts"], job["timeout_seconds"], job["retry_delay_seconds"]) == (None, None, None)
 
 
 PAYLOAD = b'{ "n":1.10,\t"n":2, "big":123456789012345678901234567890, "e":"\\u00e9\xc3\xa9", "z":[ ] }'

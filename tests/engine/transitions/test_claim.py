@@ -11,7 +11,7 @@ TRACEPARENT = "00-" + "1" * 32 + "-" + "2" * 16 + "-01"
 
 
 def test_a_claim_hands_over_everything_the_job_was_enqueued_with(line: LiveQueue) -> None:
-    options = {"max_attempts": 7, "timeout_ms": 900, "backoff": "fixed", "backoff_base_ms": 5, "backoff_cap_ms": 6}
+    options = {"max_attempts": 7, "timeout_ms": 900, "backoff_base_ms": 5, "backoff_cap_ms": 6}
     payload = bytes(range(256))
     job_id = line.add(
         "send 📨", payload, priority=-3, tags=("a", "b"), traceparent=TRACEPARENT, content_type="text/x", **options

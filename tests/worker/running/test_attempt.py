@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from leaseforge.context import Context
-from leaseforge.jobs import Backoff, Options
+from leaseforge.jobs import Options
 from leaseforge.limits import MAX_RESULT_BYTES
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.tasks import AnyTask, PermanentFailure, task
@@ -217,7 +217,7 @@ async def test_completion_carries_keep_result_of_the_job_or_else_the_task(runnin
 
 
 async def test_the_pause_grows_with_the_failures_before(running: Callable[..., Runner]) -> None:
-    defaults = RetryPolicy(backoff=Backoff.EXPONENTIAL, backoff_base_ms=1_000_000, backoff_cap_ms=8_000_000)
+    defaults = RetryPolicy(backoff_base_ms=1_000_000, backoff_cap_ms=8_000_000)
     runner = running(defaults=defaults)
 
     pauses = [(await runner.settlement("none", failures=3)).delay_ms for _ in range(30)]

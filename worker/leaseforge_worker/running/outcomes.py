@@ -9,7 +9,7 @@ import msgspec
 from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.payloads import encode_json
-from leaseforge.retry_policy import Retry, RetryPolicy, backoff_delay_ms
+from leaseforge.retry_policy import Retry, RetryPolicy
 from leaseforge.tasks import BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.running.job import ClaimedJob, Stop
@@ -108,7 +108,7 @@ def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, *, timed_out
         error_message=failure.message,
         traceback=failure.trace,
         max_attempts=policy.max_attempts,
-        delay_ms=_retry_delay_ms(policy, claim.failures + 1) if failure.delay_ms is None else failure.delay_ms,
+        delay_ms=policy.retry_delay_ms(claim.failures + 1) if failure.delay_ms is None else failure.delay_ms,
         permanent=failure.permanent,
         timed_out=timed_out,
         job_type=claim.type,
@@ -123,14 +123,8 @@ def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure) -> Settleme
         Outcome.CRASH,
         error_kind=failure.kind,
         error_message=failure.message,
-        delay_ms=_retry_delay_ms(policy, claim.recoveries + 1),
+        delay_ms=policy.retry_delay_ms(claim.recoveries + 1),
         job_type=claim.type,
-    )
-
-
-def _retry_delay_ms(policy: RetryPolicy, failures: int) -> int:
-    return backoff_delay_ms(
-        policy.backoff, base_ms=policy.backoff_base_ms, cap_ms=policy.backoff_cap_ms, failures=failures
     )
 
 

@@ -55,7 +55,7 @@ async def main():
     recording = tracing.start_tracing(settings.tracing, "test")
     async with connect(settings.redis_url) as store:
         await store.run(enqueue_jobs([new_job("work", traceparent=TRACE) for _ in range(50)]))
-        await store.run(enqueue_job(new_job("work", True, max_attempts=2, backoff="fixed", backoff_base_ms=1)))
+        await store.run(enqueue_job(new_job("work", True, max_attempts=2, backoff_base_ms=1, backoff_cap_ms=1)))
         traces = None
         if recording:
             from leaseforge_worker.tracing import JobTraces

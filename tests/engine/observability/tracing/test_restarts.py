@@ -23,8 +23,7 @@ def test_failure_retry_death_and_replay_are_one_trace_over_a_restart(
     first = workers()
     caller, operator, cured = a_caller(), a_caller(), tmp_path / "cured"
     payload = {"cured": str(cured), "secret": SECRET}
-    backoff = {"kind": "fixed", "base_seconds": 0.05}
-    job = installation.enqueue(caller, "unlucky", payload, max_attempts=2, backoff=backoff)
+    job = installation.enqueue(caller, "unlucky", payload, max_attempts=2, retry_delay_seconds=0.05)
     installation.await_state(job["id"], "dead")
     first.end()
     cured.touch()

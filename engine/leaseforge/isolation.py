@@ -103,14 +103,14 @@ def task_reference(name: str, task: object, function: Callable[..., Any], app: o
     """Returns where a child process imports a task from. Raises TaskNotImportable.
 
     If only the function of a task is importable, the child process creates the task again. That works only for a task
-    without its own middleware.
+    without its own middleware and without `retry_on`.
     """
     unwrapped: Any = function
     while isinstance(unwrapped, partial):
         unwrapped = unwrapped.func
     module, qualname = getattr(unwrapped, "__module__", None) or "", getattr(unwrapped, "__qualname__", "")
     task_path = find_import_path(task, modules=(module,), attribute=qualname)
-    if task_path is None and not getattr(task, "middleware", ()):
+    if task_path is None and not getattr(task, "middleware", ()) and getattr(task, "retry_on", None) is None:
         task_path = find_import_path(function, modules=(module,), attribute=qualname)
     if task_path is None:
         raise TaskNotImportable(_explain_not_importable(module, qualname))

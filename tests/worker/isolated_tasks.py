@@ -326,3 +326,9 @@ def says_secrets(ctx: Context) -> None:
 def snoozes(ctx: Context) -> None:
     """Asks for another attempt in 7 s."""
     raise Retry(after=7, counts=False)
+
+
+@task(isolate=True, retry_on=OSError)
+def raises_unlisted(ctx: Context) -> None:
+    """Raises an exception that `retry_on` does not list."""
+    raise ValueError

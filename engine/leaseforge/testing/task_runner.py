@@ -95,7 +95,9 @@ async def run_task_async(
     if cancelled:
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
-    local_task: AnyTask = Task(task.function, name=task.name, options=task.options, middleware=task.middleware)
+    local_task: AnyTask = Task(
+        task.function, name=task.name, options=task.options, retry_on=task.retry_on, middleware=task.middleware
+    )
     await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
     return _task_result(claimed_job, recorder)
 

@@ -494,7 +494,11 @@ def test_what_a_child_could_not_find_is_refused_at_once(how: str) -> None:
     assert word in str(refused.value)
 
 
-async def test_retry_raised_in_a_child_reaches_the_worker(running: Run) -> None:
-    settlement = await running(tasks.snoozes).settlement("snoozes")
+async def test_retry_and_retry_on_work_in_a_child(running: Run) -> None:
+    runner = running(tasks.snoozes, tasks.raises_unlisted)
+
+    settlement = await runner.settlement("snoozes")
+    unlisted = await runner.settlement("raises_unlisted")
 
     assert (settlement.outcome, settlement.delay_ms) == (Outcome.SNOOZE, 7_000)
+    assert unlisted.permanent == "permanent"

@@ -177,7 +177,9 @@ class Child:
             os._exit(0 if error is None else 1)  # this is a fork of the process: the handler returned in both
         run.close()
         must_replace = isinstance(error, MemoryError) or growth.exceeds(run.isolation)
-        body = failure or (outcomes.failure_from(error) if error is not None else outcomes.encode_result(result))
+        if error is not None:
+            failure = outcomes.failure_from(error, self._tasks.get(run.job.type))
+        body = failure or outcomes.encode_result(result)
         if isinstance(body, Failure):
             return Raised(body.cut(), must_replace)
         return Returned(body, run.follow_ups.take(), must_replace)

@@ -106,7 +106,7 @@ class Attempts:
             self._fail(job, outcomes.bad_payload(error))
             return
         except Exception as error:  # the constructor of a payload type may raise anything
-            self._fail(job, outcomes.failure_from(error))
+            self._fail(job, outcomes.failure_from(error, task))
             return
         self._begin(job, task)
         context = Context(job.claim, job, self._state)
@@ -211,7 +211,7 @@ class Attempts:
         except GeneratorExit:  # the event loop is closed, and Python deletes the coroutine
             raise
         except BaseException as error:  # a handler may raise anything, even SystemExit
-            self._fail(job, outcomes.failure_from(error))
+            self._fail(job, outcomes.failure_from(error, task))
         else:
             self._complete(job, result)
 
@@ -220,7 +220,7 @@ class Attempts:
         if error is None:
             self._complete(job, result)
         else:
-            self._fail(job, outcomes.failure_from(error))
+            self._fail(job, outcomes.failure_from(error, self._tasks.get(job.claim.type)))
 
     def _in_child(self, job: ClaimedJob) -> None:
         """An isolated handler starts. Its timeout begins now, not while the child process was starting."""

@@ -10,7 +10,7 @@ from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.payloads import encode_json
 from leaseforge.retry_policy import Retry, RetryPolicy
-from leaseforge.tasks import BadPayload, PermanentFailure
+from leaseforge.tasks import AnyTask, BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.running.job import ClaimedJob, Stop
 
@@ -128,12 +128,13 @@ def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure) -> Settleme
     )
 
 
-def failure_from(error: BaseException) -> Failure:
-    """Describes the error that a handler raised."""
+def failure_from(error: BaseException, task: AnyTask | None = None) -> Failure:
+    """Describes the error that a handler raised. It is permanent if `retry_on` of the task does not list it."""
     if isinstance(error, Retry):
         delay_ms = None if error.after is None else round(error.after * 1000)
         return Failure(type(error).__name__, _message(error), _traceback(error), delay_ms=delay_ms, counts=error.counts)
-    permanent = PERMANENT if isinstance(error, PermanentFailure) else ""
+    is_unlisted = task is not None and task.retry_on is not None and not isinstance(error, task.retry_on)
+    permanent = PERMANENT if is_unlisted or isinstance(error, PermanentFailure) else ""
     return Failure(type(error).__name__, _message(error), _traceback(error), permanent)
 
 

@@ -130,3 +130,16 @@ def test_a_restored_job_is_copied_again(journal: LiveQueue) -> None:
     restore(journal, copies)
 
     assert journal.run(read_changes(journal.name, cursor)).ids == (job_id,)
+
+
+def test_job_restored_over_a_kept_result_does_not_expire(line: LiveQueue) -> None:
+    job_id = line.add()
+    copies = copy(line, job_id)
+    line.settle(line.claim_one(), Outcome.RELEASE)
+    line.settle(line.claim_one(), Outcome.COMPLETE, keep_result_ms=600_000)
+    line.age("completed", [job_id], 2 * 86_400_000)
+    line.foreign = line.sweep().trimmed
+
+    assert line.run(restore_jobs(line.name, copies, [100])) == ["restored"]
+
+    assert {line.raw.pttl(key) for key in line.raw.keys(line.record_key(job_id, "*"))} == {-1}

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from enum import Enum
 from itertools import islice
-from typing import Annotated, Any, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
 
 import msgspec
 from litestar.dto import AbstractDTO
@@ -166,6 +166,8 @@ def _choices(annotation: Any) -> Iterator[str]:
     """The values of every enumeration in a field's type."""
     if isinstance(annotation, type) and issubclass(annotation, Enum):
         yield from (str(one.value) for one in annotation)
+    if get_origin(annotation) is Literal:
+        yield from map(str, get_args(annotation))
     for part in get_args(annotation):
         yield from _choices(part)
 

@@ -15,17 +15,17 @@ def enqueue_with_client() -> None:
             booked = client.enqueue(
                 "book", {"account": "ada", "cents": 1250}, queue="ledger", priority=5, idempotency_key="invoice-17"
             )
-            print(f"{booked.id} {booked.answer}")
+            print(f"{booked.id} {'created' if booked.created else 'duplicate'}")
 
 
 async def enqueue_with_asyncio() -> None:
     """Enqueues a delayed job, and several jobs in one call."""
     async with AsyncClient(URL) as client:
-        reminder = await client.enqueue("remind", {"account": "ada"}, queue="ledger", delay_ms=500)
-        print(f"{reminder.id} {reminder.answer}")
+        reminder = await client.enqueue("remind", {"account": "ada"}, queue="ledger", delay=0.5)
+        print(f"{reminder.id} {'created' if reminder.created else 'duplicate'}")
         bookings = [new_job("book", {"account": "grace", "cents": cents}, queue="ledger") for cents in (100, 200, 0)]
         for booked in await client.enqueue_many(bookings):
-            print(f"{booked.id} {booked.answer}")
+            print(f"{booked.id} {'created' if booked.created else 'duplicate'}")
 
 
 if __name__ == "__main__":

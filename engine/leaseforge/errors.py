@@ -5,6 +5,7 @@ LeaseforgeError
 │   └── PayloadTooLarge
 ├── SettingsError         a setting of this process is invalid or missing
 ├── JobNotFound
+├── JobFailed             the job has no result: it is dead or cancelled
 ├── QueueNotFound
 ├── WorkerNotFound
 ├── InvalidTransition     the job's state does not allow the action
@@ -32,6 +33,10 @@ Expected outcomes of a race (fenced, paused, empty) are return values, not excep
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from leaseforge.jobs import Job
 
 
 class LeaseforgeError(Exception):
@@ -72,6 +77,15 @@ class JobNotFound(LeaseforgeError):
     def __init__(self, job_id: str) -> None:
         self.job_id = job_id
         super().__init__(f"job {job_id} not found")
+
+
+class JobFailed(LeaseforgeError):
+    """The job has no result, because it is dead or cancelled. `job` has its error and its attempts."""
+
+    def __init__(self, job: "Job") -> None:
+        self.job = job
+        cause = f": {job.error.kind}: {job.error.message}" if job.error and job.state == "dead" else ""
+        super().__init__(f"job {job.id} ({job.type}) is {job.state}{cause}")
 
 
 class QueueNotFound(LeaseforgeError):

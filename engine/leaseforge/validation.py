@@ -87,8 +87,7 @@ def new_job(
     payload is encoded as JSON. With `durability="journal"`, enqueueing returns when the job is also in Postgres.
     Raises BadInput with all invalid fields, or PayloadTooLarge.
     """
-    is_bytes = isinstance(payload, bytes | bytearray | memoryview | msgspec.Raw)
-    body = bytes(payload) if is_bytes else _json(payload)
+    body = encode_payload(payload)
     job = NewJob(
         id=str(uuid.uuid4()) if id is None else id,
         type=type,
@@ -140,7 +139,10 @@ def is_job_id(text: object) -> bool:
     return isinstance(text, str) and _ID.fullmatch(text) is not None
 
 
-def _json(payload: Any) -> bytes:
+def encode_payload(payload: Any) -> bytes:
+    """Returns bytes unchanged and any other payload as JSON. Raises BadInput."""
+    if isinstance(payload, bytes | bytearray | memoryview | msgspec.Raw):
+        return bytes(payload)
     try:
         body = encode_json(payload)
         # The encoder writes NaN and infinity as null, so that the task would get another value.

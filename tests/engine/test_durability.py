@@ -26,7 +26,7 @@ class Producer(threading.Thread):
         self.acknowledged: list[str] = []
 
     def run(self) -> None:
-        with Client(self.url, retry_s=60.0) as client:
+        with Client(self.url, timeout=60.0) as client:
             while len(self.acknowledged) < JOBS // PRODUCERS:
                 self.acknowledged.append(client.enqueue("work", b"{}", queue="line").id)
 

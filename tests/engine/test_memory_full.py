@@ -58,7 +58,7 @@ def test_new_jobs_are_refused_and_nothing_of_them_is_left(line: LiveQueue) -> No
 
 
 def test_a_client_hears_it_at_once_however_long_it_would_wait_for_a_server(line: LiveQueue) -> None:
-    with Client(line.url, retry_s=3600.0) as client, without_memory(line), pytest.raises(StoreFull):
+    with Client(line.url, timeout=3600.0) as client, without_memory(line), pytest.raises(StoreFull):
         client.enqueue("work", queue=line.name)
 
 

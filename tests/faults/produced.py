@@ -52,7 +52,7 @@ class Producer(threading.Thread):
 
     def run(self) -> None:
         """Sends all jobs, or as many as it comes to before `stop`."""
-        with Client(self._url, retry_s=self._retry_s) as client:
+        with Client(self._url, timeout=self._retry_s) as client:
             for number in range(self._count):
                 if self._enough.wait(self._pause_s) if self._pause_s else self._enough.is_set():
                     return

@@ -85,7 +85,7 @@ def _later(number: int, id: str) -> Any:
 
 def _enqueue_in_bulk(url: str, produced: Produced, *, bulks: int, size: int) -> None:
     """Long calls: there is time to kill one, and to be told to wait for it."""
-    with Client(url, retry_s=30.0) as client:
+    with Client(url, timeout=30.0) as client:
         for _ in range(bulks):
             produced.add(*(one.id for one in client.enqueue_many([new_job("work", {"ms": 1}) for _ in range(size)])))
             time.sleep(0.05)

@@ -123,7 +123,7 @@ def test_server_worker_and_producer_do_all_their_work_as_their_own_users(
     )
     headers = server.login()
     with Client(urls[PRODUCER]) as producer, server.client() as http:
-        done = producer.enqueue("echo", {"a": 1}, queue="mail", unique_key="once", idempotency_key="once").id
+        done = producer.enqueue("echo", {"a": 1}, queue="mail", unique="once", idempotency_key="once").id
         failed = [producer.enqueue("fail", queue="mail", max_attempts=1).id for _ in range(2)]
         running = producer.enqueue("sleep", {"duration_ms": 60_000}, queue="mail").id
         later = producer.enqueue("echo", queue="mail", at=datetime.now(UTC) + timedelta(hours=1)).id
@@ -152,7 +152,7 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
     with Client(urls[PRODUCER]) as client:
         job_id = client.enqueue("work", queue="mail").id
         calls: dict[str, Callable[[], Any]] = {
-            "enqueue": lambda: client.enqueue("work", queue="mail", unique_key="one", idempotency_key="one"),
+            "enqueue": lambda: client.enqueue("work", queue="mail", unique="one", idempotency_key="one"),
             "enqueue_many": lambda: client.enqueue_many([new_job("work", queue="mail")]),
             "job": lambda: client.job(job_id),
             "queue": lambda: client.queue("mail"),
@@ -160,6 +160,15 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             "pause": lambda: client.pause("mail"),
             "resume": lambda: client.resume("mail"),
             "cancel": lambda: client.cancel(job_id, action_id="1"),
+            "wait": lambda: client.wait(job_id, timeout=0),
+            "watch": lambda: list(client.watch(job_id, timeout=0)),
+            "jobs": lambda: client.jobs("mail", "ready"),
+            "job_log": lambda: client.job_log(job_id),
+            "dead_groups": lambda: client.dead_groups(),
+            "run_now": lambda: client.run_now(client.enqueue("work", queue="mail", delay=60)),
+            "set_limits": lambda: client.set_limits("mail", rate=5),
+            "purge": lambda: client.purge("mail"),
+            "purge_dead": lambda: client.purge_dead("mail"),
             "requeue": lambda: client.requeue(job_id, action_id="2"),
             "delete": lambda: client.delete(job_id),
         }
@@ -167,9 +176,11 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             call()
         with pytest.raises(JobNotFound):
             client.retry(job_id, action_id="3")
+        with pytest.raises(JobNotFound):
+            client.result(job_id)
 
     methods = {name for name in dir(Client) if not name.startswith("_")} - {"run", "close"}
-    assert methods == calls.keys() | {"retry"}
+    assert methods == calls.keys() | {"retry", "result"}
     assert refusals(admin) == []
 
 
@@ -247,7 +258,7 @@ async def test_a_gateway_checks_tokens_and_enqueues(serve: Serve, urls: Mapping[
         assert await store.run(read_token(claims.username, claims.jti)) is not None
         names = [(await ApiTokens(store).identify(token["token"]))[0].username for token in made]
     with Client(urls[GATEWAY]) as client:
-        job = client.enqueue("echo", queue="mail", unique_key="once", idempotency_key="once")
+        job = client.enqueue("echo", queue="mail", unique="once", idempotency_key="once")
         assert client.job(job.id).state == "ready"
 
     assert names == ["service:ci", "admin"]

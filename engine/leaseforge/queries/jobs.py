@@ -27,9 +27,9 @@ class Page(Generic[T]):
     limit: int
 
 
-def get_job(job_id: str) -> Plan[Job]:
-    """One job, searched in all queues. Raises JobNotFound."""
-    return (yield from _job(job_id, None, content=True))
+def get_job(job_id: str, *, queue: str | None = None) -> Plan[Job]:
+    """One job, searched in all queues unless `queue` is given. Raises JobNotFound."""
+    return (yield from _job(job_id, queue, content=True))
 
 
 def get_job_summary(job_id: str, *, queue: str | None = None) -> Plan[Job]:

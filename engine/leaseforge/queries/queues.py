@@ -34,6 +34,16 @@ class QueueLimits:
     dead_keep_ms: int | None = None
     dead_keep: int | None = None
 
+    @property
+    def keep_for(self) -> float | None:
+        """`keep_ms` in seconds."""
+        return None if self.keep_ms is None else self.keep_ms / 1000
+
+    @property
+    def dead_keep_for(self) -> float | None:
+        """`dead_keep_ms` in seconds."""
+        return None if self.dead_keep_ms is None else self.dead_keep_ms / 1000
+
 
 @dataclass(frozen=True, slots=True)
 class QueueInfo:

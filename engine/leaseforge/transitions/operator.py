@@ -183,26 +183,30 @@ def purge_dead_jobs(queue: str, *, before_ms: int) -> Plan[Purged]:
             return Purged(total)
 
 
-def retry_job(job_id: str, *, action_id: str, payload: bytes | None = None) -> Plan[ResultCode]:
+def retry_job(
+    job_id: str, *, queue: str | None = None, action_id: str, payload: bytes | None = None
+) -> Plan[ResultCode]:
     """Runs a dead job again, with another payload if one is given: ok or already_done.
 
     Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
     """
     check_replay(action_id, payload)
     act = partial(retry_call, action_id=action_id, payload=payload)
-    return (yield from _act_on_job("retry", job_id, act))
+    return (yield from _act_on_job("retry", job_id, queue, act))
 
 
-def requeue_job(job_id: str, *, action_id: str) -> Plan[ResultCode]:
+def requeue_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
     """Runs a completed, cancelled or dead job again and deletes its result: ok or already_done.
 
     Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
     """
     check_action_id(action_id)
-    return (yield from _act_on_job("requeue", job_id, partial(requeue_call, action_id=action_id)))
+    return (yield from _act_on_job("requeue", job_id, queue, partial(requeue_call, action_id=action_id)))
 
 
-def cancel_job(job_id: str, *, action_id: str, allowed_states: Iterable[JobState] = ()) -> Plan[ResultCode]:
+def cancel_job(
+    job_id: str, *, queue: str | None = None, action_id: str, allowed_states: Iterable[JobState] = ()
+) -> Plan[ResultCode]:
     """Cancels a job that has not ended: ok or already_done. Empty `allowed_states` means all states.
 
     The worker of a running job learns of it at the next lease renewal and stops the handler.
@@ -211,25 +215,25 @@ def cancel_job(job_id: str, *, action_id: str, allowed_states: Iterable[JobState
     check_action_id(action_id)
     return (
         yield from _act_on_job(
-            "cancel", job_id, partial(cancel_call, action_id=action_id, allowed_states=tuple(allowed_states))
+            "cancel", job_id, queue, partial(cancel_call, action_id=action_id, allowed_states=tuple(allowed_states))
         )
     )
 
 
-def promote_job(job_id: str, *, action_id: str) -> Plan[ResultCode]:
+def promote_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
     """Runs a scheduled or retrying job now: ok or already_done. Raises JobNotFound, InvalidTransition."""
     check_action_id(action_id)
-    return (yield from _act_on_job("promote", job_id, partial(promote_call, action_id=action_id)))
+    return (yield from _act_on_job("promote", job_id, queue, partial(promote_call, action_id=action_id)))
 
 
-def delete_job(job_id: str, *, allowed_states: Iterable[JobState] = ()) -> Plan[ResultCode]:
+def delete_job(job_id: str, *, queue: str | None = None, allowed_states: Iterable[JobState] = ()) -> Plan[ResultCode]:
     """Deletes a job that is not running. Empty `allowed_states` means all states.
 
     Returns ok, or already_done if the job was deleted during the call, for example by the first try of a repeated
     request. Raises JobNotFound, InvalidTransition.
     """
     act = partial(delete_call, allowed_states=tuple(allowed_states))
-    return (yield from _act_on_job("delete", job_id, act, if_gone=ResultCode.ALREADY_DONE))
+    return (yield from _act_on_job("delete", job_id, queue, act, if_gone=ResultCode.ALREADY_DONE))
 
 
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
@@ -249,15 +253,20 @@ def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[Res
 
 
 def _act_on_job(
-    verb: str, job_id: str, act: Callable[[str, str], Call[ActionResult]], *, if_gone: ResultCode | None = None
+    verb: str,
+    job_id: str,
+    queue: str | None,
+    act: Callable[[str, str], Call[ActionResult]],
+    *,
+    if_gone: ResultCode | None = None,
 ) -> Plan[ResultCode]:
     """Finds the job's queue and calls `act` for the job. Raises an error if its state or its unique key forbids that.
 
     A job that is deleted in between gives the result `if_gone`, or JobNotFound if that is None.
     """
-    for queue in (yield from _find_queues(job_id)):
+    for name in (yield from _find_queues(job_id, queue)):
         started_ns = time.time_ns()
-        result = yield from act(queue, job_id)
+        result = yield from act(name, job_id)
         tracing.record_transitions(result.moves, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)
@@ -279,9 +288,9 @@ def _purge_pass(queue: str, sequence: int, as_of_ms: int) -> Plan[int]:
     return removed
 
 
-def _find_queues(job_id: str) -> Plan[list[str]]:
-    """Searches all queues for the job. Usually returns one queue or none."""
-    names = yield from list_queue_names()
+def _find_queues(job_id: str, queue: str | None) -> Plan[list[str]]:
+    """Searches `queue`, or else all queues, for the job. Usually returns one queue or none."""
+    names = [queue] if queue is not None else (yield from list_queue_names())
     jobs = yield from Batch([job_call(name, job_id, content=False) for name in names])
     return [job.queue for job in jobs if job is not None]
 

@@ -83,8 +83,8 @@ def test_a_job_without_a_trace_gets_one_of_its_own_for_all_attempts(
             "unlucky",
             {"cured": str(tmp_path / "never"), "secret": ""},
             max_attempts=2,
-            backoff_base_ms=10,
-            backoff_cap_ms=10,
+            retry_delay=0.01,
+            max_retry_delay=0.01,
         )
 
     def attempts() -> list[Seen]:

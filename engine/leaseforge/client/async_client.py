@@ -1,0 +1,187 @@
+"""The client for asyncio programs."""
+
+# ruff: noqa: ASYNC109 - `timeout` parameters match those of `Client`
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Self, TypeVar, Unpack, overload
+
+from leaseforge.client import plans, results
+from leaseforge.client.plans import LimitChanges
+from leaseforge.client.url import find_redis_url
+from leaseforge.jobs import ENDED, DeadGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.store.async_store import connect
+from leaseforge.store.call import Call, Plan
+from leaseforge.tasks import Task
+from leaseforge.transitions.operator import pause_queue, resume_queue
+
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class AsyncClient:
+    """Enqueues and manages jobs. Use a client in one event loop at a time, and close it before the loop ends.
+
+    Methods take a job as its `JobRef` or its id. They raise JobNotFound or QueueNotFound for an unknown job or queue.
+    """
+
+    def __init__(self, url: str | None = None, *, timeout: Seconds = 5) -> None:
+        """Connects at the first call. `url` defaults to LEASEFORGE_REDIS_URL, or to `leaseforge dev` in this folder.
+
+        While Redis is unavailable, a call is retried for `timeout` seconds and then raises StoreUnavailable. If you
+        set more than 5, give jobs an `idempotency_key`: a late retry could store a job again that has finished.
+        """
+        self.store = connect(find_redis_url() if url is None else url, **plans.store_timeouts(timeout))
+
+    async def aclose(self) -> None:
+        """Closes the connections."""
+        await self.store.aclose()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def run(self, work: Call[Out] | Plan[Out]) -> Out:
+        """Runs a call or a plan of the engine."""
+        return await self.store.run(work)
+
+    # Enqueueing
+
+    @overload
+    async def enqueue(self, task: Task[In, Out], payload: In, /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
+    @overload
+    async def enqueue(self, task: Task[None, Out], /, **options: Unpack[JobOptions]) -> JobRef[Out]: ...
+    @overload
+    async def enqueue(self, job: NewJob[Out], /) -> JobRef[Out]: ...
+    @overload
+    async def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
+    async def enqueue(
+        self, task: Task[Any, Any] | NewJob[Any] | str, payload: object = None, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Any]:
+        """Enqueues a job for a task, given as object or by name. The options override those of `@task`.
+
+        Raises BadInput, IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may have
+        been stored: repeat the call with the same `id` or `idempotency_key`.
+        """
+        return await self.run(plans.enqueue(task, payload, options))
+
+    async def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
+        """Enqueues jobs made with `task.job(...)` and returns them in the same order.
+
+        Stores up to 1,000 jobs at a time. After an error, repeat the call with the same job objects: stored jobs are
+        recognized by their ids. IdempotencyConflict is raised at the end, when all jobs without a conflict are stored.
+        """
+        return await self.run(plans.enqueue_many(jobs))
+
+    # Results
+
+    @overload
+    async def result(self, job: JobRef[Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    @overload
+    async def result(self, job: str, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    @overload
+    async def result(self, job: str, /, *, timeout: Seconds | None = None) -> Any: ...
+    async def result(
+        self, job: JobRef[Any] | str, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None
+    ) -> Any:
+        """Waits for a job and returns its result, decoded as the task's return type.
+
+        Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
+        """
+        return await self.run(results.wait_for_result(job, task, timeout))
+
+    async def wait(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> Job:
+        """Waits until a job is completed, dead or cancelled, and returns it. Raises TimeoutError after `timeout`."""
+        return await self.run(results.wait_for_end(job, timeout))
+
+    async def watch(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> AsyncIterator[Job]:
+        """Yields a job now, and again when it or its progress has changed, until it has ended.
+
+        Only the ended job has payload, result and history. Raises TimeoutError after `timeout`.
+        """
+        poller = results.JobPoller(job, timeout)
+        while True:
+            current = await self.run(poller.next_change())
+            yield current
+            if current.state in ENDED:
+                return
+
+    # Reading jobs
+
+    async def job(self, job: JobRef[Any] | str, /) -> Job:
+        """Returns a job with its payload, result and history."""
+        return await self.run(plans.read_job(job))
+
+    async def jobs(self, queue: str, state: JobState | str, /, *, offset: int = 0, limit: int = 100) -> list[Job]:
+        """Returns up to 100 jobs of a queue in one state, without payload, result and history."""
+        return await self.run(plans.read_jobs(queue, state, offset, limit))
+
+    async def job_log(self, job: JobRef[Any] | str, /) -> list[LogLine]:
+        """Returns the last 200 lines of a job's log, oldest first."""
+        return await self.run(plans.read_log(job))
+
+    async def dead_groups(self, queue: str | None = None, /, *, offset: int = 0, limit: int = 100) -> list[DeadGroup]:
+        """Returns up to 100 groups of dead jobs with the same error, largest first, of one queue or of all."""
+        page = await self.run(list_dead_groups(queue, offset=offset, limit=limit))
+        return list(page.items)
+
+    # Changing jobs
+
+    async def cancel(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
+        return await self.run(plans.cancel(job, action_id))
+
+    async def retry(self, job: JobRef[Any] | str, /, *, payload: object = ..., action_id: str | None = None) -> bool:
+        """Runs a dead job again, with a new `payload` if given. Returns False if it is not dead.
+
+        Raises UniqueKeyTaken if an unfinished job has the same unique key.
+        """
+        return await self.run(plans.retry(job, payload, action_id))
+
+    async def requeue(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+        """Runs an ended job again and deletes its result. Returns False if it has not ended.
+
+        Raises UniqueKeyTaken if an unfinished job has the same unique key.
+        """
+        return await self.run(plans.requeue(job, action_id))
+
+    async def run_now(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+        """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
+        return await self.run(plans.run_now(job, action_id))
+
+    async def delete(self, job: JobRef[Any] | str, /) -> bool:
+        """Deletes a job with its result and log. Returns False if it is running."""
+        return await self.run(plans.delete(job))
+
+    # Queues
+
+    async def queue(self, queue: str, /) -> QueueInfo:
+        """Returns a queue's limits and its number of jobs in each state."""
+        return await self.run(get_queue(queue))
+
+    async def queues(self) -> list[QueueInfo]:
+        """Returns all queues, sorted by name."""
+        return await self.run(list_queues())
+
+    async def pause(self, queue: str, /) -> None:
+        """Stops workers from claiming jobs of a queue. Running jobs continue."""
+        await self.run(pause_queue(queue))
+
+    async def resume(self, queue: str, /) -> None:
+        """Lets workers claim jobs of a paused queue again."""
+        await self.run(resume_queue(queue))
+
+    async def set_limits(self, queue: str, /, **limits: Unpack[LimitChanges]) -> None:
+        """Changes the given limits of a queue, for all workers together. None resets a limit."""
+        await self.run(plans.set_limits(queue, limits))
+
+    async def purge(self, queue: str, /) -> int:
+        """Deletes the jobs of a queue that are ready now, and returns their number."""
+        return await self.run(plans.purge(queue))
+
+    async def purge_dead(self, queue: str, /) -> int:
+        """Deletes the jobs of a queue that are dead now, and returns their number."""
+        return await self.run(plans.purge_dead(queue))

@@ -1,0 +1,172 @@
+"""Converts the arguments of client methods for the engine, and its replies for the caller."""
+
+import uuid
+from collections.abc import Iterable
+from typing import Any, TypedDict, TypeVar
+
+from leaseforge.errors import BadInput, FieldProblem, IdempotencyConflict, InvalidTransition
+from leaseforge.jobs import Enqueued, Job, JobOptions, JobRef, JobState, LogLine, NewJob, ResultCode, Seconds, to_ms
+from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary, list_jobs
+from leaseforge.queries.queues import get_queue
+from leaseforge.store.call import Plan
+from leaseforge.tasks import AnyTask, build_job
+from leaseforge.transitions import operator
+from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.validation import LIMIT_BOUNDS, encode_payload
+
+Out = TypeVar("Out")
+MIN_REPLY_TIMEOUT_S = 0.25
+MAX_REPLY_TIMEOUT_S = 2.5
+
+
+class LimitChanges(TypedDict, total=False):
+    """New limits of a queue. `QueueLimits` explains them."""
+
+    max_running: int | None
+    rate: float | None
+    burst: int | None
+    keep: int | None
+    keep_for: Seconds | None
+    dead_keep: int | None
+    dead_keep_for: Seconds | None
+
+
+def check_timeout(timeout: Seconds) -> float:
+    """Returns a timeout in seconds. Raises BadInput."""
+    ms: int | None = to_ms(timeout, "timeout")
+    if ms is None or ms < 0:
+        raise BadInput([FieldProblem("timeout", "must be 0 or more seconds")])
+    return ms / 1000
+
+
+def store_timeouts(timeout: Seconds) -> dict[str, float]:
+    """Returns the options of a store, so that a call without a reply and its repeat both fit into `timeout`."""
+    retry_s = check_timeout(timeout)
+    reply_s = retry_s / 2 if retry_s else MAX_REPLY_TIMEOUT_S
+    return {"retry_s": retry_s, "timeout_s": min(max(reply_s, MIN_REPLY_TIMEOUT_S), MAX_REPLY_TIMEOUT_S)}
+
+
+def id_and_queue(job: object) -> tuple[str, str | None]:
+    """Returns the id of a job, and its queue if known. Without the queue, all queues are searched."""
+    if isinstance(job, JobRef):
+        return job.id, job.queue
+    if isinstance(job, str):
+        return job, None
+    raise BadInput([FieldProblem("job", f"must be a JobRef or a job id as a string, not {type(job).__name__}")])
+
+
+def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
+    """Builds and stores one job."""
+    job = build_job(task, payload, options)
+    return _reference(job, (yield from enqueue_job(job)))
+
+
+def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:
+    """Stores many jobs, then raises IdempotencyConflict for the first refused one."""
+    jobs = list(jobs)
+    if not all(isinstance(job, NewJob) for job in jobs):
+        raise BadInput([FieldProblem("jobs", "must be created with task.job(...) or named_job(...)")])
+    replies = yield from enqueue_jobs(jobs)
+    return [_reference(job, reply) for job, reply in zip(jobs, replies, strict=True)]
+
+
+def _reference(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
+    if reply.answer is ResultCode.REFUSED:
+        raise IdempotencyConflict(job.idempotency_key or "", reply.id)
+    return JobRef(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)
+
+
+def read_job(job: JobRef | str) -> Plan[Job]:
+    """Reads a job with its content."""
+    job_id, queue = id_and_queue(job)
+    return get_job(job_id, queue=queue)
+
+
+def read_jobs(queue: str, state: str, offset: int, limit: int) -> Plan[list[Job]]:
+    """Reads one page of a queue's jobs. A misspelled queue or state is an error, not an empty list."""
+    if state not in list(JobState):
+        raise BadInput([FieldProblem("state", f"must be one of {', '.join(JobState)}")])
+    page = yield from list_jobs(queue, JobState(state), offset=offset, limit=limit)
+    if not page.total:
+        yield from get_queue(queue)
+    return list(page.items)
+
+
+def read_log(job: JobRef | str) -> Plan[list[LogLine]]:
+    """Reads the log of a job. Raises JobNotFound."""
+    job_id, queue = id_and_queue(job)
+    summary = yield from get_job_summary(job_id, queue=queue)
+    return (yield from get_job_log(summary.queue, job_id))
+
+
+def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+    """Cancels a job that has not ended."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(operator.cancel_job(job_id, queue=queue, action_id=_or_random(action_id)))
+
+
+def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[bool]:
+    """Retries a dead job. `...` keeps its payload, because None is a payload too."""
+    job_id, queue = id_and_queue(job)
+    body = None if payload is ... else encode_payload(payload)
+    return _try_action(operator.retry_job(job_id, queue=queue, payload=body, action_id=_or_random(action_id)))
+
+
+def requeue(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+    """Runs an ended job again."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(operator.requeue_job(job_id, queue=queue, action_id=_or_random(action_id)))
+
+
+def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+    """Promotes a scheduled or retrying job."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(operator.promote_job(job_id, queue=queue, action_id=_or_random(action_id)))
+
+
+def delete(job: JobRef | str) -> Plan[bool]:
+    """Deletes a job that is not running."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(operator.delete_job(job_id, queue=queue))
+
+
+def _or_random(action_id: str | None) -> str:
+    return uuid.uuid4().hex if action_id is None else action_id
+
+
+def _try_action(action: Plan[ResultCode]) -> Plan[bool]:
+    """Returns False if the job's state does not allow the action: a worker can change it at any moment."""
+    try:
+        yield from action
+    except InvalidTransition:
+        return False
+    return True
+
+
+def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:
+    """Changes limits of a queue. Errors use the caller's names and units."""
+    names = LimitChanges.__annotations__
+    if unknown := [name for name in limits if name not in names]:
+        raise BadInput([FieldProblem(name, f"is not a limit: use {', '.join(names)}") for name in unknown])
+    changes: dict[str, Any] = dict(limits)
+    for name, stored_name in (("keep_for", "keep_ms"), ("dead_keep_for", "dead_keep_ms")):
+        if name in changes:
+            ms = changes[stored_name] = to_ms(changes.pop(name), name)
+            low, high = LIMIT_BOUNDS[stored_name]
+            if ms is not None and not low <= ms <= high:
+                raise BadInput([FieldProblem(name, f"must be from {low // 1000:,} to {high // 1000:,} seconds")])
+    return operator.configure_queue(queue, changes)
+
+
+def purge(queue: str) -> Plan[int]:
+    """Deletes the jobs that are ready now. Jobs that arrive during the purge stay."""
+    info = yield from get_queue(queue)
+    purged = yield from operator.purge_queue(queue, sequence=info.sequence, as_of_ms=info.as_of_ms)
+    return purged.removed
+
+
+def purge_dead(queue: str) -> Plan[int]:
+    """Deletes the jobs that are dead now. Jobs that die during the purge stay."""
+    info = yield from get_queue(queue)
+    purged = yield from operator.purge_dead_jobs(queue, before_ms=info.as_of_ms + 1)
+    return purged.removed

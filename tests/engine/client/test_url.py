@@ -1,0 +1,37 @@
+"""A client without a URL finds Redis."""
+
+from pathlib import Path
+
+import pytest
+
+from leaseforge import AsyncClient, BadInput, Client
+from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.store.url import parse_redis_url
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_each_source_of_the_url_overrides_the_one_before(
+    kind: type[Client | AsyncClient], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("LEASEFORGE_REDIS_URL", raising=False)
+    assert kind().store.address == parse_redis_url("redis://127.0.0.1:6379/0")
+
+    dev_folder = tmp_path / ".leaseforge" / "redis"
+    dev_folder.mkdir(parents=True)
+    assert kind().store.address == parse_redis_url(EmbeddedServer(dev_folder).url)
+
+    (tmp_path / "url").write_text("redis://file/0\n")
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL_FILE", "url")
+    assert kind().store.address == parse_redis_url("redis://file/0")
+
+    monkeypatch.delenv("LEASEFORGE_REDIS_URL_FILE")
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", "redis://variable/0")
+    assert kind().store.address == parse_redis_url("redis://variable/0")
+
+    assert kind("redis://argument/0").store.address == parse_redis_url("redis://argument/0")
+
+
+def test_an_empty_url_is_an_error() -> None:
+    with pytest.raises(BadInput):
+        Client("")

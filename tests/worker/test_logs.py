@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge import Context, task
+from leaseforge import Context, Retry, task
 from leaseforge.limits import MAX_MESSAGE_BYTES
 from leaseforge.observability.logging import JobFilter
 from leaseforge.store.async_store import Store
@@ -39,6 +39,8 @@ def isolated_function(ctx): log_twice(ctx)
 
 @task
 async def refused(ctx: Context, reason: str) -> None:
+    if ctx.attempt == 1:
+        raise Retry("not a failure", after=0.001, counts=False)
     raise PermissionError(reason)
 
 
@@ -55,8 +57,8 @@ async def test_a_failure_is_a_warning_and_the_last_one_an_error(
 
     lines = [line for line in logs if line.get("job_id") == job_id]
     assert [(line["event"], line["log_level"], line["attempt"]) for line in lines] == [
-        ("job_failed", "warning", 1),
-        ("job_dead", "error", 2),
+        ("job_failed", "warning", 2),
+        ("job_dead", "error", 3),
     ]
     for line in lines:
         assert (line["type"], line["error_kind"]) == ("refused", "PermissionError")

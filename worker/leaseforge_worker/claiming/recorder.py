@@ -10,7 +10,7 @@ from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability import log_events
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.worker import Settlement
+from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.job import ClaimedJob
 
@@ -69,7 +69,7 @@ class JobRecorder:
             log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
         elif state is not None:
             self.metrics.ended(state)
-            if settlement.error_kind:
+            if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
                 self._log_failure(job, settlement, state)
             if self._verbose and state in _DEBUG_EVENTS:
                 _log_end(job, settlement, state)

@@ -46,7 +46,7 @@ class WorkerCode:
     show_default=True,
     help="Folder for the embedded Redis data and the signing secret.",
 )
-@click.option("--load/--no-load", default=None, help="Enqueue a few demo jobs a second (LEASEFORGE_DEMO_LOAD).")
+@click.option("--load/--no-load", default=None, help="Enqueue demo jobs (LEASEFORGE_DEMO_LOAD). Off with a MODULE.")
 @click.option("--reload", is_flag=True, help="Restart the worker when a Python file below the current folder changes.")
 def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | None, reload: bool) -> None:
     """Run everything on this machine: server, worker and an embedded Redis.
@@ -55,7 +55,9 @@ def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | 
     set, that Redis is used instead of the embedded one. Processes that crash are restarted. Press Ctrl-C to stop
     everything in order, and again to stop at once.
     """
-    settings = read_settings(DevSettings, os.environ)
+    # Demo jobs would hide the user's own jobs in the log and the console.
+    defaults = {"LEASEFORGE_DEMO_LOAD": "false"} if modules else {}
+    settings = read_settings(DevSettings, {**defaults, **os.environ})
     if load is not None:
         settings = replace(settings, demo_load=load)
     arguments = modules if app is None else ("--app", app, *modules)

@@ -189,7 +189,10 @@ def test_a_killed_worker_and_a_killed_redis_are_replaced_and_every_job_ends(deve
 def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     development: Development, redis_url: str, sync_store: SyncStore
 ) -> None:
+    (development.folder / "mytasks.py").write_text("from leaseforge import task\n@task\ndef own(ctx): 1 / 0\n")
     running = development.start(
+        "mytasks",
+        LEASEFORGE_DEMO_LOAD=None,
         LEASEFORGE_REDIS_URL=redis_url,
         LEASEFORGE_ADMIN_PASSWORD="given-by-the-operator",
         LEASEFORGE_DRAIN_SECONDS="600",
@@ -200,7 +203,7 @@ def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     assert "password  as set in LEASEFORGE_ADMIN_PASSWORD" in running.output()
     assert "given-by-the-operator" not in running.output()
     assert development.login("given-by-the-operator") == 200
-    sync_store.run(enqueue_job(new_job("fail", {}, max_attempts=1)))
+    sync_store.run(enqueue_job(new_job("own")))
     running.wait_for_output("Traceback")
     long = sync_store.run(enqueue_job(new_job("sleep", {"duration_ms": 600_000}))).id
     eventually_sync(lambda: sync_store.run(get_job(long)).state is JobState.RUNNING, within_s=30)

@@ -1,0 +1,109 @@
+"""A program that uses the public API. It is only type-checked: see test_typing.py. Each mistake is marked."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import TypedDict, assert_type
+
+import msgspec
+from pydantic import BaseModel
+
+from leaseforge import App, AsyncClient, Client, Context, Job, JobRef, Retry, Worker, task
+
+
+@dataclass
+class Order:
+    number: int
+
+
+class Mail(TypedDict):
+    to: str
+
+
+class Customer(BaseModel):
+    name: str
+
+
+class Image(msgspec.Struct):
+    width: int
+
+
+class Shop:
+    owner = "ada@example.com"
+
+
+@asynccontextmanager
+async def open_shop() -> AsyncIterator[Shop]:
+    yield Shop()
+
+
+app = App(lifespan=open_shop)
+
+
+@task
+def send(ctx: Context, mail: Mail) -> int:
+    raise Retry("rate limited", after=timedelta(minutes=1), counts=False)
+
+
+@task(queue="payments", timeout=timedelta(minutes=1), retry_on=(ConnectionError, TimeoutError))
+async def charge(ctx: Context[Shop], order: Order) -> str:
+    assert_type(ctx.state, Shop)
+    assert_type(ctx.enqueue(send, Mail(to=ctx.state.owner)), JobRef[int])
+    return "receipt"
+
+
+@task
+async def welcome(ctx: Context, customer: Customer) -> None: ...
+
+
+@task(isolate=True)
+def resize(ctx: Context, image: Image) -> list[int]:
+    return [image.width]
+
+
+@task
+async def nightly(ctx: Context) -> None: ...
+
+
+@task
+def clean_up(ctx: Context, days: int | None = None) -> None: ...
+
+
+def correct_calls(client: Client) -> None:
+    ref = client.enqueue(charge, Order(1), delay=5)
+    assert_type(ref, JobRef[str])
+    assert_type(client.result(ref, timeout=10), str)
+    assert_type(client.result(ref.id, charge), str)
+    assert_type(client.result(client.enqueue(resize, Image(1))), list[int])
+    assert_type(client.wait(ref), Job)
+    assert_type(client.enqueue_many(charge.job(Order(number)) for number in range(9)), list[JobRef[str]])
+    client.enqueue(send.job({"to": "ada"}, delay=timedelta(hours=1)))
+    client.enqueue(nightly)
+    client.enqueue(nightly.job())
+    client.enqueue(welcome, Customer(name="Ada"))
+    client.enqueue(clean_up, 3)
+    client.enqueue("charge", {"number": 1}, queue="payments")
+
+
+async def correct_async_calls(client: AsyncClient) -> None:
+    ref = await client.enqueue(charge, Order(1))
+    assert_type(await client.result(ref), str)
+    async for job in client.watch(ref):
+        assert_type(job, Job)
+    await Worker([charge, send, nightly], app=app).run()
+
+
+async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]) -> None:
+    client.enqueue(charge, {"number": 1})  # mistake: wrong payload type
+    client.enqueue(charge)  # mistake: no payload
+    client.enqueue(send.job({"too": "ada"}))  # mistake: misspelt field
+    client.enqueue(charge, Order(1), dely=5)  # mistake: misspelt option
+    client.enqueue(nightly, Order(1))  # mistake: the task takes no payload
+    async_client.enqueue(charge, Order(1))  # mistake: no await
+    ctx.enqueue(charge, Image(1))  # mistake: wrong payload type
+    print(ctx.state.onwer)  # mistake: misspelt attribute
+
+
+@task  # mistake: the first parameter is not a context
+async def without_context(number: int) -> None: ...

@@ -33,7 +33,7 @@ def test_its_lines_run(redis_url: str) -> None:
 
     assert len(tests) == 2
     assert lines["outcomes"].counts == {"good": 1, "bad": 0}
-    with Client(redis_url) as client, lines["Worker"].of([lines["confirm_order"]], redis_url=redis_url, queues="*"):
+    with Client(redis_url) as client, lines["Worker"]([lines["confirm_order"]], redis_url=redis_url, queues="*"):
         eventually_sync(lambda: client.job(job_id).state is JobState.COMPLETED)
 
 

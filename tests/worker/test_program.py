@@ -303,3 +303,12 @@ def test_run_until_idle_names_busy_queues_but_not_paused_ones(client: Client, re
 
     with pytest.raises(TimeoutError, match=r"in: default$"):
         Worker([endless, ping], redis_url=redis_url, drain=0).run_until_idle(timeout=0)
+
+
+def test_the_url_comes_from_the_environment(client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
+    job = client.enqueue(double, 4)
+
+    Worker([double]).run_until_idle()
+
+    assert completed(client, job.id) == b"8"

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
 
 from leaseforge.app import App
+from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import JobState, Seconds, to_ms
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queues, list_queues
@@ -49,7 +50,7 @@ class Worker(BaseWorker):
     ) -> None:
         registry = Registry(tasks, app=app)
         settings = program_settings(
-            redis_url=redis_url,
+            redis_url=find_redis_url() if redis_url is None else redis_url,
             queues={task.queue: 1 for task in registry} if queues is None else queues,
             concurrency=concurrency,
             lease_s=lease,

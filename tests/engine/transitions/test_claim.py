@@ -23,7 +23,7 @@ def test_a_claim_hands_over_everything_the_job_was_enqueued_with(line: LiveQueue
     assert (claimed.id, claimed.queue, claimed.type, claimed.payload) == (job_id, "line", "send 📨", payload)
     assert (claimed.priority, claimed.content_type, claimed.tags) == (-3, "text/x", ("a", "b"))
     assert claimed.traceparent == TRACEPARENT
-    assert claimed.options == Options(**options)  # type: ignore[arg-type]  # a plain word stands for the enum member
+    assert claimed.options == Options(**options)
     assert (claimed.attempt, claimed.failures, claimed.recoveries, claimed.replays) == (1, 0, 0, 0)
     assert claimed.created_at_ms == claimed.ready_at_ms <= before_ms
     assert claimed.token == f"{claimed.fence}.worker-7"

@@ -12,7 +12,7 @@ class Month(msgspec.Struct):
     accounts: list[str]
 
 
-@task
+@task(queue="reports")
 async def send_statements(ctx: Context, payload: Month) -> int:
     """Enqueues a job for each account. All of them are stored when this job completes.
 
@@ -20,21 +20,21 @@ async def send_statements(ctx: Context, payload: Month) -> int:
     For more accounts, enqueue jobs that each handle a part of them.
     """
     for done, account in enumerate(payload.accounts, 1):
-        ctx.enqueue("send_statement", {"account": account, "month": payload.month}, queue="mail")
+        ctx.enqueue(send_statement, {"account": account, "month": payload.month})
         ctx.progress(100 * done / len(payload.accounts), account)
-    ctx.enqueue("note_sent", payload)  # in the queue of this job
+    ctx.enqueue(note_sent, payload)
     ctx.log(f"{len(payload.accounts)} statements for {payload.month}")
     return len(payload.accounts)
 
 
-@task(max_attempts=5)
+@task(queue="mail", max_attempts=5)
 def send_statement(ctx: Context, payload: dict[str, str]) -> str:
     """Sends one statement. Each statement is retried separately."""
     ctx.log(f"a statement for {payload['account']}")
     return f"{payload['account']} {payload['month']}"
 
 
-@task
+@task(queue="reports")
 async def note_sent(ctx: Context, payload: Month) -> None:
     """Logs that all statements of the month are enqueued."""
     ctx.log(f"statements for {payload.month} enqueued")

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from leaseforge import Context, task
-from leaseforge.tasks import PermanentFailure
+from leaseforge import Context, PermanentFailure, task
 
 DATABASE = Path("ledger.sqlite3")
 
@@ -19,7 +18,7 @@ class Booking(msgspec.Struct):
     cents: int
 
 
-@task(max_attempts=5, timeout=30, retry_delay=2)
+@task(queue="ledger", max_attempts=5, timeout=30, retry_delay=2)
 def book(ctx: Context, booking: Booking) -> dict[str, int]:
     """Stores a booking. A `def` task runs in a thread, so that a slow database does not delay other jobs.
 
@@ -41,7 +40,7 @@ def book(ctx: Context, booking: Booking) -> dict[str, int]:
     return {"total_cents": int(total)}
 
 
-@task
+@task(queue="ledger")
 async def remind(ctx: Context, payload: dict[str, str]) -> str:
     """Reminds the account's owner. An `async def` task runs on the worker's event loop."""
     return f"reminded {payload['account']} at attempt {ctx.attempt}"

@@ -1,6 +1,6 @@
 """Sends mail through an SMTP server: `SMTP_SERVER=localhost:25 leaseforge worker mails --queues mail`.
 
-    Client().enqueue("send_mail", {"to": "ada@example.com", "subject": "Hello", "text": "..."}, queue="mail")
+    Client().enqueue(send_mail, Mail(to="ada@example.com", subject="Hello", text="..."))
 
 Jobs run at least once: if a worker crashes after the server accepted the mail, the next attempt sends it again. All
 attempts use the job's id as Message-ID, so that the mail system of the recipient can detect duplicates.
@@ -30,7 +30,7 @@ class NotSent(Exception):
     """The server does not accept the mail now. The job is retried."""
 
 
-@task(max_attempts=10, timeout=3 * TIMEOUT_S, retry_delay=5, max_retry_delay=1800)
+@task(queue="mail", max_attempts=10, timeout=3 * TIMEOUT_S, retry_delay=5, max_retry_delay=1800)
 def send_mail(ctx: Context, mail: Mail) -> str:
     """Sends the mail and returns its Message-ID. This is a `def` task, because smtplib blocks."""
     message = compose(ctx, mail)

@@ -1,6 +1,6 @@
 """Writes PDFs to a folder: `PDF_FOLDER=/srv/statements leaseforge worker pdfs --queues pdfs`.
 
-    Client().enqueue("print_statement", {"account": "ada", "month": "2026-05", "lines": ["12.50 coffee"]}, queue="pdfs")
+    Client().enqueue(print_statement, Statement(account="ada", month="2026-05", lines=["12.50 coffee"]))
 
 A job's result has at most 256 KiB and is kept for a day. Store larger files elsewhere, and return their location.
 """
@@ -33,7 +33,7 @@ class Printed(msgspec.Struct):
     size: int
 
 
-@task(max_attempts=3, timeout=60)
+@task(queue="pdfs", max_attempts=3, timeout=60)
 def print_statement(ctx: Context, statement: Statement) -> Printed:
     """Writes the page to a file named after the job's id, so that a repeated attempt writes the same file.
 

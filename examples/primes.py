@@ -1,6 +1,6 @@
 """A task that needs much CPU time, in a child process: `leaseforge worker primes --queues numbers`.
 
-    Client().enqueue("count_primes", {"below": 5_000_000}, queue="numbers")
+    Client().enqueue(count_primes, Range(below=5_000_000))
 
 In a thread of the worker, such a task would hold the GIL and slow down all others. With `isolate=True` it runs in a
 child process on another core.
@@ -26,7 +26,7 @@ class Stopped(Exception):
     """The attempt was stopped before it was finished."""
 
 
-@task(isolate=True, memory_mb=256, cpu_time=600, timeout=900, max_attempts=3)
+@task(queue="numbers", isolate=True, memory_mb=256, cpu_time=600, timeout=900, max_attempts=3)
 def count_primes(ctx: Context, payload: Range) -> int:
     """Counts block by block. After each block it reports progress and checks whether it must stop.
 

@@ -4,8 +4,7 @@ Start a worker for it from this folder, then submit a job:
 
     WEBHOOK_HOSTS=hooks.example.com leaseforge worker webhooks --queues webhooks
 
-    Client().enqueue("deliver_webhook", {"url": "https://hooks.example.com/in", "event": "paid", "data": {"order": 7}},
-                     queue="webhooks")
+    Client().enqueue(deliver_webhook, Webhook(url="https://hooks.example.com/in", event="paid", data={"order": 7}))
 
 Jobs run at least once: if a worker crashes after the call, another worker calls again. Each call has the job's id,
 which shows duplicates, and the fencing number, which shows late calls of a worker that lost the job.
@@ -55,7 +54,7 @@ class _NoRedirects(HTTPRedirectHandler):
 _opener = build_opener(_NoRedirects)
 
 
-@task(max_attempts=8, timeout=2 * TIMEOUT_S, retry_delay=2, max_retry_delay=900)
+@task(queue="webhooks", max_attempts=8, timeout=2 * TIMEOUT_S, retry_delay=2, max_retry_delay=900)
 def deliver_webhook(ctx: Context, payload: Webhook) -> Delivered:
     """Posts the event as JSON. Only hosts in WEBHOOK_HOSTS are called."""
     check_address(payload.url, allowed=os.environ.get("WEBHOOK_HOSTS", "").split(","))

@@ -5,6 +5,8 @@ import sys
 import threading
 from pathlib import Path
 
+import pytest
+
 from examples.in_program import count_words
 from leaseforge import Client, JobState
 from leaseforge.workers.queries import list_workers
@@ -12,8 +14,10 @@ from leaseforge.workers.queries import list_workers
 EXAMPLE = Path(__file__).parents[2] / "examples" / "in_program.py"
 
 
-def test_a_program_gets_the_results_of_its_own_worker(redis_url: str) -> None:
-    assert count_words(redis_url, ["one two three", ""]) == [3, 0]
+def test_a_program_gets_the_results_of_its_own_worker(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
+
+    assert count_words(["one two three", ""]) == [3, 0]
 
     assert "worker" not in {thread.name for thread in threading.enumerate()}
     with Client(redis_url) as client:

@@ -1,0 +1,109 @@
+"""Converts a job to Django's `TaskResult`."""
+
+import re
+from dataclasses import dataclass, fields
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.utils import timezone
+
+from leaseforge.django.compat import Task, TaskError, TaskException, TaskResult, TaskResultStatus
+from leaseforge.jobs import Attempt, Job, JobState
+
+if TYPE_CHECKING:
+    DjangoTask = Task[..., Any]
+    BaseResult = TaskResult[Any]
+else:  # Django's own classes are not generic
+    DjangoTask, BaseResult = Task, TaskResult
+
+_STATUSES = {
+    JobState.SCHEDULED: TaskResultStatus.READY,
+    JobState.READY: TaskResultStatus.READY,
+    JobState.RETRYING: TaskResultStatus.READY,
+    JobState.RUNNING: TaskResultStatus.RUNNING,
+    JobState.COMPLETED: TaskResultStatus.SUCCESSFUL,
+    JobState.DEAD: TaskResultStatus.FAILED,
+    JobState.CANCELLED: TaskResultStatus.FAILED,
+}
+
+
+class Payload(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
+    """The arguments of a Django task, and the alias of its backend in the TASKS setting."""
+
+    args: list[Any] = []
+    kwargs: dict[str, Any] = {}
+    backend: str = "default"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobResult(BaseResult):
+    """A `TaskResult` with a field for the return value. Django has no public way to set it."""
+
+    value: Any = None
+
+    @property
+    def return_value(self) -> Any:
+        """The task's return value. Raises ValueError if the task has failed or is not finished."""
+        if self.status != TaskResultStatus.SUCCESSFUL:
+            raise ValueError("the task has failed" if self.is_finished else "the task is not finished")
+        return self.value
+
+    def refresh(self) -> None:
+        """Reads the job again."""
+        current = self.task.get_backend().get_result(self.id)
+        for field in fields(self):
+            object.__setattr__(self, field.name, getattr(current, field.name))
+
+    async def arefresh(self) -> None:
+        """Reads the job again."""
+        await sync_to_async(self.refresh)()
+
+
+def to_result(job: Job, task: DjangoTask, payload: Payload) -> JobResult:
+    """Describes a stored job. Attempts that are no longer in the job's history have the worker id ''."""
+    workers = {job.attempts: job.worker or ""} | {attempt.number: attempt.worker for attempt in job.history}
+    return JobResult(
+        task=_with_job_options(task.using(backend=payload.backend), job),
+        id=job.id,
+        status=TaskResultStatus(_STATUSES[job.state]),
+        enqueued_at=_to_django_time(job.created_at),
+        started_at=_to_django_time(job.history[0].started_at if job.history else job.started_at),
+        last_attempted_at=_to_django_time(job.started_at),
+        finished_at=_to_django_time(job.finished_at),
+        args=payload.args,
+        kwargs=payload.kwargs,
+        backend=payload.backend,
+        errors=[
+            TaskError(exception_class_path=_class_path(attempt), traceback=attempt.traceback or attempt.error.message)
+            for attempt in job.history
+            if attempt.error
+        ],
+        worker_ids=[workers.get(number, "") for number in range(1, job.attempts + 1)],
+        value=msgspec.json.decode(job.result) if job.result else None,
+    )
+
+
+def _with_job_options(task: DjangoTask, job: Job) -> DjangoTask:
+    """Returns the task with the job's queue, priority and start time, unless Django rejects them."""
+    try:
+        return task.using(queue_name=job.queue, priority=job.priority, run_after=_to_django_time(job.scheduled_at))
+    except TaskException:  # an operator can set a priority outside Django's range
+        return task
+
+
+def _class_path(attempt: Attempt) -> str:
+    """Returns the import path of the attempt's exception. Only the traceback has its module."""
+    if attempt.outcome == "timeout":
+        return "builtins.TimeoutError"
+    if attempt.error:
+        kind = attempt.error.kind
+        if modules := re.findall(rf"^([\w.]+\.)?{re.escape(kind)}(?::|$)", attempt.traceback, re.MULTILINE):
+            return f"{modules[-1] or 'builtins.'}{kind}"
+    return "leaseforge.JobFailed"
+
+
+def _to_django_time(time: datetime | None) -> datetime | None:
+    return time if time is None or settings.USE_TZ else timezone.make_naive(time)

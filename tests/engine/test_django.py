@@ -1,0 +1,138 @@
+"""The backend for Django's tasks framework, with a real worker."""
+
+import importlib
+import sys
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+
+from leaseforge import JobFailed, JobState, Task, Worker
+from leaseforge.django import Backend
+from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
+
+
+@pytest.fixture(scope="session")
+def tasks() -> Any:
+    settings.configure(
+        INSTALLED_APPS=["tests.engine.django_app"],
+        LOGGING_CONFIG=None,
+        TIME_ZONE="Europe/Berlin",
+        TASKS={"default": {"BACKEND": "leaseforge.django.Backend", "QUEUES": [], "OPTIONS": {"max_attempts": 2}}},
+    )
+    importlib.import_module("leaseforge.django.tasks")
+    return sys.modules["tests.engine.django_app.tasks"]
+
+
+@pytest.fixture(autouse=True)
+def backend(tasks: Any, redis_url: str) -> Backend:
+    settings.TASKS["default"]["OPTIONS"]["url"] = redis_url
+    backend = task_backends["default"]
+    assert isinstance(backend, Backend)
+    return backend
+
+
+@pytest.fixture
+def statuses() -> Iterator[list[str]]:
+    """The status of the result in each signal."""
+    received = []
+
+    def receive(task_result: Any, **_: Any) -> None:
+        received.append(task_result.status)
+
+    all_signals = (signals.task_enqueued, signals.task_started, signals.task_finished)
+    for signal in all_signals:
+        signal.connect(receive)
+    yield received
+    for signal in all_signals:
+        signal.disconnect(receive)
+
+
+def run_jobs(redis_url: str) -> None:
+    found = [value for value in vars(sys.modules["leaseforge.django.tasks"]).values() if isinstance(value, Task)]
+    Worker(found, redis_url=redis_url).run_until_idle(skip_delays=True)
+
+
+@pytest.mark.parametrize("name", ["add", "add_async"])
+def test_result_has_the_return_value_after_a_refresh(tasks: Any, redis_url: str, name: str) -> None:
+    result = getattr(tasks, name).enqueue(1, b=2)
+    run_jobs(redis_url)
+    with pytest.raises(ValueError, match="not finished"):
+        _ = result.return_value
+
+    result.refresh()
+
+    assert (result.status, result.return_value, result.args, result.kwargs) == ("SUCCESSFUL", 3, [1], {"b": 2})
+    assert result.enqueued_at <= result.started_at <= result.finished_at
+
+
+def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_url: str, statuses: list[str]) -> None:
+    job_id = tasks.fail_once.enqueue().id
+
+    run_jobs(redis_url)
+
+    result = tasks.fail_once.get_result(job_id)
+    assert (result.return_value, result.attempts) == (job_id, 2)
+    assert all(result.worker_ids)
+    assert [error.exception_class for error in result.errors] == [PermissionDenied]
+    assert statuses == ["READY", "RUNNING", "FAILED", "RUNNING", "SUCCESSFUL"]
+
+
+@pytest.mark.parametrize(("name", "error"), [("add", TypeError), ("return_too_much", JobFailed)])
+def test_task_fails_after_the_configured_attempts(tasks: Any, redis_url: str, name: str, error: type) -> None:
+    result = getattr(tasks, name).enqueue()
+
+    run_jobs(redis_url)
+
+    result.refresh()
+    assert (result.status, [failure.exception_class for failure in result.errors]) == ("FAILED", [error, error])
+
+
+@pytest.mark.parametrize("use_tz", [True, False])
+def test_job_gets_queue_priority_and_start_time(
+    tasks: Any, backend: Backend, monkeypatch: pytest.MonkeyPatch, use_tz: bool
+) -> None:
+    monkeypatch.setattr(settings, "USE_TZ", use_tz)
+    noon = datetime(datetime.now(UTC).year + 2, 1, 1, 12, tzinfo=UTC)
+    task = tasks.add.using(queue_name="mail", priority=9, run_after=noon if use_tz else datetime(noon.year, 1, 1, 13))
+
+    job = backend.client.job(task.enqueue(1, 2).id)
+
+    assert (job.state, job.queue, job.priority, job.due_at) == (JobState.SCHEDULED, "mail", 9, noon)
+    assert backend.get_result(job.id).task == task
+
+
+def test_job_with_a_priority_outside_djangos_range_is_readable(tasks: Any, backend: Backend) -> None:
+    job = backend.client.enqueue(tasks.add.module_path, {"args": [1, 2]}, priority=500)
+
+    assert backend.get_result(job.id).task == tasks.add
+
+
+async def test_cancelled_job_is_failed(tasks: Any, backend: Backend) -> None:
+    result = await tasks.add.aenqueue(1, 2)
+    backend.client.cancel(result.id)
+
+    await result.arefresh()
+
+    assert result.status == "FAILED"
+
+
+def test_other_jobs_have_no_result_and_import_nothing(backend: Backend) -> None:
+    for job_id in ("unknown", backend.client.enqueue("this.s", {}).id, backend.client.enqueue("echo", 1).id):
+        with pytest.raises(TaskResultDoesNotExist):
+            backend.get_result(job_id)
+
+    assert "this" not in sys.modules
+
+
+def test_argument_that_is_not_json_is_rejected(tasks: Any) -> None:
+    with pytest.raises(TypeError, match="Unsupported type"):
+        tasks.add.enqueue(datetime.now(UTC), 1)
+
+
+def test_unknown_option_is_rejected() -> None:
+    with pytest.raises(ImproperlyConfigured, match=r"no option 'retries'\. Use url, max_attempts"):
+        Backend("default", {"OPTIONS": {"retries": 3}})

@@ -2,24 +2,22 @@
 
 import json
 import re
+import runpy
 import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from leaseforge import Client
-from leaseforge.isolation import Isolation
+from leaseforge import Worker
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
-from leaseforge_worker.loader import load_tasks
 from tests.support import Process, eventually_sync, free_port, unavailable
 
 ROOT = Path(__file__).parents[2]
@@ -79,29 +77,18 @@ def test_the_five_minutes_work_as_printed(
     assert running.wait(within_s=60) == 0
 
 
-def test_python_examples_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redis_url: str) -> None:
-    [tasks] = re.findall(r"<<'PYTHON'\n(.*?)^PYTHON$", "".join(blocks("Five minutes", "sh")), re.MULTILINE | re.DOTALL)
-    isolated, middleware, trial, program, producer = blocks("Five minutes", "python")
-    (tmp_path / "mytasks.py").write_text(tasks + isolated + middleware)
-    monkeypatch.syspath_prepend(tmp_path)
-    try:
-        loaded = load_tasks(["mytasks"], folder=tmp_path)
-        assert [type(one).__name__ for one in loaded.app.middleware] == ["Announced"]
-        prime = loaded.get("largest_prime_below")
-        assert prime is not None
-        assert prime.isolation == Isolation(memory_mb=512, cpu_s=60)
-        assert prime(None, 100) == 97
-        namespace: dict[str, Any] = {}
-        exec(trial, namespace)
-        namespace["test_a_mail_is_sent"]()
-        for example in (program, producer):
-            assert "redis://127.0.0.1:6379/0" in example
-            exec(example.replace("redis://127.0.0.1:6379/0", redis_url), {})
-    finally:
-        sys.modules.pop("mytasks", None)
+def test_python_example_prints_its_result(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], redis_url: str
+) -> None:
+    [source] = re.findall(r"^```python\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
+    file = tmp_path / "mail.py"
+    file.write_text(source)
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
 
-    with Client(redis_url) as client:
-        assert client.queue("mail").counts[JobState.READY] == 1
+    with Worker([runpy.run_path(str(file))["welcome"]]):
+        runpy.run_path(str(file), run_name="__main__")
+
+    assert "sent to ada@example.com" in capsys.readouterr().out
 
 
 def test_relative_links_of_every_page_lead_to_a_file() -> None:

@@ -9,8 +9,9 @@ from bench.harness.measuring import Figures, Meter, Workload
 from bench.harness.processes import bare_loops, workers
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from bench.workloads.filling import PAYLOAD, check_ended, fill
-from leaseforge import Client, JobState, new_job
+from leaseforge import Client, JobState
 from leaseforge.limits import CHUNK, MAX_BULK
+from leaseforge.validation import new_job
 
 _ENQUEUE_RATE = 5_000
 _START_DELAY_S = 3.0

@@ -11,10 +11,11 @@ import redis.asyncio
 from bench.harness.measuring import Figures, Meter, Workload
 from bench.harness.server import QUEUE, Bench
 from bench.workloads.filling import PAYLOAD, check_enqueued
-from leaseforge import AsyncClient, Client, new_job
+from leaseforge import AsyncClient, Client
 from leaseforge.limits import MAX_BULK
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.enqueue import enqueue_call, register_queue
+from leaseforge.validation import new_job
 
 CALLERS = 64
 

@@ -3,10 +3,11 @@
 from functools import lru_cache
 
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
-from leaseforge import Client, JobState, new_job
+from leaseforge import Client, JobState
 from leaseforge.limits import MAX_BULK
 from leaseforge.store.call import Call
 from leaseforge.transitions.enqueue import EnqueueReply, enqueue_call, register_queue
+from leaseforge.validation import new_job
 
 PAYLOAD = {"number": 123456}
 _ENDED = frozenset({JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED})

@@ -32,20 +32,17 @@ if TYPE_CHECKING:
     )
     from leaseforge.job_options import named_job
     from leaseforge.jobs import (
-        Enqueued,
         Job,
         JobOptions,
         JobRef,
         JobState,
         NewJob,
-        Options,
         Seconds,
     )
     from leaseforge.middleware import Middleware
     from leaseforge.queries.queues import QueueInfo
     from leaseforge.retry_policy import Retry
     from leaseforge.tasks import PermanentFailure, Task, TaskError, task
-    from leaseforge.validation import new_job
     from leaseforge_worker.program import Worker
 
 __all__ = [
@@ -55,7 +52,6 @@ __all__ = [
     "BadInput",
     "Client",
     "Context",
-    "Enqueued",
     "FieldProblem",
     "IdempotencyConflict",
     "Job",
@@ -69,7 +65,6 @@ __all__ = [
     "LifespanFailed",
     "Middleware",
     "NewJob",
-    "Options",
     "PayloadTooLarge",
     "PermanentFailure",
     "QueueInfo",
@@ -87,7 +82,6 @@ __all__ = [
     "Worker",
     "WorkerStuck",
     "named_job",
-    "new_job",
     "task",
 ]
 
@@ -98,7 +92,6 @@ _MODULES = {
     "BadInput": "leaseforge.errors",
     "Client": "leaseforge.client",
     "Context": "leaseforge.context",
-    "Enqueued": "leaseforge.jobs",
     "FieldProblem": "leaseforge.errors",
     "IdempotencyConflict": "leaseforge.errors",
     "Job": "leaseforge.jobs",
@@ -112,7 +105,6 @@ _MODULES = {
     "LifespanFailed": "leaseforge.errors",
     "Middleware": "leaseforge.middleware",
     "NewJob": "leaseforge.jobs",
-    "Options": "leaseforge.jobs",
     "PayloadTooLarge": "leaseforge.errors",
     "PermanentFailure": "leaseforge.tasks",
     "QueueInfo": "leaseforge.queries.queues",
@@ -130,7 +122,6 @@ _MODULES = {
     "Worker": "leaseforge_worker.program",
     "WorkerStuck": "leaseforge.errors",
     "named_job": "leaseforge.job_options",
-    "new_job": "leaseforge.validation",
     "task": "leaseforge.tasks",
 }
 """The module that defines each public name."""

@@ -21,7 +21,7 @@ from leaseforge import (
     PermanentFailure,
     TooManyFollowUps,
     Worker,
-    new_job,
+    named_job,
     task,
 )
 from leaseforge.tasks import AnyTask
@@ -260,7 +260,7 @@ def test_a_worker_on_a_server_agrees_with_every_trial(client: Client, redis_url:
         (unwritable, None, {"max_attempts": 1}),
     ]
     trials = [run_task(one, payload, **fields) for one, payload, fields in cases]
-    jobs = [new_job(one.name, payload, **fields) for one, payload, fields in cases]
+    jobs = [named_job(one.name, payload, **fields) for one, payload, fields in cases]
 
     with Worker([send, blocking, endless, unwritable], redis_url=redis_url, queues="default"):
         client.enqueue_many(jobs)

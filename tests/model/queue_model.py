@@ -139,9 +139,8 @@ class QueueModel(AttemptModel):
         return answer
 
     def configure(self, changes: dict[str, float | None]) -> str:
-        """Sets limits, None clears one: ok or not_found."""
-        if not self.exists:
-            return "not_found"
+        """Sets limits, None clears one. Creates the queue."""
+        self.exists = True
         for name, value in changes.items():
             if value is None:
                 self.limits.pop(name, None)

@@ -50,7 +50,7 @@ from leaseforge.transitions.enqueue import enqueue_call, enqueue_job
 from leaseforge.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
 from leaseforge.transitions.operator import (
     cancel_call,
-    configure_queue,
+    configure_call,
     delete_call,
     pause_call,
     promote_call,
@@ -139,7 +139,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "promote_job": promote_call(queue, job_id, action_id="op"),
         **bulk_samples(queue, job_id),
         **journal_samples(queue, job_id),
-        "configure": _first(configure_queue(queue, {"max_running": 5})),
+        "configure": configure_call(queue, {"max_running": 5}),
         "command_worker": _first(command_worker("w1", "quiet")),
         "progress": progress_call(queue, job_id, token, percent=5),
         "log": log_call(queue, job_id, token, first=1, lines=["one", "two"]),

@@ -2,9 +2,10 @@
 
 from collections.abc import Mapping
 
+from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
-from leaseforge.queries.queues import get_queue, list_queues
+from leaseforge.queries.queues import QueueLimits, get_queue, list_queues
 from leaseforge.transitions import operator
 from leaseforge_api.actions.context import ActionContext
 
@@ -24,8 +25,11 @@ async def resume_queue(context: ActionContext, name: str) -> bool:
 
 
 async def configure_queue(context: ActionContext, name: str, changes: Mapping[str, int | float | None]) -> None:
-    """Changes the given settings of the queue: concurrency, rate, retention. Raises BadInput and QueueNotFound."""
-    limits = (await context.store.run(get_queue(name))).limits
+    """Changes the given settings of the queue, and creates it if needed. Raises BadInput and TooManyQueues."""
+    try:
+        limits = (await context.store.run(get_queue(name))).limits
+    except QueueNotFound:
+        limits = QueueLimits()
     await context.store.run(operator.configure_queue(name, changes))
     context.note(before={setting: getattr(limits, setting) for setting in changes}, after=changes)
     context.log(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)

@@ -14,13 +14,12 @@
 -- ARGV[5] keep         int   maximum number of completed, and of cancelled jobs
 -- ARGV[6] dead_keep_ms int   maximum age of dead jobs
 -- ARGV[7] dead_keep    int   maximum number of dead jobs
--- returns ok, not_found (no such queue)
+-- returns ok
 -- flags allow-oom
 -- uses queue
 local function configure(K, A)
-  if redis.call('EXISTS', K.meta) == 0 then
-    return 'not_found'
-  end
+  -- Creates the queue, also if no limit is left.
+  redis.call('HSETNX', K.meta, 'seq', '0')
   local changes = { max_running = A[1], rate = A[2], burst = A[3], keep_ms = A[4], keep = A[5],
     dead_keep_ms = A[6], dead_keep = A[7] }
   for name, value in pairs(changes) do

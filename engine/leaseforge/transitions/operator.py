@@ -22,6 +22,7 @@ from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.store.call import Batch, Call, Plan, queue_keys, read_result_code
 from leaseforge.store.decoding import TracedTransition, read_traced_transitions
 from leaseforge.store.scripts import ENGINE
+from leaseforge.transitions.enqueue import register_queue
 from leaseforge.validation import LIMIT_NAMES, check_action_id, check_limits, check_queue_name, check_replay
 
 
@@ -239,17 +240,26 @@ def delete_job(job_id: str, *, queue: str | None = None, allowed_states: Iterabl
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
     """Changes a queue's limits. `changes` maps fields of `QueueLimits` to a new value, or to None to clear the limit.
 
-    Raises QueueNotFound, BadInput.
+    Creates an unknown queue, so that the limits apply from its first job on. Raises BadInput, TooManyQueues.
     """
+    call = configure_call(queue, changes)
+    yield from register_queue(queue)
+    result = yield from call
+    # A queue takes the setting of the journal only when it exists.
+    yield from register_queue(queue, anew=True)
+    return result
+
+
+def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[ResultCode]:
+    """Stores the limits of a registered queue: ok. Raises BadInput."""
     checked_changes = check_limits(changes)
     values = [_format_limit(checked_changes[name]) if name in checked_changes else "~" for name in LIMIT_NAMES]
-    call: Call[ResultCode] = Call(
+    return Call(
         ENGINE.load("configure"),
         queue_keys(check_queue_name(queue), "meta", "ready", "running", "wake"),
         tuple(zip(LIMIT_NAMES, values, strict=True)),
         read_result_code,
     )
-    return _check_found(queue, (yield from call))
 
 
 def _act_on_job(

@@ -100,9 +100,7 @@ def test_questions_are_asked_on_a_terminal(run: Run, api_store: SyncStore, monke
     assert asked == ["Delete 1 ready job of cli.terminal permanently?"]
 
 
-def test_limits_are_set_kept_and_removed(run: Run, api_store: SyncStore) -> None:
-    fill(api_store, "cli.limit", 1)
-
+def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:
     first = run("queues", "limit", "cli.limit", "--rate", "0.5", "--max-running", "3")
     second = run("queues", "limit", "cli.limit", "--max-running", "off", "--burst", "2", "--json").json()["limits"]
 
@@ -117,7 +115,6 @@ def test_limits_are_set_kept_and_removed(run: Run, api_store: SyncStore) -> None
         ("--rate 0", ExitCode.USAGE, "must be a number from 0.001"),
         ("--rate nan", ExitCode.USAGE, "must be a number from 0.001"),
         ("--max-running 1.5", ExitCode.USAGE, "must be a whole number from 1 to 1,000,000, or off"),
-        ("--rate 5", ExitCode.NOT_FOUND, "nowhere"),
     ],
 )
 def test_invalid_limits_are_rejected(run: Run, options: str, code: ExitCode, message: str) -> None:

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import BadInput, QueueNotFound
+from leaseforge.errors import BadInput
 from leaseforge.jobs import JobState, ResultCode
-from leaseforge.queries.queues import QueueLimits, get_queue
+from leaseforge.queries.queues import QueueLimits, get_queue, list_queue_names
 from leaseforge.transitions.operator import configure_queue, pause_queue
 from leaseforge.transitions.worker import Outcome, sweep_call
 from tests.support.live_queue import LiveQueue
@@ -167,9 +167,12 @@ def test_other_limits_are_refused(line: LiveQueue, limits: dict[str, Any]) -> No
         configure(line, **limits)
 
 
-def test_an_unknown_queue_has_no_limits(line: LiveQueue) -> None:
-    with pytest.raises(QueueNotFound):
-        configure(line, max_running=1)
+@pytest.mark.parametrize("max_running", [1, None])
+def test_setting_limits_creates_the_queue(line: LiveQueue, max_running: int | None) -> None:
+    configure(line, max_running=max_running)
+
+    assert line.name in line.run(list_queue_names())
+    assert line.run(get_queue(line.name)).limits.max_running == max_running
 
 
 def test_a_queue_s_own_retention_goes_before_the_default(line: LiveQueue) -> None:

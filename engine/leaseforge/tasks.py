@@ -71,6 +71,7 @@ class Task(Generic[In, Out]):
             raise TaskError(f"task '{name}' {error}") from None
         self.takes_payload: Final = self._payload_parameter is not None
         self.__doc__ = function.__doc__
+        self.__module__ = function.__module__
         self._decode: Callable[[bytes], Any] = _discard_payload
         self._payload_schema = b""
         self._is_prepared = False
@@ -81,6 +82,10 @@ class Task(Generic[In, Out]):
 
     def __repr__(self) -> str:
         return f"<task {self.name}>"
+
+    def __reduce__(self) -> str:
+        """Pickles the task by name, like a function, so that a `JobRef` can go to a cache or another process."""
+        return self.function.__qualname__
 
     @property
     def source(self) -> str:

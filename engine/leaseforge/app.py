@@ -42,3 +42,9 @@ def _check_lifespan(lifespan: object) -> None:
     is_undecorated = inspect.isasyncgenfunction(lifespan) or inspect.iscoroutinefunction(lifespan)
     if is_undecorated or inspect.isgeneratorfunction(inspect.unwrap(lifespan)):
         raise TaskError("App: write the lifespan as an `async def` with one `yield`, under @asynccontextmanager")
+    # Other decorators may supply arguments, so only the function directly below one is checked.
+    function = getattr(lifespan, "__wrapped__", lifespan)
+    try:
+        inspect.signature(function, follow_wrapped=False).bind()
+    except TypeError:
+        raise TaskError("App: the lifespan gets no arguments: remove its parameters") from None

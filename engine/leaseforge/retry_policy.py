@@ -27,9 +27,15 @@ class Retry(Exception):
     counts: bool = True
 
     def __init__(self, reason: str = "", *, after: float | timedelta | None = None, counts: bool = True) -> None:
+        _check_reason(reason)
         super().__init__(reason or "the task asked for a retry")
         self.after = None if after is None else _bounded_seconds(after)
         self.counts = bool(counts)
+
+
+def _check_reason(reason: object) -> None:
+    if isinstance(reason, int | float | timedelta):
+        raise TypeError(f"Retry: the first argument is the reason; for a delay, write Retry(after={reason!r})")
 
 
 def _bounded_seconds(after: object) -> float:

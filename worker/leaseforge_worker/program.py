@@ -12,7 +12,7 @@ from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queues, list_queues
 from leaseforge.registry import Registry
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.tasks import AnyTask
+from leaseforge.tasks import AnyTask, TaskError
 from leaseforge.transitions.operator import promote_call
 from leaseforge.transitions.worker import sweep_call
 from leaseforge_worker.settings import program_settings
@@ -48,6 +48,7 @@ class Worker(BaseWorker):
         drain: Seconds | None = None,
         metrics_address: str = "off",
     ) -> None:
+        _check_arguments(tasks, app)
         registry = Registry(tasks, app=app)
         settings = program_settings(
             redis_url=find_redis_url() if redis_url is None else redis_url,
@@ -95,6 +96,13 @@ class Worker(BaseWorker):
     def _read_queues(self, store: SyncStore) -> dict[str, QueueInfo]:
         queues = self._settings.queues
         return {info.name: info for info in store.run(list_queues() if queues.every else get_queues(queues.names))}
+
+
+def _check_arguments(tasks: object, app: object) -> None:
+    if not isinstance(tasks, Iterable):
+        raise TaskError("Worker: pass the tasks in a list: Worker([send_email])")
+    if app is not None and not isinstance(app, App):
+        raise TaskError(f"Worker: app must be a leaseforge.App, not {type(app).__name__}")
 
 
 def _promote_delayed(store: SyncStore, queue: str) -> None:

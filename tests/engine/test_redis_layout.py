@@ -90,7 +90,7 @@ def lived(line: LiveQueue) -> LiveQueue:
     assert line.state(later) == "retrying"
     line.add()
     elsewhere = new_job("next", queue="elsewhere")
-    line.settle(line.claim_one(), Outcome.COMPLETE, result=b"out", follow_ups=(elsewhere,))
+    line.settle(line.claim_one(), Outcome.COMPLETE, result=b"out", follow_ups=(elsewhere,), keep_result_ms=60_000)
     line.run(cancel_job(line.add(), action_id="op"))
     running = line.add(unique_key="other")
     token = line.claim_one().token

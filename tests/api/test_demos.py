@@ -31,7 +31,7 @@ class Site:
             self._redis_url,
             *("--demo", "--queues", "*", "--concurrency", str(concurrency)),
             METRICS_ADDR=self.worker_url.removeprefix("http://"),
-            BACKOFF_BASE="0.1",
+            RETRY_DELAY="0.1",
         )
 
     def ask(self, path: str, *, status: int = 200, method: str = "GET", **sent: Any) -> httpx.Response:

@@ -70,7 +70,7 @@ class Installation:
             env={
                 "LEASEFORGE_REDIS_URL": self.redis_url,
                 "LEASEFORGE_METRICS_ADDR": "off",
-                "LEASEFORGE_BACKOFF_CAP": "0.2",
+                "LEASEFORGE_MAX_RETRY_DELAY": "0.2",
             },
         )
 

@@ -32,8 +32,8 @@ async def test_whatever_is_written_into_a_queue_the_whole_jobs_end_and_every_pag
         lease_s=1.0,
         concurrency=16,
         wrap=harsh,
-        LEASEFORGE_BACKOFF_BASE="0.05",
-        LEASEFORGE_BACKOFF_CAP="0.5",
+        LEASEFORGE_RETRY_DELAY="0.05",
+        LEASEFORGE_MAX_RETRY_DELAY="0.5",
         LEASEFORGE_WORKER_QUEUES=f"default,{DAMAGED}",
     )
     by_state = await _jobs_in_every_state(store, len(DAMAGES))

@@ -47,7 +47,7 @@ async def test_a_job_that_kills_every_worker_it_meets_ends_as_poison_and_the_oth
 
 
 async def test_isolated_handlers_harm_nobody_but_themselves(store: Store, crew: Crew, redis_url: str) -> None:
-    workers = crew.workers(2, lease_s=2.0, concurrency=8, drain_s=2.0, wrap=harsh, LEASEFORGE_BACKOFF_BASE="0.05")
+    workers = crew.workers(2, lease_s=2.0, concurrency=8, drain_s=2.0, wrap=harsh, LEASEFORGE_RETRY_DELAY="0.05")
     once: dict[str, Any] = {"max_attempts": 1, "timeout_ms": 1500}
     deadly = await enqueue(store, *[new_job("isolated", how) for how in ("exit", "segfault", "grandchildren")])
     endless = await enqueue(
@@ -102,7 +102,7 @@ async def _successors(crew: Crew) -> AsyncIterator[list[int]]:
     async def keep_alive() -> None:
         while True:
             [alive] = worker[:] = crew.workers(
-                1, ready=False, lease_s=0.6, concurrency=4, wrap=harsh, LEASEFORGE_BACKOFF_BASE="0.05"
+                1, ready=False, lease_s=0.6, concurrency=4, wrap=harsh, LEASEFORGE_RETRY_DELAY="0.05"
             )
             while alive.returncode is None:
                 await asyncio.sleep(0.02)

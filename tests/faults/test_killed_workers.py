@@ -162,7 +162,7 @@ async def test_jobs_survive_as_many_lost_leases_as_they_may_and_no_more(
 ) -> None:
     [job_id] = await enqueue(store, new_job("wait_for_gate"))
     for claims in range(1, 5):
-        worker = crew.worker(lease_s=0.5, concurrency=1, LEASEFORGE_BACKOFF_BASE="0.05")
+        worker = crew.worker(lease_s=0.5, concurrency=1, LEASEFORGE_RETRY_DELAY="0.05")
         await eventually(lambda claims=claims: len(ledger.noted("start")) == claims, within_s=30)  # type: ignore[misc]
         os.kill(worker.pid, signal.SIGKILL)
     crew.worker(lease_s=0.5, concurrency=1)

@@ -119,7 +119,7 @@ async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, 
         ids.append(id)
         return kinds[number % len(kinds)](id)
 
-    workers = crew.workers(2, lease_s=1.0, concurrency=4, LEASEFORGE_BACKOFF_BASE="0.05")
+    workers = crew.workers(2, lease_s=1.0, concurrency=4, LEASEFORGE_RETRY_DELAY="0.05")
     with Producer(crew.url, produced, count=jobs, make=make) as producer:
         await eventually(lambda: len(ids) > 20)
         team = [Operator(crew.url, ids, random.Random(chance.random())) for _ in range(operators)]
@@ -128,7 +128,7 @@ async def _storm(store: Store, crew: Crew, chance: random.Random, *, jobs: int, 
         for _ in range(kills):
             victim = workers.pop(0)
             os.kill(victim.pid, signal.SIGKILL)
-            workers += crew.workers(1, lease_s=1.0, concurrency=4, LEASEFORGE_BACKOFF_BASE="0.05")
+            workers += crew.workers(1, lease_s=1.0, concurrency=4, LEASEFORGE_RETRY_DELAY="0.05")
         await eventually(lambda: not producer.is_alive(), within_s=60)
         for operator in team:
             operator.stop()

@@ -61,7 +61,7 @@ class Crew:
             LEASE_SECONDS=str(lease_s),
             WORKER_CONCURRENCY=str(concurrency),
             DRAIN_SECONDS=str(drain_s),
-            BACKOFF_BASE="1",
+            RETRY_DELAY="1",
         )
 
 

@@ -26,8 +26,8 @@ def test_settings_come_from_their_variables() -> None:
             "LEASEFORGE_WORKER_CONCURRENCY": "4",
             "LEASEFORGE_BATCH_SIZE": "1",
             "LEASEFORGE_LEASE_SECONDS": "1.5",
-            "LEASEFORGE_BACKOFF_BASE": "0.2",
-            "LEASEFORGE_BACKOFF_CAP": "5m",
+            "LEASEFORGE_RETRY_DELAY": "0.2",
+            "LEASEFORGE_MAX_RETRY_DELAY": "5m",
             "LEASEFORGE_METRICS_ADDR": "off",
         },
     )

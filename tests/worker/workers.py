@@ -28,7 +28,7 @@ T = TypeVar("T")
 @contextlib.asynccontextmanager
 async def a_worker(url: str, *tasks: AnyTask, queues: str = "default", **settings: Any) -> AsyncIterator[BaseWorker]:
     """A worker in this loop, drained at the end; what `run` answered or raised shows then."""
-    defaults: dict[str, Any] = {"metrics_address": None, "lease_s": 2.0, "drain_s": 5.0, "backoff_base_s": 1.0}
+    defaults: dict[str, Any] = {"metrics_address": None, "lease_s": 2.0, "drain_s": 5.0, "retry_delay_s": 1.0}
     worker = BaseWorker(
         WorkerSettings(redis_url=url, queues=parse_queues(queues), **defaults | settings), Registry(tasks)
     )

@@ -59,14 +59,14 @@ class WorkerSettings(ProcessSettings):
         parse=seconds(0, 3600),
         help="time for running jobs to finish when the worker stops; the others go back to their queues",
     )
-    backoff_base_s: float = setting(
-        "LEASEFORGE_BACKOFF_BASE",
+    retry_delay_s: float = setting(
+        "LEASEFORGE_RETRY_DELAY",
         default=5.0,
         parse=seconds(0.001, MAX_BACKOFF_MS / 1000),
         help="delay before the first retry, doubled for each further one; tasks and jobs can override it",
     )
-    backoff_cap_s: float = setting(
-        "LEASEFORGE_BACKOFF_CAP",
+    max_retry_delay_s: float = setting(
+        "LEASEFORGE_MAX_RETRY_DELAY",
         default=600.0,
         parse=seconds(0.001, MAX_BACKOFF_MS / 1000),
         help="longest delay before a retry; tasks and jobs can override it",
@@ -85,8 +85,8 @@ class WorkerSettings(ProcessSettings):
     def policy(self) -> RetryPolicy:
         """The retry policy of jobs whose producer and task set none."""
         return RetryPolicy(
-            backoff_base_ms=max(1, round(self.backoff_base_s * 1000)),
-            backoff_cap_ms=max(1, round(self.backoff_cap_s * 1000)),
+            backoff_base_ms=max(1, round(self.retry_delay_s * 1000)),
+            backoff_cap_ms=max(1, round(self.max_retry_delay_s * 1000)),
         )
 
 

@@ -86,7 +86,7 @@ def installation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installat
             return f"http://{address}"
 
         server = {"AUTH_SECRET": SECRET, "ADMIN_PASSWORD": PASSWORD, "API_ADDR": "{address}"}
-        worker = {"METRICS_ADDR": "{address}", "LEASE_SECONDS": "1", "BACKOFF_BASE": "0.05", "WORKER_QUEUES": "mail"}
+        worker = {"METRICS_ADDR": "{address}", "LEASE_SECONDS": "1", "RETRY_DELAY": "0.05", "WORKER_QUEUES": "mail"}
         servers = [run("server", **server) for _ in range(2)]
         workers = [run("worker", "--demo", **worker), run("worker", "--demo", **worker)]
         parent = run("worker", "--demo", "--processes", "2", **worker)

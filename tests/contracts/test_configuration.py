@@ -18,6 +18,7 @@ import leaseforge_console
 import leaseforge_worker
 from leaseforge.config import Setting, declared_settings
 from leaseforge_cli.exit_codes import ExitCode
+from leaseforge_worker.claiming.queue_order import QueueSelection
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "configuration.md"
 PACKAGES = (leaseforge, leaseforge_api, leaseforge_auth, leaseforge_cli, leaseforge_console, leaseforge_worker)
@@ -35,7 +36,7 @@ READERS = {
     "leaseforge_cli.dev.settings": "dev",
     "leaseforge_cli.journal.settings": "journal",
 }
-UNSET = (dataclasses.MISSING, None, "", ())
+UNSET = (dataclasses.MISSING, None, "", (), QueueSelection())
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from leaseforge_worker.settings import WorkerSettings
 def test_the_defaults_need_no_setting() -> None:
     settings = read_settings(WorkerSettings, {})
 
-    assert settings.queues == QueueSelection(("default",))
+    assert settings.queues == QueueSelection()
     assert (settings.concurrency, settings.batch_size, settings.lease_ms, settings.drain_s) == (16, 200, 10_000, 30.0)
     assert settings.metrics_address == ("127.0.0.1", 8081)
     assert settings.policy == RetryPolicy()

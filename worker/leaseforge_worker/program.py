@@ -52,7 +52,7 @@ class Worker(BaseWorker):
         registry = Registry(tasks, app=app)
         settings = program_settings(
             redis_url=find_redis_url() if redis_url is None else redis_url,
-            queues={task.queue: 1 for task in registry} if queues is None else queues,
+            queues=queues,
             concurrency=concurrency,
             lease_s=lease,
             drain_s=drain,

@@ -26,11 +26,11 @@ class WorkerSettings(ProcessSettings):
     """Settings of one worker process. Times are in seconds."""
 
     redis_url: str = redis_url_setting()
-    queues: QueueSelection = setting(  # noqa: RUF009 -- a field() like the others; QueueChoice is frozen
+    queues: QueueSelection = setting(  # noqa: RUF009 -- a field() like the others; QueueSelection is frozen
         "LEASEFORGE_WORKER_QUEUES",
-        default=QueueSelection(("default",)),
+        default=QueueSelection(),
         parse=parse_queues,
-        help="queues to serve: a,b in strict order, a=3,b=1 by weight, or * for every queue",
+        help="queues to serve: a,b in strict order, a=3,b=1 by weight, * for all (default: those of the tasks)",
     )
     concurrency: int = setting(
         "LEASEFORGE_WORKER_CONCURRENCY", default=16, parse=whole_number(1, 1000), help="jobs one worker runs at once"

@@ -73,7 +73,7 @@ class BaseWorker(BackgroundRunner):
         self.meters = WorkerMetrics(types=frozenset(tasks.names()))
         self.redis_status = RedisStatus()
         self.heartbeats = LoopHeartbeats()
-        self._settings = settings
+        self._settings = replace(settings, queues=settings.queues.with_default(task.queue for task in tasks))
         self._tasks = tasks
         self._began = began
         self._traces = traces

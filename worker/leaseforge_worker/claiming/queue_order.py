@@ -1,6 +1,6 @@
 """The queues that a worker serves, and their order or weights."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from leaseforge.limits import MAX_QUEUES
@@ -21,6 +21,13 @@ class QueueSelection:
     names: tuple[str, ...] = ()
     weights: Mapping[str, int] | None = None
     every: bool = False
+
+    def with_default(self, queues: Iterable[str]) -> "QueueSelection":
+        """Returns this selection, or `queues` with equal weights if it is empty."""
+        if self.names or self.every:
+            return self
+        names = tuple(dict.fromkeys(queues)) or ("default",)
+        return QueueSelection(names, dict.fromkeys(names, 1) if len(names) > 1 else None)
 
 
 def parse_queues(text: str) -> QueueSelection:

@@ -77,6 +77,8 @@ class JobState(StrEnum):
     DEAD = "dead"
     """Failed, with no attempts left. Kept until an operator retries or deletes it, or its retention ends."""
     CANCELLED = "cancelled"
+    DELETED = "deleted"
+    """Deleted by an operator. It can be restored for 24 hours."""
 
 
 ENDED = (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD)

@@ -23,7 +23,7 @@ ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
     BulkAction.RETRY: (JobState.DEAD,),
     BulkAction.REQUEUE: (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD),
     BulkAction.CANCEL: (JobState.SCHEDULED, JobState.RETRYING, JobState.READY, JobState.RUNNING),
-    BulkAction.DELETE: tuple(state for state in JobState if state is not JobState.RUNNING),
+    BulkAction.DELETE: tuple(state for state in JobState if state not in (JobState.RUNNING, JobState.DELETED)),
     BulkAction.PROMOTE: (JobState.SCHEDULED, JobState.RETRYING),
 }
 """States of the jobs that an action can change."""

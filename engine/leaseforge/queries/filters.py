@@ -11,7 +11,7 @@ from leaseforge.jobs import ENDED, JobState
 from leaseforge.store.call import Arg
 from leaseforge.validation import queue_name_problem
 
-ALL_STATES = tuple(JobState)
+ALL_STATES = tuple(state for state in JobState if state is not JobState.DELETED)
 
 
 @dataclass(frozen=True, slots=True)

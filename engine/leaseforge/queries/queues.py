@@ -69,11 +69,11 @@ class QueueInfo:
 
     @property
     def size(self) -> int:
-        """Number of all jobs, including ended ones."""
-        return sum(self.counts.values()) + self.claimed_ahead
+        """Number of all jobs, including ended ones, but not deleted ones."""
+        return sum(self.counts.values()) - self.counts.get(JobState.DELETED, 0) + self.claimed_ahead
 
 
-SIZES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead")
+SIZES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
 
 
 def list_queue_names() -> Plan[list[str]]:

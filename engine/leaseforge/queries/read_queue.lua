@@ -12,7 +12,8 @@
 -- KEYS[8] completed  zset  id -> end time
 -- KEYS[9] cancelled  zset  id -> end time
 -- KEYS[10] dead      zset  id -> end time
--- returns now, 1 if paused, sequence, oldest ready_at or -1, sizes of the seven sets in key order, totals, limits; or empty
+-- KEYS[11] deleted   zset  id -> time of deletion
+-- returns now, 1 if paused, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits; or empty
 -- flags no-writes
 -- uses queue
 
@@ -49,7 +50,7 @@ local function read_queue(K, A)
   for i = 3, 9 do
     limits[i - 2] = meta[i] or false
   end
-  for i, state in ipairs({ 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead' }) do
+  for i, state in ipairs({ 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead', 'deleted' }) do
     sizes[i] = redis.call('ZCARD', K[state])
   end
   local oldest = sizes[1] > 0 and oldest_ready(K) or -1

@@ -16,6 +16,7 @@ QUEUE_KEYS = frozenset(
         "cancelled",
         "dead",
         "dead:groups",
+        "deleted",
         "outbox",
         "types",
         "wake",

@@ -1,0 +1,190 @@
+"""The search language: `order:4711 state:failed -type:send_mail`. See docs/search.md."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime
+
+from leaseforge import limits
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.jobs import ENDED, JobState
+from leaseforge.search.ranges import RANGE_NAMES, format_time, parse_range
+from leaseforge.validation import is_job_id, queue_name_problem, truncate
+
+_SINGLE_VALUED = frozenset({"id", "queue", "state", "type", "creator", "batch", "family", "group", "operation"})
+RESERVED_NAMES = _SINGLE_VALUED | RANGE_NAMES | {"tag", "error"}
+"""Any other name is a declared field, or the start of a tag such as `order:4711`."""
+WORD = ""
+"""The name of a term that has only a value."""
+
+MAX_TERMS = 32
+"""Terms in one query, apart from those in `_MAX_LISTED`."""
+_MAX_LISTED = {"id": limits.MAX_OPERATION_IDS, "group": limits.MAX_OPERATION_GROUPS, "queue": limits.MAX_QUEUES}
+MAX_QUERY_LENGTH = 65_536
+_MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "operation": limits.MAX_OPERATION_BYTES}
+
+_STATE_LABELS = {"failed": "dead", "waiting": "ready"}
+_NAME = r"[^\W\d][\w.-]{0,63}"
+_TERM = re.compile(rf'([-+]?)(?:({_NAME}):)?(?:"((?:[^"\\]|\\.)*)"|([^\s"]*))(?:\s+|\Z)', re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class Term:
+    """One `name:value`. The sign `-` excludes its jobs. The sign `+` requires it even if its name is repeated."""
+
+    name: str
+    value: str
+    sign: str = ""
+
+    def __str__(self) -> str:
+        value = self.value
+        if re.search(r'[\s"]', value) or (self.name == WORD and re.search(r"^[-+]|:", value)):
+            value = '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+        return f"{self.sign}{self.name}:{value}" if self.name else self.sign + value
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A job must have one of the values, or none of them if `is_negated`. Fields appear here as tags."""
+
+    name: str
+    values: tuple[str, ...]
+    is_negated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class JobQuery:
+    """Selects jobs. `str` gives the text that `parse_query` reads. Raises BadInput for invalid terms."""
+
+    terms: tuple[Term, ...] = ()
+
+    def __post_init__(self) -> None:
+        problems = [FieldProblem(term.name or "q", text) for term in self.terms if (text := _term_problem(term))]
+        names = [term.name for term in self.terms]
+        for name, limit in _MAX_LISTED.items():
+            if names.count(name) > limit:
+                problems.append(FieldProblem(name, f"must have at most {limit:,} values"))
+        if sum(name not in _MAX_LISTED for name in names) > MAX_TERMS:
+            problems.append(FieldProblem("q", f"must have at most {MAX_TERMS} terms"))
+        if problems:
+            raise BadInput(list(dict.fromkeys(problems))[:MAX_TERMS])
+
+    def __str__(self) -> str:
+        return " ".join(map(str, self.terms))
+
+    def narrow(self, **values: str | int | Iterable[str] | None) -> "JobQuery":
+        """Returns a query for the jobs that also have these values. It never matches a job that this query excludes.
+
+        Several values mean "one of". None is ignored. Raises BadInput.
+        """
+        query = self
+        for name, value in values.items():
+            if value is not None:
+                listed = [value] if isinstance(value, str | int) else value
+                query = query._require(name, [_canonical(name, str(item)) for item in listed])
+        return query
+
+    def between(self, name: str, since: datetime | int | None, before: datetime | int | None) -> "JobQuery":
+        """Narrows the time `created` or `finished`. Numbers are Unix ms. `before` is exclusive."""
+        bounds = ((">=", since), ("<", before))
+        added = [Term(name, operator + format_time(name, time)) for operator, time in bounds if time is not None]
+        return JobQuery((*self.terms, *added))
+
+    def without(self, *names: str) -> "JobQuery":
+        """Returns the query without the terms that have these names."""
+        return JobQuery(tuple(term for term in self.terms if term.name not in names))
+
+    def values(self, name: str) -> tuple[str, ...]:
+        """The values that the query asks for under a name, without the excluded ones."""
+        return tuple(dict.fromkeys(term.value for term in self.terms if term.name == name and term.sign != "-"))
+
+    def allows(self, name: str, value: str) -> bool:
+        """Returns whether a job with this queue, state or type can match."""
+        conditions = [condition for condition in self.conditions if condition.name == name]
+        return all((value in condition.values) != condition.is_negated for condition in conditions)
+
+    @property
+    def conditions(self) -> tuple[Condition, ...]:
+        """The terms in groups. A job matches if it meets every condition."""
+        groups: dict[tuple[str, bool, int | None], dict[str, None]] = {}
+        for number, term in enumerate(self.terms):
+            key = (term.name, term.sign == "-", number if _is_required(term) else None)
+            groups.setdefault(key, {})[term.value] = None
+        return tuple(
+            Condition(name, tuple(values), is_negated)
+            if name == WORD or name in RESERVED_NAMES
+            else Condition("tag", tuple(f"{name}:{value}" for value in values), is_negated)
+            for (name, is_negated, _), values in groups.items()
+        )
+
+    @property
+    def states(self) -> tuple[JobState, ...]:
+        """The states that a matching job can have. Deleted jobs match only by state, tag, field or an id."""
+        names = {condition.name for condition in self.conditions if not condition.is_negated}
+        states = {state for state in JobState if self.allows("state", state)}
+        if not names & {"state", "tag", "id", "family", "batch", "operation", WORD}:
+            states -= {JobState.DELETED}
+        if "group" in names:
+            states &= {JobState.DEAD}
+        if "finished" in names:
+            states &= {*ENDED, JobState.DELETED}
+        return tuple(state for state in JobState if state in states)
+
+    def _require(self, name: str, values: list[str]) -> "JobQuery":
+        if not values:
+            raise BadInput([FieldProblem(name, "must have at least one value")])
+        added = JobQuery(tuple(Term(name, value) for value in dict.fromkeys(values))).terms
+        choices = {term for term in self.terms if term.name == name and not term.sign and not _is_required(term)}
+        if not choices:
+            return JobQuery((*self.terms, *added))
+        if name in _SINGLE_VALUED and (common := choices.intersection(added)):
+            return JobQuery(tuple(term for term in self.terms if term not in choices or term in common))
+        if name not in _SINGLE_VALUED and len(added) > 1:
+            raise BadInput([FieldProblem(name, "is already in the query: add one value at a time")])
+        return JobQuery((*self.terms, Term(name, values[0], "+")))
+
+
+def parse_query(text: str) -> JobQuery:
+    """Reads a query. An empty text matches all jobs that are not deleted. Raises BadInput for the field `q`."""
+    if len(text) > MAX_QUERY_LENGTH:
+        raise BadInput([FieldProblem("q", f"must be at most {MAX_QUERY_LENGTH:,} characters")])
+    text, start, terms = text.strip(), 0, []
+    while start < len(text):
+        match = _TERM.match(text, start)
+        if match is None:
+            raise BadInput([FieldProblem("q", 'put quotes around a whole value, as in error:"timed out"')])
+        sign, name, quoted, plain = match.groups("")
+        term = Term(name, _canonical(name, plain or re.sub(r'\\(["\\])', r"\1", quoted)), sign)
+        if problem := _term_problem(term):
+            raise BadInput([FieldProblem("q", f"the value in '{truncate(str(term), 80)}' {problem}")])
+        terms.append(term)
+        start = match.end()
+    return JobQuery(tuple(terms))
+
+
+def _canonical(name: str, value: str) -> str:
+    return _STATE_LABELS.get(value, value) if name == "state" else value
+
+
+def _is_required(term: Term) -> bool:
+    """Returns whether the term must match by itself, instead of being one of several choices."""
+    is_comparison = term.name in RANGE_NAMES and term.value.startswith(("<", ">"))
+    return term.sign == "+" or term.name == WORD or is_comparison
+
+
+def _term_problem(term: Term) -> str | None:
+    max_bytes = _MAX_BYTES.get(term.name, limits.MAX_KEY_BYTES)
+    if term.name != WORD and not re.fullmatch(_NAME, term.name):
+        return "is not a field name: use letters, digits and _"
+    if term.name == "queue":
+        return queue_name_problem(term.value)
+    if not term.value or truncate(term.value, max_bytes) != term.value:
+        return f"must be text of 1 to {max_bytes} bytes"
+    if term.name == "state" and term.value not in tuple(JobState):
+        return f"must be one of {', '.join([*JobState, *_STATE_LABELS])}"
+    if term.name in RANGE_NAMES:
+        try:
+            parse_range(term.name, term.value, now_ms=0)
+        except ValueError as error:
+            return str(error)
+    return "must be a UUID in lower-case hex with hyphens" if term.name == "id" and not is_job_id(term.value) else None

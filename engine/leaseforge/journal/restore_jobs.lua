@@ -52,6 +52,7 @@ local function remove_older(K, id, state, seq, group, unique_key)
   end
   free_unique(id, unique_key)
   persist_job(id)
+  unlist_job(id)
   redis.call('UNLINK', record_key(id), record_key(id) .. ':out')
 end
 
@@ -100,6 +101,7 @@ local function store(K, id, rev, due, fields, content)
   end
   local key = record_key(id)
   redis.call('HSET', key, unpack(flat))
+  list_job(id)
   for i, suffix in ipairs({ ':in', ':out' }) do
     if string.sub(content[i] or '', 1, 1) == '1' then
       redis.call('SET', key .. suffix, string.sub(content[i], 2))

@@ -3,6 +3,7 @@
 A file `verb.lua` defines `local function verb(K, A)`. `K` holds the keys by name, `A` the arguments in order. Its
 header comment lists them, and tests compare it with the code. The loader puts the prelude and the files named by
 `uses` in front of the function and calls it at the end. A script can therefore call the functions of other scripts.
+Functions that it does not call are left out.
 """
 
 import hashlib
@@ -16,11 +17,16 @@ _KEY = re.compile(r"^-- KEYS\[(\d+)\] +(\w+) +(\w+) +(\S.*)$", re.MULTILINE)
 _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
-_COUNTING = re.compile(r"\b(count|count_type|count_duration|quarantine|refuse_follow_up)\(")
-"""Calls of functions in lib/queue.lua that count something. `flush` writes the counts at the end of the script."""
+_FUNCTION = re.compile(r"^(local function \w+\(.*?^end\n)", re.MULTILINE | re.DOTALL)
+_NAME = re.compile(r"(?<![\w'])\w+")
 
-_CHANGING = re.compile(r"\b(changed|quarantine)\(")
-"""Calls of functions in lib/queue.lua that note a changed job. `flush_changes` writes them to the journal's stream."""
+_FLUSHES = {
+    "flush(K)": ("count", "count_type", "count_duration"),
+    "flush_type_counts()": ("count_state",),
+    "flush_index()": ("index_add",),
+    "flush_changes()": ("changed",),
+}
+"""The calls that end a queue's script, each with the functions whose collected changes it writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,34 +119,45 @@ class ScriptLibrary:
                     folders.append(entry)
         return found
 
+    def _with_used(self, name: str) -> list[str]:
+        """The files that `name` uses, directly or through others, and then `name`. Each follows the files it uses."""
+        used = [file for part in parse_header(self.source(name)).uses for file in self._with_used(part)]
+        return list(dict.fromkeys([*used, name]))
+
     def _load(self, name: str) -> Script:
-        source = self.source(name)
-        header = parse_header(source)
-        used = [_strip_comments(self.source(part)) for part in header.uses]
-        body = _strip_comments(source)
-        shebang = f"#!lua flags={header.flags}" if header.flags else "#!lua"
+        header = parse_header(self.source(name))
+        names = self._with_used(name)
         table = ", ".join(f"{key} = KEYS[{number}]" for number, key in enumerate(header.keys, 1))
-        parts = [shebang, self.source("prelude"), *used, body, f"local K = {{ {table} }}"]
-        # lib/queue.lua defines the counting functions; only what calls them counts.
-        callers = "\n".join([*(text for part, text in zip(header.uses, used, strict=True) if part != "queue"), body])
-        last_calls = []
-        if "queue" in header.uses and _COUNTING.search(callers):
-            if "counts" not in header.keys:
-                raise ValueError(f"{name} counts, so its header must name the key counts")
-            last_calls.append("flush(K)")
-        if "queue" in header.uses and _CHANGING.search(callers):
-            last_calls.append("flush_changes()")
-        if last_calls:
-            parts += [f"local reply = {name}(K, ARGV)", *last_calls, "return reply"]
-        else:
-            parts.append(f"return {name}(K, ARGV)")
-        text = "\n".join(parts) + "\n"
+        lines = [
+            f"#!lua flags={header.flags}" if header.flags else "#!lua",
+            *(_strip_comments(self.source(file)) for file in ("prelude", *names)),
+            f"local K = {{ {table} }}",
+            f"local reply = {name}(K, ARGV)",
+        ]
+        if "index" in names:
+            called = set(re.findall(r"(?<!function )\b(\w+)\(", _strip_unused_functions("\n".join(lines))))
+            lines += [flush for flush, collectors in _FLUSHES.items() if called.intersection(collectors)]
+        if "flush(K)" in lines and "counts" not in header.keys:
+            raise ValueError(f"{name} counts, so its header must name the key counts")
+        text = _strip_unused_functions("\n".join([*lines, "return reply\n"]))
         return Script(name, text, hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), header)
+
+
+def _strip_unused_functions(code: str) -> str:
+    """Removes functions that no later code names, because Redis creates each function again at every call."""
+    kept: list[str] = []
+    named: set[str] = set()
+    for piece in reversed(_FUNCTION.split(code)):
+        function = re.match(r"local function (\w+)", piece)
+        if function is None or function[1] in named:
+            kept.append(piece)
+            named.update(_NAME.findall(piece))
+    return "".join(reversed(kept))
 
 
 def _strip_comments(source: str) -> str:
     """Removes whole-line comments, because Redis keeps the text of every script in memory."""
-    return "\n".join(line for line in source.splitlines() if not line.startswith("--"))
+    return "\n".join(line for line in source.splitlines() if line and not line.lstrip().startswith("--"))
 
 
 ENGINE = ScriptLibrary(files("leaseforge"))

@@ -18,7 +18,7 @@
 local function cancel(K, A)
   check_sets(K)
   local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'seq', 'rev', 'unique_key', 'cancel_requested')
+  local values = read_record(id, 'last_op', 'seq', 'rev', 'unique_key', 'cancel_requested', 'type')
   if not values then
     return { 'not_found', '' }
   end
@@ -45,6 +45,7 @@ local function cancel(K, A)
   redis.call('HSET', key, 'state', 'cancelled', 'finished_at', text(NOW), 'last_op', action_id, 'rev', rev)
   redis.call('ZADD', K.cancelled, NOW, id)
   free_unique(id, values[5])
+  count_state(values[7], state, 'cancelled')
   count('cancelled')
   return { 'ok', 'cancelled' }
 end

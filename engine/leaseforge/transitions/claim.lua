@@ -164,6 +164,7 @@ local function claim(K, A)
       fence = fence + 1
       redis.call('HSET', keys[i], 'state', 'running', 'token', token, 'worker', run_id,
         'started_at', NOW_TEXT, 'attempts', attempt, 'rev', text(int_or_zero(job[REV]) + 1))
+      count_state(job[TYPE], 'ready', 'running')
       count_duration(K, 'wait', NOW - (tonumber(job[READY_AT]) or NOW), job[TYPE])
       jobs[n] = to_reply(job, extras[i], id, token, attempt, payloads[i])
       scores[2 * n - 1], scores[2 * n] = expiry, id

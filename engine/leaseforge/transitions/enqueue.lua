@@ -108,7 +108,9 @@ local function enqueue(K, A)
     if priority ~= '0' then
       set('priority', priority)
     end
+    count_state(A[i + 1], nil, job.due and 'scheduled' or 'ready')
     if extra ~= NO_FIELDS then
+      index_job(id, extra, NOW_TEXT)
       for _, name in ipairs(OPTIONAL) do
         if extra[name] then
           set(name, extra[name])

@@ -18,7 +18,7 @@
 local function promote_job(K, A)
   check_sets(K)
   local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'priority', 'rev', 'traceparent', 'attempts')
+  local values = read_record(id, 'last_op', 'priority', 'rev', 'traceparent', 'attempts', 'type')
   if not values then
     return { 'not_found', '' }
   end
@@ -35,6 +35,7 @@ local function promote_job(K, A)
     'rev', text(int_or_zero(values[4]) + 1))
   redis.call('ZADD', K.ready, ready_score(values[3]), ready_member(seq, id))
   changed(id)
+  count_state(values[7], state, 'ready')
   trace_transition(state, id, values[5], values[6])
   count('promoted')
   wake_if_claimable(K)

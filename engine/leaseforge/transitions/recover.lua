@@ -96,6 +96,7 @@ local function recover(K, A)
     local state = charge_crash(K, id, { recoveries = values[6], cancel_requested = values[10], type = values[11],
       priority = values[8], seq = values[9] }, max_recoveries, pause, set)
     set('state', state)
+    count_state(values[11], 'running', state)
     if values[10] then
       redis.call('HDEL', record_key(id), 'cancel_requested')
     end

@@ -196,6 +196,7 @@ local function settle(K, A)
       state = end_otherwise(K, id, key, values, token, A[at + 2], details[m] or {})
       replies[slots[m]] = state
     end
+    count_state(values[5], 'running', state)
     if ENDED[state] then
       free_unique(id, values[7])
     end

@@ -41,6 +41,7 @@ local function trim(K, A)
           if values and values[1] ~= state then
             count('dropped')
           elseif values and state == 'completed' and int_or_zero(values[3]) > NOW then
+            unlist_job(id)
             for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
               redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(values[3])))
             end

@@ -1,36 +1,8 @@
--- Functions for all scripts of a queue: job records, counting, wake-ups, history, quarantine.
+-- Functions for all scripts of a queue: counting, wake-ups, history, quarantine.
 --
 -- KEYS[1] of these scripts is `guard`, a key that never exists. While Redis Cluster moves the slot to another server, a
 -- missing key makes the old server answer TRYAGAIN. Without it a script could see half of the queue's keys.
-local PREFIX = string.sub(KEYS[1], 1, -6)
-local RECORDS = PREFIX .. 'job:'
-
-local function record_key(id)
-  return RECORDS .. id
-end
-
--- Reads a whole number from a record; damaged text counts as 0. Never raises: an error between two writes would leave
--- half a transition, because Redis does not undo the first.
-local function int_or_zero(value)
-  local n = tonumber(value)
-  return n and n > -9e15 and n < 9e15 and n or 0
-end
-
--- Members of `ready` start with the sequence, so that jobs of equal priority are sorted by age.
-local function ready_member(seq, id)
-  return string.format('%016d', int_or_zero(seq)) .. id
-end
-
--- The lowest score is claimed first, so a score is the negated priority. Never -0: Redis returns it as 0 from a small
--- set and as -0 from a large one.
-local function ready_score(priority)
-  return text(0 - int_or_zero(priority))
-end
-
--- The job id in a member of `ready`. A member without a sequence is returned unchanged.
-local function entry_id(entry)
-  return #entry > 16 and string.sub(entry, 17) or entry
-end
+-- uses records, index
 
 -- Counts are collected here, and `flush` writes them once at the end of the script: `totals` to the queue's totals and
 -- to the current 10 s bucket, `by_type` and `durations` (by kind, job type and class) to the bucket only.
@@ -98,18 +70,6 @@ local function count_duration(K, kind, ms, job_type)
     types[name] = classes
   end
   classes[class] = (classes[class] or 0) + 1
-end
-
--- Passes on the reply of `redis.pcall`, including the error of a key or value with the wrong type; raises other errors.
--- For counters and wake-ups, which come after the writes of a transition: a damaged counter must not make the caller
--- believe that the transition failed.
-local function ignore_damage(reply)
-  local fault = type(reply) == 'table' and reply.err
-  if fault and not (string.find(fault, 'WRONGTYPE', 1, true) or string.find(fault, 'integer', 1, true)
-      or string.find(fault, 'overflow', 1, true)) then
-    error(fault)
-  end
-  return reply
 end
 
 -- Writes all counts. The loader calls it at the end of each script that counts.
@@ -247,21 +207,6 @@ local function wake_if_claimable(K)
   end
 end
 
--- Returns the state and the named fields of a job, or nil and the reason why the record cannot be read.
-local function read_record(id, ...)
-  local values = redis.pcall('HMGET', record_key(id), 'state', ...)
-  if values.err then
-    if string.find(values.err, 'WRONGTYPE', 1, true) then
-      return nil, 'record_of_wrong_type'
-    end
-    error(values.err)
-  end
-  if not values[1] then
-    return nil, 'record_missing'
-  end
-  return values
-end
-
 -- Transitions of jobs that carry a trace context: kind, id, traceparent and attempts of each. Scripts that return only
 -- numbers add them to their reply, so that the caller can record spans.
 local moves
@@ -350,19 +295,22 @@ end
 
 local JOB_KEY_SUFFIXES = { '', ':in', ':out', ':log', ':history', ':corrupt' }
 
--- Removes the expiry that trim.lua may have set. Every script that runs a completed job again must call it.
+-- Removes the expiry that trim.lua may have set, and lists the job again. Every script that changes the state of a
+-- completed job must call it first.
 local function persist_job(id)
-  if redis.call('HDEL', record_key(id), 'keep_until') == 1 then
+  if redis.call('HDEL', record_key(id), 'keep_until') == 1 and redis.call('PTTL', record_key(id)) >= 0 then
+    list_job(id)
     for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
       redis.call('PERSIST', record_key(id) .. suffix)
     end
   end
 end
 
--- Deletes all keys of the given jobs. The caller removes them from the queue's sets.
+-- Deletes all keys, counts and index entries of the given jobs. The caller removes them from the queue's sets.
 local function delete_jobs(ids)
   local keys = {}
   for _, id in ipairs(ids) do
+    unlist_job(id)
     local key = record_key(id)
     for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
       keys[#keys + 1] = key .. suffix
@@ -383,6 +331,7 @@ local function quarantine(K, id, reason)
   redis.call('HSETNX', key, 'type', 'unknown')
   redis.call('HSETNX', key, 'created_at', text(NOW))
   local job_type = redis.call('HGET', key, 'type')
+  count_state(job_type, redis.call('HGET', key, 'state'), 'dead')
   local group = join_group(K, id, reason .. ':' .. job_type, job_type .. '\n' .. reason .. '\n')
   free_unique(id, redis.call('HGET', key, 'unique_key'))
   redis.call('HSET', key, 'state', 'dead', 'reason', reason, 'fp', group, 'token', '', 'finished_at', text(NOW),

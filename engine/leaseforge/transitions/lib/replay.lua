@@ -5,7 +5,7 @@
 local function replay(K, id, action_id, may_replay, payload)
   local key = record_key(id)
   local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'unique_ttl',
-    'traceparent')
+    'traceparent', 'type')
   if not values then
     return { 'not_found', '', '' }
   end
@@ -44,6 +44,7 @@ local function replay(K, id, action_id, may_replay, payload)
   end
   redis.call('ZADD', K.ready, ready_score(values[3]), ready_member(seq, id))
   changed(id)
+  count_state(values[11], values[1], 'ready')
   trace_transition('replayed:' .. values[1], id, values[10], values[4])
   count('replayed')
   wake_if_claimable(K)

@@ -1,0 +1,133 @@
+-- The search index of a queue: `type_counts` counts jobs by state and type, `index:<name>` lists the jobs with a tag,
+-- creator, family, batch or error group.
+--
+-- Changes are collected here and written once at the end of the script. A damaged key never stops a transition;
+-- `leaseforge reindex` repairs it.
+-- uses records
+
+-- job type -> state -> change of the number
+local state_changes = {}
+
+-- Call it wherever a record's `state` changes. `from` is nil for a new job, `to` for a removed one.
+local function count_state(job_type, from, to)
+  job_type = job_type or 'unknown'
+  local states = state_changes[job_type]
+  if not states then
+    states = {}
+    state_changes[job_type] = states
+  end
+  if from then
+    states[from] = (states[from] or 0) - 1
+  end
+  if to then
+    states[to] = (states[to] or 0) + 1
+  end
+end
+
+local function flush_type_counts()
+  local key = PREFIX .. 'type_counts'
+  for job_type, states in pairs(state_changes) do
+    for state, change in pairs(states) do
+      if change ~= 0 then
+        local field = state .. ':' .. job_type
+        local total = ignore_damage(redis.pcall('HINCRBY', key, field, text(change)))
+        if type(total) == 'number' and total <= 0 then
+          redis.call('HDEL', key, field)
+        end
+      end
+    end
+  end
+end
+
+-- index name -> job id -> score, or false to remove the job. The last change of an entry wins.
+local index_changes = {}
+
+local function index_add(name, id, score)
+  local entries = index_changes[name]
+  if entries then
+    entries[id] = score
+  else
+    index_changes[name] = { [id] = score }
+  end
+end
+
+local function index_remove(name, id)
+  index_add(name, id, false)
+end
+
+local function flush_index()
+  -- The two lists are reused, because a new table costs time.
+  local added, removed = {}, {}
+  for name, entries in pairs(index_changes) do
+    local key, a, r = PREFIX .. 'index:' .. name, 0, 0
+    for id, score in pairs(entries) do
+      if score then
+        added[a + 1], added[a + 2], a = score, id, a + 2
+      else
+        removed[r + 1], r = id, r + 1
+      end
+    end
+    -- `unpack` takes at most 8,000 values.
+    for first = 1, a, 4000 do
+      ignore_damage(redis.pcall('ZADD', key, unpack(added, first, math.min(a, first + 3999))))
+    end
+    if r > 0 then
+      ignore_damage(redis.pcall('ZREM', key, unpack(removed, 1, r)))
+    end
+  end
+end
+
+local function index_tags(id, json, score)
+  local is_ok, tags = pcall(cjson.decode, json)
+  for _, tag in ipairs(is_ok and type(tags) == 'table' and tags or {}) do
+    if type(tag) == 'string' then
+      index_add('tag:' .. tag, id, score)
+    end
+  end
+end
+
+-- Adds the entries that a job keeps for life, made from the fields of its record. The score is its `created_at`;
+-- false removes them.
+local function index_job(id, job, score)
+  if job.tags then
+    index_tags(id, job.tags, score)
+  end
+  if job.search then
+    index_tags(id, job.search, score)
+  end
+  if job.created_by then
+    index_add('creator:' .. job.created_by, id, score)
+  end
+  if job.root then
+    index_add('family:' .. job.root, id, score)
+  end
+  if job.batch then
+    index_add('batch:' .. job.batch, id, score)
+  end
+end
+
+-- Returns the fields of a record that the index is made from, or nil. A job `is_trimmed` if its record only waits for
+-- the end of `keep_result`: then it is in no set, count or index.
+local function read_indexed(id)
+  local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until')
+  return v and { state = v[1], type = v[2], created_at = v[3], tags = v[4], search = v[5], created_by = v[6],
+    root = v[7], batch = v[8], is_trimmed = v[9] and redis.call('PTTL', record_key(id)) >= 0 }
+end
+
+-- Counts and indexes a job whose record is written.
+local function list_job(id)
+  local job = read_indexed(id)
+  if job then
+    count_state(job.type, nil, job.state)
+    index_job(id, job, text(int_or_zero(job.created_at)))
+  end
+end
+
+-- Removes a job from the counts and the index, before its record is removed.
+local function unlist_job(id)
+  local job = read_indexed(id)
+  if job and not job.is_trimmed then
+    count_state(job.type, job.state, nil)
+    index_job(id, job, false)
+  end
+end

@@ -1,0 +1,57 @@
+-- Names and reads the keys of a queue's jobs. KEYS[1] is the queue's `guard`.
+local PREFIX = string.sub(KEYS[1], 1, -6)
+local RECORDS = PREFIX .. 'job:'
+
+local function record_key(id)
+  return RECORDS .. id
+end
+
+-- Reads a whole number from a record; damaged text counts as 0. Never raises: an error between two writes would leave
+-- half a transition, because Redis does not undo the first.
+local function int_or_zero(value)
+  local n = tonumber(value)
+  return n and n > -9e15 and n < 9e15 and n or 0
+end
+
+-- Members of `ready` start with the sequence, so that jobs of equal priority are sorted by age.
+local function ready_member(seq, id)
+  return string.format('%016d', int_or_zero(seq)) .. id
+end
+
+-- The lowest score is claimed first, so a score is the negated priority. Never -0: Redis returns it as 0 from a small
+-- set and as -0 from a large one.
+local function ready_score(priority)
+  return text(0 - int_or_zero(priority))
+end
+
+-- The job id in a member of `ready`. A member without a sequence is returned unchanged.
+local function entry_id(entry)
+  return #entry > 16 and string.sub(entry, 17) or entry
+end
+
+-- Passes on the reply of `redis.pcall`, including the error of a key or value with the wrong type; raises other errors.
+-- For counters and wake-ups, which come after the writes of a transition: a damaged counter must not make the caller
+-- believe that the transition failed.
+local function ignore_damage(reply)
+  local fault = type(reply) == 'table' and reply.err
+  if fault and not (string.find(fault, 'WRONGTYPE', 1, true) or string.find(fault, 'integer', 1, true)
+      or string.find(fault, 'overflow', 1, true)) then
+    error(fault)
+  end
+  return reply
+end
+
+-- Returns the state and the named fields of a job, or nil and the reason why the record cannot be read.
+local function read_record(id, ...)
+  local values = redis.pcall('HMGET', record_key(id), 'state', ...)
+  if values.err then
+    if string.find(values.err, 'WRONGTYPE', 1, true) then
+      return nil, 'record_of_wrong_type'
+    end
+    error(values.err)
+  end
+  if not values[1] then
+    return nil, 'record_missing'
+  end
+  return values
+end

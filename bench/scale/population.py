@@ -74,7 +74,7 @@ for number = first, first + count - 1 do
         redis.call('RPUSH', key .. ':history', cmsgpack.pack({ n = attempt, o = 'failed', w = 'w', f = '1',
           s = ended - 1000, e = ended, k = 'ValueError', m = said, t = string.rep('x', 200) }))
       end
-      redis.call('ZADD', PREFIX .. 'dead:group:' .. group, score, id)
+      redis.call('ZADD', PREFIX .. 'index:error:' .. group, score, id)
       redis.call('HSETNX', PREFIX .. 'dead:groups', group, 'type-' .. number % 40 .. '\\nValueError\\nuser N not found')
     end
     entries[#entries + 1] = score

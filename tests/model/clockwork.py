@@ -107,7 +107,7 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
   local is_coarse = string.find(name, '^stats:300:') or string.find(name, '^stats:3600:')
   if queue ~= 'sys' and (is_coarse or move_end(key)) then
     local kind = redis.call('TYPE', key).ok
-    if TIMED[name] or string.find(name, '^dead:group:') then
+    if TIMED[name] or string.find(name, '^index:error:') then
       move_scores(key)
     elseif string.find(name, '^job:[^:]*$') then
       move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at' })

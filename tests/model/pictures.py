@@ -158,9 +158,9 @@ class _Reader:
                 self._read_own(name, value)
             elif kind == "stats":
                 self._read_bucket(rest, value)
-            elif name.startswith("dead:group:"):
+            elif name.startswith("index:error:"):
                 scores = _texts(value)
-                members[name.removeprefix("dead:group:")] = {job: self._time(at) for job, at in scores.items()}
+                members[name.removeprefix("index:error:")] = {job: self._time(at) for job, at in scores.items()}
             else:
                 self._read_ending(kind, rest, value, ends)
                 others[name] = value if isinstance(value, bytes) else repr(value).encode()

@@ -242,14 +242,14 @@ class _References:
             key.decode(errors="replace").removeprefix(prefix) for key in client.scan_iter(f"{prefix}*", count=1000)
         ]
         self.holders = {name[7:]: "" for name in names if name.startswith("unique:")}
-        self.members: dict[str, set[str]] = {name[11:]: set() for name in names if name.startswith("dead:group:")}
+        self.members: dict[str, set[str]] = {name[12:]: set() for name in names if name.startswith("index:error:")}
         buckets = [name for name in names if name.startswith("stats:10:")]
         pipeline = client.pipeline(transaction=False)
         pipeline.hkeys(f"{prefix}dead:groups")
         for name in self.holders:
             pipeline.get(f"{prefix}unique:{name}")
         for name in self.members:
-            pipeline.zrange(f"{prefix}dead:group:{name}", 0, -1)
+            pipeline.zrange(f"{prefix}index:error:{name}", 0, -1)
         for name in buckets:
             pipeline.hgetall(prefix + name)
         titles, *rest = pipeline.execute()

@@ -128,7 +128,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_queue": _first(get_queue(queue)),
         "read_queues": _first(list_queue_names()),
         "read_heads": heads_call(queue, [JobState.READY, JobState.DEAD]),
-        "read_sizes": sizes_call(queue, ["ready", "dead:group:some"]),
+        "read_sizes": sizes_call(queue, ["ready", "index:error:some"]),
         "read_statistics": _first(get_throughput(queue=queue)),
         "read_type_statistics": _first(get_type_statistics(queue)),
         "elect_leader": _first(elect_leader("stats", holder="w1", ttl_ms=1000)),

@@ -191,7 +191,7 @@ def _stages(operation: BulkOperation, queue: str) -> list[Any]:
         ids = list(dict.fromkeys(filter.ids))
         return [ids[start : start + limits.OPERATION_CHUNK] for start in range(0, len(ids), limits.OPERATION_CHUNK)]
     if (groups := filter.groups_of(queue)) is not None:
-        return [(f"dead:group:{group}", JobState.DEAD) for group in groups]
+        return [(f"index:error:{group}", JobState.DEAD) for group in groups]
     return [(state, state) for state in filter.states_for(operation.order.action)]
 
 

@@ -8,7 +8,7 @@
 local function read_dead_group_sizes(K, A)
   local sizes = {}
   for _, key in ipairs(redis.call('HKEYS', K.groups)) do
-    local size = redis.call('ZCARD', PREFIX .. 'dead:group:' .. key)
+    local size = redis.call('ZCARD', PREFIX .. 'index:error:' .. key)
     if size > 0 then
       sizes[#sizes + 1] = key
       sizes[#sizes + 1] = size

@@ -9,7 +9,7 @@
 local function read_dead_groups(K, A)
   local rows = {}
   for i = 1, #A do
-    local key = PREFIX .. 'dead:group:' .. A[i]
+    local key = PREFIX .. 'index:error:' .. A[i]
     local size = redis.call('ZCARD', key)
     if size > 0 then
       rows[#rows + 1] = { A[i], redis.call('HGET', K.groups, A[i]) or '', size,

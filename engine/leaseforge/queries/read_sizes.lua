@@ -2,7 +2,7 @@
 --
 -- KEYS[1] guard none never exists, see lib/queue.lua
 -- KEYS[2] meta  hash exists if the queue exists
--- ARGV[1...] set text a state, or dead:group:<key>
+-- ARGV[1...] set text a state, or index:error:<key>
 -- returns now, then the size of each set; or empty if there is no such queue
 -- flags no-writes
 -- uses queue

@@ -142,7 +142,7 @@ def search(
 def _bands(asked: Filter, infos: Sequence[QueueInfo] | None) -> Plan[tuple[list[list[_Source]], int, int]]:
     """The sets that hold anything, by band; how many jobs are in them, and since when that may have changed."""
     states = asked.possible_states
-    sets = {state: f"dead:group:{asked.group}" if asked.group is not None else state.value for state in states}
+    sets = {state: f"index:error:{asked.group}" if asked.group is not None else state.value for state in states}
     if infos is None or asked.group is not None:
         counted = yield from _sizes(asked, list(sets.values()))
     else:

@@ -124,14 +124,14 @@ def test_a_fault_at_one_job_stops_no_other(line: LiveQueue, runner: Runner) -> N
     ready = runner.collect(runner.create("delete", queue=line.name))
     group = line.field(broken, "fp")
     line.raw.hset(line.record_key(broken), "fp", "foreign")
-    line.raw.set(line.key("dead:group:foreign"), b"no group")
+    line.raw.set(line.key("index:error:foreign"), b"no group")
 
     work = runner.finish(runner.start(ready))
 
     assert work.counts().failed == {"fault": 1}
     assert work.counts().done == 1
     assert "WRONGTYPE" in work.fault()
-    line.raw.delete(line.key("dead:group:foreign"))
+    line.raw.delete(line.key("index:error:foreign"))
     line.raw.hset(line.record_key(broken), "fp", group)
     line.run(delete_job(broken))
     assert not line.raw.exists(line.record_key(whole))

@@ -202,7 +202,9 @@ def test_a_group_is_listed_exactly_over_all_queues(line: LiveQueue, other: LiveQ
         ids.append(queue.add())
         queue.settle(queue.claim_one(), Outcome.FAIL, error_kind="E", error_message="no 1", max_attempts=1)
         queue.age("dead", ids[-1:], 1000 - 100 * len(ids))
-        queue.raw.zadd(queue.key(f"dead:group:{queue.job(ids[-1]).group}"), {ids[-1]: queue.now_ms() - 1000 + len(ids)})
+        queue.raw.zadd(
+            queue.key(f"index:error:{queue.job(ids[-1]).group}"), {ids[-1]: queue.now_ms() - 1000 + len(ids)}
+        )
     line.add()
     line.settle(line.claim_one(), Outcome.FAIL, error_kind="Another", max_attempts=1)
     group = line.job(ids[0]).group

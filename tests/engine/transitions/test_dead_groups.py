@@ -73,7 +73,7 @@ def test_every_way_out_of_dead_leaves_the_group(line: LiveQueue, way_out: Callab
 
     way_out(line, first)
     [left] = line.run(list_dead_groups(line.name)).items
-    way_out_of_last = line.key(f"dead:group:{left.key}")
+    way_out_of_last = line.key(f"index:error:{left.key}")
     line.run(delete_job(second))
 
     assert left.size == 1

@@ -77,7 +77,7 @@ def test_a_missing_record_goes_and_a_live_job_among_the_dead_is_left_alone(line:
     [broken] = kill(line, 1)
     alive = line.add()
     line.raw.delete(line.record_key(broken))
-    line.raw.zrem(line.key(f"dead:group:{line.run(list_dead_groups(line.name)).items[0].key}"), broken)
+    line.raw.zrem(line.key(f"index:error:{line.run(list_dead_groups(line.name)).items[0].key}"), broken)
     line.raw.delete(line.key("dead:groups"))
     line.raw.zadd(line.key("dead"), {alive: 5})
 

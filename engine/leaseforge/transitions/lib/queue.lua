@@ -269,13 +269,13 @@ local function join_group(K, id, group, title)
     end
     redis.call('HSETNX', K.groups, group, title)
   end
-  redis.call('ZADD', PREFIX .. 'dead:group:' .. group, NOW, id)
+  redis.call('ZADD', PREFIX .. 'index:error:' .. group, NOW, id)
   return group
 end
 
 local function leave_group(K, id, group)
   if group then
-    local key = PREFIX .. 'dead:group:' .. group
+    local key = PREFIX .. 'index:error:' .. group
     redis.call('ZREM', key, id)
     if redis.call('EXISTS', key) == 0 then
       redis.call('HDEL', K.groups, group)

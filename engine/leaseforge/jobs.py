@@ -184,6 +184,15 @@ _NO_OPTIONS = Options()
 
 
 @dataclass(frozen=True, slots=True)
+class Parent:
+    """The job that enqueued a follow-up."""
+
+    id: str
+    queue: str
+    type: str
+
+
+@dataclass(frozen=True, slots=True)
 class NewJob(Generic[Out]):
     """A job to enqueue. Create it with `Task.job` or `named_job`, which check every field.
 
@@ -210,6 +219,10 @@ class NewJob(Generic[Out]):
     unique_ttl_ms: int = 86_400_000
     tracestate: str | None = None
     durability: Durability = Durability.LOCAL
+    search: tuple[str, ...] = ()
+    parent: Parent | None = None
+    root: str | None = None
+    batch: str | None = None
     task: Any = field(default=None, compare=False, repr=False)
     """The `Task` that created the job, or None. It decodes the result and is not stored."""
 
@@ -336,6 +349,14 @@ class Job:
     created_by: str | None
     rev: int
     history: tuple[Attempt, ...]
+    search: tuple[str, ...] = ()
+    """Tags from the task's search fields, such as `order:4711`."""
+    parent: Parent | None = None
+    root: str | None = None
+    """For a follow-up: the id of the first job of its family."""
+    batch: str | None = None
+    follow_ups: int = 0
+    """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None
     cancel_requested: bool = False
     progress: "Progress | None" = None

@@ -8,6 +8,7 @@ import pytest
 from leaseforge.bulk.actions import create_operation
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.search.fields import publish_search_fields
 from leaseforge.statistics.history import roll_up_all
 from leaseforge.store.call import Plan
 from leaseforge.store.server_check import layout_call
@@ -102,6 +103,7 @@ def lived(line: LiveQueue) -> LiveQueue:
     begin_bulk_operation(line)
     line.run(pause_queue(line.name))
     line.run(register_worker(REPORT))
+    line.run(publish_search_fields({"work": ["order"]}))
     line.run(publish_payload_schemas({"work": b'{"type":"integer"}'}))
     line.run(command_worker(REPORT.id, "quiet"))
     line.run(roll_up_all(holder="one", missed_s=7200))

@@ -34,6 +34,7 @@ from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.queries.search_calls import heads_call, search_call, sizes_call
+from leaseforge.search.fields import list_search_fields, publish_search_fields
 from leaseforge.statistics.history import (
     SERIES,
     BucketSize,
@@ -150,6 +151,8 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_dead_groups": dead_groups_call(queue, ["0123456789abcdef", "poison:work"]),
         "read_leases": leases_call(queue, [job_id]),
         "read_lost": lost_call(queue, "w1"),
+        "publish_search_fields": publish_search_fields({"work": ["order"]}),
+        "read_search_fields": list_search_fields(),
         "publish_payload_schemas": publish_payload_schemas({"work": b"{}"}),
         "read_payload_schema": payload_schema_call("work"),
         "read_worker": _first(get_worker("w1")),

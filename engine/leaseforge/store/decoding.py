@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from leaseforge.jobs import Attempt, Job, JobError, JobState, Lease, LogLine, Options, Progress
+from leaseforge.jobs import Attempt, Job, JobError, JobState, Lease, LogLine, Options, Parent, Progress
 
 Fields = dict[str, str]
 _EXACT = 2**53
@@ -93,6 +93,11 @@ def read_job(
         worker=fields.get("worker"),
         lease=_lease(fields, state, score),
         tags=read_tags(fields.get("tags")),
+        search=read_tags(fields.get("search")),
+        parent=_parent(fields),
+        root=fields.get("root"),
+        batch=fields.get("batch"),
+        follow_ups=int_or_zero(fields.get("follow_ups")),
         traceparent=fields.get("traceparent"),
         created_by=fields.get("created_by"),
         rev=int_or_zero(fields.get("rev")),
@@ -118,6 +123,13 @@ def read_log_line(entry: bytes) -> LogLine:
         fence=fence_of_token(fence),
         text=str(text),
     )
+
+
+def _parent(fields: Fields) -> Parent | None:
+    try:
+        return Parent(fields["parent"], fields["parent_queue"], fields["parent_type"])
+    except KeyError:
+        return None
 
 
 def _lease(fields: Fields, state: JobState, score: bytes | None) -> Lease | None:

@@ -92,6 +92,7 @@ def job_as_created(job: NewJob, as_of_ms: int) -> Job:
         worker=None,
         lease=None,
         tags=job.tags,
+        search=job.search,
         traceparent=job.traceparent,
         created_by=job.created_by,
         rev=1,
@@ -154,6 +155,15 @@ def _extra(job: NewJob) -> bytes:
         extra["options"] = options
     if job.tags:
         extra["tags"] = msgspec.json.encode(job.tags).decode()
+    if job.search:
+        extra["search"] = msgspec.json.encode(job.search).decode()
+    if job.parent:
+        # Three fields, because Redis stores a record compactly only if all its values are short.
+        extra.update(parent=job.parent.id, parent_queue=job.parent.queue, parent_type=job.parent.type)
+    if job.root:
+        extra["root"] = job.root
+    if job.batch:
+        extra["batch"] = job.batch
     if job.traceparent:
         extra["traceparent"] = job.traceparent
         if job.tracestate:

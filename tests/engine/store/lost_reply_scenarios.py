@@ -11,6 +11,7 @@ from leaseforge.journal.changes import enable_journal, read_changes, read_record
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.queries.queues import get_queue
+from leaseforge.search.fields import publish_search_fields
 from leaseforge.statistics.history import BucketSize, get_throughput, roll_up_all
 from leaseforge.store.leader import elect_leader
 from leaseforge.transitions.follow_ups import forward_follow_ups
@@ -143,6 +144,10 @@ async def purge_dead(door: AnyStore, line: LiveQueue) -> None:
     assert not line.raw.exists(line.record_key(job_id))
 
 
+async def publish_fields(door: AnyStore, line: LiveQueue) -> None:
+    assert await door.run(publish_search_fields({"work": ["order"]})) == 1
+
+
 async def publish_forms(door: AnyStore, line: LiveQueue) -> None:
     assert await door.run(publish_payload_schemas({"told": b'{"type":"string"}', "silent": b""})) == 1
 
@@ -178,6 +183,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     explain: {"explain_loss"},
     purge_dead: {"purge_dead"},
     journal: {"set_journal", "set_queue_journal", "read_changes", "restore_jobs", "trim_changes"},
+    publish_fields: {"publish_search_fields"},
     publish_forms: {"publish_payload_schemas"},
     bulk_operations: {
         "bulk_create",

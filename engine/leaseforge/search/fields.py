@@ -1,0 +1,99 @@
+"""Search fields: the payload fields that tasks declare with `@task(search=[...])`.
+
+A producer stores each value as a tag, such as `order:4711`. Workers publish the fields of their tasks, so that
+producers without the task's code derive the same tags.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+import msgspec
+
+from leaseforge import limits
+from leaseforge.jobs import NewJob
+from leaseforge.store.call import Call
+from leaseforge.store.keys import system_key
+from leaseforge.store.scripts import ENGINE
+
+FieldsByType = Mapping[str, Sequence[str]]
+FIELDS_KEY = ("fields", system_key("search-fields"))
+_decode_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
+
+
+@dataclass(frozen=True, slots=True)
+class SearchField:
+    """A field that the task of a job type declares. Jobs enqueued before `since` may not have it."""
+
+    name: str
+    type: str
+    since: datetime
+
+
+def list_search_fields() -> Call[list[SearchField]]:
+    """The fields that workers have published, sorted by name and job type."""
+
+    def read(raw: Sequence[bytes]) -> list[SearchField]:
+        entries = sorted((*_split(entry), int(ms)) for entry, ms in zip(raw[::2], raw[1::2], strict=True))
+        return [SearchField(name, job_type, datetime.fromtimestamp(ms / 1000, UTC)) for name, job_type, ms in entries]
+
+    return Call(ENGINE.load("read_search_fields"), (FIELDS_KEY,), (), read)
+
+
+def publish_search_fields(fields: FieldsByType) -> Call[int]:
+    """Replaces the fields of these job types. Returns the number of fields of all types."""
+    rest = [word for job_type, names in fields.items() for word in (job_type, " ".join(names))]
+    args = (("limit", limits.MAX_PUBLISHED_SEARCH_FIELDS),)
+    return Call(ENGINE.load("publish_search_fields"), (FIELDS_KEY,), args, int, rest)
+
+
+def read_fields_by_type(entries: Sequence[bytes]) -> FieldsByType:
+    """Converts the members of the key `search-fields`."""
+    fields: dict[str, list[str]] = {}
+    for name, job_type in map(_split, entries):
+        fields.setdefault(job_type, []).append(name)
+    return fields
+
+
+def _split(entry: bytes) -> tuple[str, str]:
+    name, _, job_type = entry.decode(errors="replace").partition(" ")
+    return name, job_type
+
+
+def with_search_tags(job: NewJob, fields: FieldsByType) -> NewJob:
+    """Adds the tags to a job that was created by name. A job created by its task already has them."""
+    if job.search or job.task is not None or not fields.get(job.type):
+        return job
+    return replace(job, search=search_tags(job.payload, fields[job.type]))
+
+
+def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:
+    """Returns up to 8 tags `name:value` for these fields of a JSON object. A list gives one tag for each item.
+
+    Values that cannot be a tag are left out: a search field never makes an enqueue fail.
+    """
+    if not names:
+        return ()
+    try:
+        fields = _decode_object(payload)
+    except _UNREADABLE:
+        return ()
+    # First values come before second values, so that a long list does not displace the other fields.
+    ranked = sorted(
+        (position, tag) for name in names if name in fields for position, tag in enumerate(_tags(name, fields[name]))
+    )
+    return tuple(dict.fromkeys(tag for _, tag in ranked))[: limits.MAX_SEARCH_TAGS]
+
+
+def _tags(name: str, raw: msgspec.Raw) -> Iterator[str]:
+    with suppress(*_UNREADABLE):
+        value = msgspec.json.decode(raw)
+        for item in value[: limits.MAX_SEARCH_TAGS] if isinstance(value, list) else [value]:
+            if isinstance(item, str | int | float) and item != "":
+                # Some languages write 12.0 as 12. Both must give the same tag.
+                text = item if isinstance(item, str) else str(item).lower().removesuffix(".0")
+                tag = f"{name}:{text}"
+                if len(tag.encode()) <= limits.MAX_TAG_BYTES and tag.isprintable():
+                    yield tag

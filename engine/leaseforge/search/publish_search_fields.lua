@@ -1,0 +1,28 @@
+-- publish_search_fields: replaces the search fields of a worker's tasks
+--
+-- A field that was already published keeps its time. If there are too many fields, the oldest are removed.
+--
+-- KEYS[1] fields zset field name, space, job type -> time of the first publication
+-- ARGV[1] limit int maximum number of fields
+-- ARGV[2...] type text | names text, separated by spaces
+-- returns number of fields
+-- flags allow-oom
+local function publish_search_fields(K, A)
+  local published = redis.call('ZRANGE', K.fields, 0, -1)
+  local types, declared = {}, {}
+  for i = 2, #A, 2 do
+    types[A[i]] = true
+    for name in string.gmatch(A[i + 1], '%S+') do
+      local entry = name .. ' ' .. A[i]
+      declared[entry] = true
+      redis.call('ZADD', K.fields, 'NX', NOW_TEXT, entry)
+    end
+  end
+  for _, entry in ipairs(published) do
+    if types[string.match(entry, ' (.*)')] and not declared[entry] then
+      redis.call('ZREM', K.fields, entry)
+    end
+  end
+  redis.call('ZREMRANGEBYRANK', K.fields, 0, -tonumber(A[1]) - 1)
+  return redis.call('ZCARD', K.fields)
+end

@@ -109,6 +109,8 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
     local kind = redis.call('TYPE', key).ok
     if TIMED[name] or string.find(name, '^index:error:') then
       move_scores(key)
+    elseif string.find(name, '^index:') then
+      move_scores(key)
     elseif string.find(name, '^job:[^:]*$') then
       move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at' })
     elseif string.find(name, ':history$') then

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 
 from tests.model.pictures import ENDED, JobPicture, QueuePicture, Seen
 from tests.support.audit import problems
+from tests.support.index_audit import index_problems
 
 COUNTED_ENDS = ("completed", "failed", "snoozed", "crashed", "released", "recovered")
 
@@ -11,7 +12,7 @@ COUNTED_ENDS = ("completed", "failed", "snoozed", "crashed", "released", "recove
 def broken_rules(seen: Seen, budget: Callable[[str], int], max_recoveries: int, *, clock_went_back: bool) -> list[str]:
     """Every broken rule, in words. `budget` tells how many failures a job may have, 0 for any number."""
     picture = seen.picture
-    found = problems(seen.raw)
+    found = problems(seen.raw) + index_problems(seen.raw, seen.index)
     for job_id, job in picture.jobs.items():
         found += [f"{job_id} {problem}" for problem in _budget_problems(job, budget(job_id), max_recoveries)]
         found += [f"{job_id} {problem}" for problem in _group_problems(picture, job_id, job)]

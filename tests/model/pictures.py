@@ -96,6 +96,7 @@ class Seen:
 
     picture: QueuePicture
     raw: Snapshot
+    index: Mapping[str, Mapping[str, int]]
 
 
 def see(entries: Sequence[Entry], queues: Sequence[str], base_ms: int) -> dict[str, Seen]:
@@ -143,6 +144,7 @@ class _Reader:
         records: dict[str, Mapping[str, str]] = {}
         raw_sets: dict[str, dict[str, float]] = {state: {} for state in STATES}
         parts: dict[str, bytes] = {}
+        index: dict[str, dict[str, int]] = {}
         others: dict[str, bytes] = {}
         members: dict[str, dict[str, int]] = {}
         picture = self._picture
@@ -161,6 +163,8 @@ class _Reader:
             elif name.startswith("index:error:"):
                 scores = _texts(value)
                 members[name.removeprefix("index:error:")] = {job: self._time(at) for job, at in scores.items()}
+            elif name == "type_counts" or kind == "index":
+                index[name] = {member: int(number) for member, number in _texts(value).items()}
             else:
                 self._read_ending(kind, rest, value, ends)
                 others[name] = value if isinstance(value, bytes) else repr(value).encode()
@@ -183,7 +187,7 @@ class _Reader:
             wake=picture.wake,
             others=others,
         )
-        return Seen(picture, raw)
+        return Seen(picture, raw, index)
 
     _raw_meta: Mapping[str, str] = {}
 

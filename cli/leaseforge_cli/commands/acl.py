@@ -68,7 +68,7 @@ def _commands(library: ScriptLibrary) -> set[str]:
 
 def _producer_keys() -> list[str]:
     """Returns key patterns for enqueueing: queues, but no data of workers or bulk operations."""
-    scripts = ENGINE.source("queue") + ENGINE.source("enqueue")
+    scripts = "".join(ENGINE.source(name) for name in ENGINE.files_of("enqueue"))
     families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
     names = [*families, *sorted(QUEUE_KEYS)]
     return [f"~{queue_key('*', name)}" for name in names] + [

@@ -19,6 +19,7 @@ QUEUE_KEYS = frozenset(
         "deleted",
         "outbox",
         "types",
+        "type_counts",
         "wake",
     }
 )

@@ -119,14 +119,14 @@ class ScriptLibrary:
                     folders.append(entry)
         return found
 
-    def _with_used(self, name: str) -> list[str]:
+    def files_of(self, name: str) -> list[str]:
         """The files that `name` uses, directly or through others, and then `name`. Each follows the files it uses."""
-        used = [file for part in parse_header(self.source(name)).uses for file in self._with_used(part)]
+        used = [file for part in parse_header(self.source(name)).uses for file in self.files_of(part)]
         return list(dict.fromkeys([*used, name]))
 
     def _load(self, name: str) -> Script:
         header = parse_header(self.source(name))
-        names = self._with_used(name)
+        names = self.files_of(name)
         table = ", ".join(f"{key} = KEYS[{number}]" for number, key in enumerate(header.keys, 1))
         lines = [
             f"#!lua flags={header.flags}" if header.flags else "#!lua",

@@ -34,7 +34,13 @@ from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.queries.search_calls import heads_call, search_call, sizes_call
+from leaseforge.search import sets
+from leaseforge.search.counts import common_call, counters_call
 from leaseforge.search.fields import list_search_fields, publish_search_fields
+from leaseforge.search.find import matches_call
+from leaseforge.search.matcher import pack_matcher
+from leaseforge.search.query import JobQuery
+from leaseforge.search.scanner import SetScanner
 from leaseforge.statistics.history import (
     SERIES,
     BucketSize,
@@ -126,6 +132,11 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_job": job_call(queue, job_id),
         "read_jobs": _first(list_jobs(queue, JobState.READY)),
         "search_jobs": search_call(queue, queue_key(queue, "ready"), JobState.READY, Filter(type="work"), None, 5, 5),
+        "read_set_sizes": sets.sizes_call(queue, {"ready": (0, 1)}),
+        "scan_set": SetScanner(sets.JobSet(queue, "ready", 1), b"").next_call(5),
+        "read_matches": matches_call(sets.JobSet(queue, "ready", 1), [b"x"], pack_matcher(JobQuery(), now_ms=0)),
+        "count_common": common_call(queue, ["dead", "index:tag:vip"]),
+        "count_by_type": counters_call(queue),
         "read_queue": _first(get_queue(queue)),
         "read_queues": _first(list_queue_names()),
         "read_heads": heads_call(queue, [JobState.READY, JobState.DEAD]),

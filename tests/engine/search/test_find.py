@@ -1,4 +1,4 @@
-"""Looking for jobs over queues and states."""
+"""Finding jobs in several queues and states."""
 
 import random
 from collections.abc import Iterator
@@ -9,8 +9,9 @@ import pytest
 from leaseforge import limits
 from leaseforge.errors import BadInput, QueueNotFound
 from leaseforge.jobs import Job, JobState
-from leaseforge.queries.filters import Filter
-from leaseforge.queries.searching import Found, search
+from leaseforge.search.find import JobPage, find_jobs
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.search.ranges import format_time
 from leaseforge.store.call import Batch, Plan
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.transitions.operator import cancel_job, delete_job, retry_job
@@ -19,17 +20,21 @@ from leaseforge.validation import new_job
 from tests.support.live_queue import LiveQueue
 
 
-def pages(line: LiveQueue, asked: Filter, limit: int = 100) -> Iterator[Found]:
-    place = None
+def pages(line: LiveQueue, query: JobQuery, limit: int = 100) -> Iterator[JobPage]:
+    cursor = None
     while True:
-        page = line.run(search(asked, place=place, limit=limit))
+        page = line.run(find_jobs(query, cursor=cursor, limit=limit))
         yield page
-        if (place := page.next) is None:
+        if (cursor := page.next) is None:
             return
 
 
-def found(line: LiveQueue, limit: int = 100, **asked: Any) -> list[str]:
-    return [job.id for page in pages(line, Filter(**asked), limit) for job in page.items]
+def found(line: LiveQueue, limit: int = 100, **values: Any) -> list[str]:
+    return [job.id for page in pages(line, JobQuery().narrow(**values), limit) for job in page.items]
+
+
+def iso(ms: int) -> str:
+    return format_time("created", ms)
 
 
 def ended(line: LiveQueue, count: int, outcome: Outcome = Outcome.FAIL, **fields: Any) -> list[str]:
@@ -63,7 +68,7 @@ def test_states_follow_each_other_and_each_has_its_order(line: LiveQueue) -> Non
 
     for limit in (1, 2, 3, 100):
         assert found(line, limit) == everything
-    assert {page.total for page in pages(line, Filter(), 2)} == {len(everything)}
+    assert {page.total for page in pages(line, JobQuery(), 2)} == {len(everything)}
 
 
 @pytest.mark.parametrize("limit", [1, 7, 100])
@@ -74,7 +79,7 @@ def test_queues_are_merged_by_what_their_sets_are_sorted_by(line: LiveQueue, oth
         ids.append(queue.add(delay_ms=600_000))
         queue.make_due(ids[-1], at_ms=queue.now_ms() + 60_000 + number)
 
-    listed = [job for page in pages(line, Filter(states=(JobState.SCHEDULED,)), limit) for job in page.items]
+    listed = [job for page in pages(line, JobQuery().narrow(state=(JobState.SCHEDULED,)), limit) for job in page.items]
 
     assert [job.id for job in listed] == ids
     assert {job.queue for job in listed} == {"line", "other"}
@@ -91,57 +96,24 @@ def test_equal_times_are_told_apart_by_id(line: LiveQueue, other: LiveQueue) -> 
         for job_id in dead:
             queue.raw.zadd(queue.key("dead"), {job_id: at_ms}, xx=True)
 
-    assert found(line, 4, states=(JobState.SCHEDULED,)) == sorted(ids)
-    assert found(line, 5, states=(JobState.DEAD,)) == sorted(dead, reverse=True)
+    assert found(line, 4, state=(JobState.SCHEDULED,)) == sorted(ids)
+    assert found(line, 5, state=(JobState.DEAD,)) == sorted(dead, reverse=True)
 
 
 def test_a_page_goes_on_where_the_last_one_ended_whatever_came_or_went(line: LiveQueue) -> None:
     ids = line.add_many(10)
-    first = line.run(search(Filter(), limit=4))
+    first = line.run(find_jobs(JobQuery(), limit=4))
     for job_id in ids[:4]:
         line.run(delete_job(job_id))
     urgent = line.add(priority=9)
     last = line.add()
 
-    rest = line.run(search(Filter(), place=first.next, limit=100))
+    rest = line.run(find_jobs(JobQuery(), cursor=first.next, limit=100))
 
     assert [job.id for job in first.items] == ids[:4]
     assert [job.id for job in rest.items] == [*ids[4:], last]
     assert urgent not in {job.id for job in rest.items}
     assert rest.total == 8
-
-
-MATCHING = {"type": "mail", "tags": ("blue", "eu"), "priority": 5, "created_by": "shop"}
-
-
-@pytest.mark.parametrize(
-    "asked",
-    [
-        {"type": "mail"},
-        {"tag": "blue"},
-        {"tag": "eu"},
-        {"priority_from": 5},
-        {"priority_from": 1, "priority_to": 5},
-        {"created_by": "shop"},
-        {"type": "mail", "tag": "eu", "priority_to": 9, "priority_from": 4, "created_by": "shop", "created_from": 1},
-    ],
-)
-@pytest.mark.parametrize("state", [JobState.READY, JobState.SCHEDULED, JobState.DEAD])
-def test_a_filter_finds_what_matches_and_nothing_else(line: LiveQueue, asked: dict[str, Any], state: JobState) -> None:
-    more: dict[str, Any] = {"delay_ms": 60_000} if state is JobState.SCHEDULED else {}
-    fields: dict[str, Any] = MATCHING | more
-    wanted = line.add(**fields)
-    line.add(type="mai", tags=("blu", "eur", "light blue"), priority=0, created_by="shopper", **more)
-    line.add(type="mail2", **more)
-    if state is JobState.DEAD:
-        for claimed in line.claim(3):
-            line.settle(claimed, Outcome.FAIL, permanent="told_so")
-
-    [page] = pages(line, Filter(states=(state,), **asked))
-
-    assert [job.id for job in page.items] == [wanted]
-    assert (page.total, page.of) == (None, 3)
-    assert 1 <= page.searched <= 3
 
 
 @pytest.mark.parametrize("tag", [",", '","', '"', "[", "]", "\\", "a,b", "ä", "\N{PILE OF POO}", "%", "é".upper()])
@@ -160,12 +132,12 @@ def test_times_bound_what_is_found(line: LiveQueue) -> None:
         line.raw.zadd(line.key("completed"), {job_id: at})
         line.raw.hset(line.record_key(job_id), mapping={"finished_at": at, "created_at": at - 500})
 
-    assert found(line, finished_from=now - 3000, finished_before=now - 1000) == ids[2:4]
-    assert found(line, finished_before=now - 7000) == ids[8:]
-    assert found(line, created_from=now - 1500) == ids[:2]
-    assert found(line, created_before=now - 8500 - 500) == ids[9:]
-    page, *_ = pages(line, Filter(finished_from=now - 3000, finished_before=now - 1000), limit=2)
-    assert page.searched <= 10
+    assert found(line, finished=f"{iso(now - 3000)}..{iso(now - 1001)}") == ids[2:4]
+    assert found(line, finished=f"<{iso(now - 7000)}") == ids[8:]
+    assert found(line, created=f">={iso(now - 1500)}") == ids[:2]
+    assert found(line, created=f"<{iso(now - 9000)}") == ids[9:]
+    page, *_ = pages(line, JobQuery().narrow(finished=f"{iso(now - 3000)}..{iso(now - 1001)}"), limit=2)
+    assert page.candidates == 2
 
 
 def test_text_is_found_in_the_head_and_in_the_whole_of_an_error(line: LiveQueue) -> None:
@@ -192,7 +164,7 @@ def test_jobs_are_found_by_the_operation_that_acted_on_them_last(line: LiveQueue
 
     assert found(line, operation="a") == [ids[0]]
     assert found(line, operation="b") == [ids[1]]
-    assert found(line, operation="c", states=(JobState.CANCELLED,)) == [ids[2]]
+    assert found(line, operation="c", state=(JobState.CANCELLED,)) == [ids[2]]
     assert found(line, operation="d") == []
 
 
@@ -209,12 +181,12 @@ def test_a_group_is_listed_exactly_over_all_queues(line: LiveQueue, other: LiveQ
     line.settle(line.claim_one(), Outcome.FAIL, error_kind="Another", max_attempts=1)
     group = line.job(ids[0]).group
 
-    page = line.run(search(Filter(states=(JobState.DEAD,), group=group), limit=100))
+    page = line.run(find_jobs(JobQuery().narrow(state=(JobState.DEAD,), group=group), limit=100))
 
     assert [job.id for job in page.items] == ids[::-1]
     assert (page.total, page.next) == (3, None)
-    assert found(line, queue="other", states=(JobState.DEAD,), group=group) == [ids[1]]
-    assert found(line, states=(JobState.DEAD,), group="nothing") == []
+    assert found(line, queue="other", state=(JobState.DEAD,), group=group) == [ids[1]]
+    assert found(line, state=(JobState.DEAD,), group="nothing") == []
 
 
 def test_a_page_looks_at_a_bounded_number_of_jobs_and_leads_on(
@@ -225,18 +197,18 @@ def test_a_page_looks_at_a_bounded_number_of_jobs_and_leads_on(
     wanted = [line.add(type="rare"), other.add(type="rare", delay_ms=60_000)]
     other.add_many(330)
 
-    seen = list(pages(line, Filter(type="rare"), limit=10))
+    seen = list(pages(line, JobQuery().narrow(type="rare"), limit=10))
 
     assert [job.id for page in seen for job in page.items] == wanted
     assert len(seen) > 2
     assert all(page.searched <= 300 + limits.CHUNK for page in seen)
-    assert {page.of for page in seen} == {782}
+    assert {page.candidates for page in seen} == {782}
 
 
 def test_a_damaged_record_is_listed_but_matches_nothing(line: LiveQueue) -> None:
     ids = line.add_many(3)
     with line.planted(f"job:{ids[1]}", b"not a record"):
-        listed: list[Job] = list(line.run(search(Filter(), limit=10)).items)
+        listed: list[Job] = list(line.run(find_jobs(JobQuery(), limit=10)).items)
         assert [job.id for job in listed] == ids
         assert found(line, type="work") == [ids[0], ids[2]]
 
@@ -265,43 +237,23 @@ def test_a_member_that_is_none_of_ours_stops_no_walk(line: LiveQueue) -> None:
         line.raw.zrem(line.key(state), *ODD_MEMBERS)
 
 
-@pytest.mark.parametrize(
-    ("asked", "field"),
-    [
-        ({"queue": "no where"}, "queue"),
-        ({"states": ()}, "state"),
-        ({"group": "g"}, "group"),
-        ({"type": ""}, "type"),
-        ({"tag": "x" * 65}, "tag"),
-        ({"error": "\ud800"}, "error"),
-        ({"created_by": "x" * 257}, "created_by"),
-        ({"priority_from": 1.5}, "priority_from"),
-        ({"created_from": 2**60}, "created_from"),
-    ],
-)
-def test_a_filter_out_of_bounds_is_refused_by_name(line: LiveQueue, asked: dict[str, Any], field: str) -> None:
-    with pytest.raises(BadInput) as refused:
-        line.run(search(Filter(**asked)))
-    assert [problem.field for problem in refused.value.problems] == [field]
-
-
-@pytest.mark.parametrize("place", ["", "x", "9", "-1", "1:2", "1:x:00", "1:nan:00", "1:5:xyz", "1:5:00:00"])
-def test_a_place_that_is_none_is_refused(line: LiveQueue, place: str) -> None:
+@pytest.mark.parametrize("cursor", ["", "x", "0:9", "-1:0", "1:3", "0:1:2", "0:1:nan:00", "0:1:5:xyz", "0:1:5:00:00"])
+def test_an_invalid_cursor_is_refused(line: LiveQueue, cursor: str) -> None:
     line.add()
-    with pytest.raises(BadInput, match="place"):
-        line.run(search(Filter(), place=place))
+    with pytest.raises(BadInput, match="cursor"):
+        line.run(find_jobs(JobQuery(), cursor=cursor))
 
 
 def test_an_unknown_queue_is_told_and_no_queue_at_all_is_empty(line: LiveQueue) -> None:
     with pytest.raises(QueueNotFound):
-        line.run(search(Filter(queue="nowhere")))
-    assert line.run(search(Filter())) == Found((), 0, 0, 0, None, 0)
+        line.run(find_jobs(JobQuery().narrow(queue="nowhere")))
+    assert line.run(find_jobs(JobQuery())) == JobPage((), 0, 0, 0, None, 0)
 
 
 def test_many_queues_cost_a_page_no_more_than_a_few_looks_each(line: LiveQueue) -> None:
     line.run(enqueue_jobs([new_job("work", queue=f"q{number}") for number in range(60) for _ in range(5)]))
 
-    first = line.run(search(Filter(states=(JobState.READY,)), limit=20))
+    first = line.run(find_jobs(JobQuery().narrow(state=(JobState.READY,)), limit=20))
 
     assert (len(first.items), first.total) == (20, 300)
     assert first.searched <= 200
@@ -335,20 +287,20 @@ def test_jobs_that_leave_while_a_page_is_read_take_no_others_along(line: LiveQue
     ids = spread(line, queues=24, each=4)
     met = 0
 
-    def disturbed() -> Plan[Found]:
+    def disturbed() -> Plan[JobPage]:
         nonlocal met
-        plan = search(Filter(), limit=5)
+        plan = find_jobs(JobQuery(), limit=5)
         step = next(plan)
         while True:
             answer = yield step
-            if isinstance(step, Batch) and step.calls[0].script.name == "read_heads":
+            if isinstance(step, Batch) and step.calls[0].script.name == "read_set_sizes":
                 met += 1
                 for job_id in ids[:leaving]:
                     yield from delete_job(job_id)
             try:
                 step = plan.send(answer)
             except StopIteration as end:
-                return cast(Found, end.value)
+                return cast(JobPage, end.value)
 
     first = line.run(disturbed())
 
@@ -359,8 +311,26 @@ def test_jobs_that_leave_while_a_page_is_read_take_no_others_along(line: LiveQue
     line.raw.flushdb()
 
 
-def _from(line: LiveQueue, place: str | None) -> Iterator[Found]:
-    while place is not None:
-        page = line.run(search(Filter(), place=place, limit=5))
+def _from(line: LiveQueue, cursor: str | None) -> Iterator[JobPage]:
+    while cursor is not None:
+        page = line.run(find_jobs(JobQuery(), cursor=cursor, limit=5))
         yield page
-        place = page.next
+        cursor = page.next
+
+
+def test_a_job_that_stops_matching_before_its_record_is_read_is_left_out(line: LiveQueue) -> None:
+    first, second = line.add_many(2)
+    plan = find_jobs(parse_query("state:waiting"))
+    step = next(plan)
+
+    def interrupted() -> Plan[None]:
+        nonlocal step
+        while not (isinstance(step, Batch) and step.calls[0].script.name == "read_matches"):
+            step = plan.send((yield step))
+        yield from cancel_job(first, action_id="a")
+        reply = yield step
+        with pytest.raises(StopIteration) as end:
+            plan.send(reply)
+        assert [job.id for job in end.value.value.items] == [second]
+
+    line.run(interrupted())

@@ -1,0 +1,25 @@
+-- read_matches: reads the records of jobs that a search found
+--
+-- Leaves out jobs that no longer match. A damaged job is returned without fields, so that operators see it.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- KEYS[2] set   zset the set in which they were found
+-- ARGV[1] matcher msgpack see matcher.py
+-- ARGV[2...] member text a member of the set
+-- returns per job: member, id, record fields and values, score in the set of its state
+-- flags no-writes
+-- uses queue, job_search
+local function read_matches(K, A)
+  local matcher, jobs = cmsgpack.unpack(A[1]), {}
+  for i = 2, #A do
+    local id = member_id(K.set, A[i])
+    local job = match_job(matcher, id)
+    if job then
+      local score = redis.pcall('ZSCORE', PREFIX .. job.state, id)
+      jobs[#jobs + 1] = { A[i], id, redis.call('HGETALL', record_key(id)), type(score) == 'string' and score }
+    elseif not read_record(id) and type(redis.pcall('ZSCORE', K.set, A[i])) == 'string' then
+      jobs[#jobs + 1] = { A[i], id, {}, false }
+    end
+  end
+  return jobs
+end

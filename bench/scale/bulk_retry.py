@@ -103,14 +103,14 @@ class BulkRetry:
                 time.sleep(before_s)
             middle = _json(client.get(f"/api/jobs/{job_id(self.jobs + 1)}"))["created_at"]
             with self._clients("counting"):
-                first = self._create(client, {"created_until": middle})
+                first = self._create(client, f"created:<{middle}")
             late = self._late_jobs(client)
             with self._clients("retrying"):
                 _json(client.post(f"/api/bulk/{first}/run", json={}))
                 self._wait(client, first, lambda operation: operation["state"] == "done")
             self._check(range(1, self.jobs + 1), late)
 
-            second = self._create(client, {"created_since": middle, "created_until": until})
+            second = self._create(client, f"created:>={middle} created:<{until}")
             _json(client.post(f"/api/bulk/{second}/run", json={}))
             self._wait(client, second, lambda operation: operation["counts"]["done"] >= self.jobs // 3)
         self._server.process.signal(signal.SIGKILL)
@@ -168,10 +168,10 @@ class BulkRetry:
         except Exception as error:
             failures.append(error)
 
-    def _create(self, client: httpx.Client, created: dict[str, str]) -> str:
+    def _create(self, client: httpx.Client, created: str) -> str:
         """Creates an operation for one half of the dead jobs and waits until it has counted them."""
-        filter = {"queue": self._queue, "state": "dead", **created}
-        body = {"action": "retry", "filter": filter, "reason": "benchmark", "rate_per_second": self.rate}
+        query = f"queue:{self._queue} state:dead {created}"
+        body = {"action": "retry", "q": query, "reason": "benchmark", "rate_per_second": self.rate}
         operation = str(_json(client.post("/api/bulk", json=body))["id"])
         counted = self._wait(client, operation, lambda operation: operation["state"] == "ready")
         assert counted["counts"]["total"] == self.jobs, counted

@@ -11,8 +11,9 @@ from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, pause, wait_for_state, worker_id
 from e2e.product import ADMIN, VIEWER, Product
 from leaseforge.bulk.actions import create_operation, get_operation
-from leaseforge.bulk.model import BulkAction, BulkFilter, BulkRequest, BulkState
+from leaseforge.bulk.model import BulkAction, BulkRequest, BulkState
 from leaseforge.jobs import JobState
+from leaseforge.search.query import JobQuery
 from leaseforge.workers.registration import register_worker
 from tests.api.support import worker_report
 from tests.support import eventually_sync
@@ -43,7 +44,7 @@ def add_data(product: Product, queue: str) -> list[str]:
     wait_for_state(product, running, JobState.RUNNING)
     report = replace(worker_report(WORKER), host=everything[:60], ttl_ms=600_000, types=tuple(HOSTILE))
     product.store.run(register_worker(report))
-    group = BulkFilter(queue, JobState.DEAD)
+    group = JobQuery().narrow(queue=queue, state=JobState.DEAD)
     request = BulkRequest(BulkAction.RETRY, group, created_by=everything[:60], reason=everything)
     product.store.run(create_operation(OPERATION, request))
     eventually_sync(lambda: product.store.run(get_operation(OPERATION)).state is BulkState.READY, within_s=30.0)

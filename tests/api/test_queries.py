@@ -79,9 +79,9 @@ async def test_a_reason_too_long_deletes_nothing(client: Client, admin: dict[str
 
 @pytest.mark.parametrize("at", EDGES)
 async def test_times_at_the_ends_of_the_calendar_break_nothing(client: Client, admin: dict[str, str], at: str) -> None:
-    order = {"action": "cancel", "filter": {"created_since": at}}
-    assert (await client.post("/api/bulk", json=order, headers=admin)).status_code == 400
-    assert (await client.get("/api/bulk", headers=admin)).json()["total"] == 0
+    order = {"action": "cancel", "q": f"created:>={at}"}
+    assert (await client.post("/api/bulk", json=order, headers=admin)).status_code == 202
+    assert (await client.get("/api/bulk", headers=admin)).json()["items"][0]["q"] == order["q"]
 
     enqueued = await client.post("/api/jobs", json={"type": "echo", "scheduled_at": at}, headers=admin)
 
@@ -92,9 +92,9 @@ async def test_times_at_the_ends_of_the_calendar_break_nothing(client: Client, a
 
 async def test_a_key_used_for_one_operation_makes_no_other(client: Client, admin: dict[str, str]) -> None:
     headers = admin | {"Idempotency-Key": "nightly"}
-    first = await client.post("/api/bulk", json={"action": "delete", "filter": {"state": "cancelled"}}, headers=headers)
-    again = await client.post("/api/bulk", json={"action": "delete", "filter": {"state": "cancelled"}}, headers=headers)
-    other = await client.post("/api/bulk", json={"action": "delete", "filter": {"state": "dead"}}, headers=headers)
+    first = await client.post("/api/bulk", json={"action": "delete", "q": "state:cancelled"}, headers=headers)
+    again = await client.post("/api/bulk", json={"action": "delete", "q": "state:cancelled"}, headers=headers)
+    other = await client.post("/api/bulk", json={"action": "delete", "q": "state:dead"}, headers=headers)
 
     assert first.status_code == again.status_code == 202, first.text
     assert first.json()["id"] == again.json()["id"]

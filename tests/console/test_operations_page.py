@@ -148,7 +148,7 @@ async def test_the_audit_trail_tells_which_error_an_operation_is_about(operator:
     assert row.entry.detail == {
         "operation": path.rpartition("/")[2],
         "action": "retry",
-        "filter": {"queue": "billing", "state": "dead", "group": order.filter.group},
+        "q": f"queue:billing state:dead group:{order.query.values('group')[0]}",
         "about": order.about,
     }
 
@@ -175,7 +175,7 @@ async def test_all_that_match_a_search_are_counted_first(operator: Visitor, stor
 
     assert "All that match" in words(page)
     operation = await shown(store, path)
-    assert (operation.counts.total, operation.order.filter.type) == (2, "echo")
+    assert (operation.counts.total, operation.order.query.values("type")) == (2, ("echo",))
 
 
 async def test_everything_of_every_queue_and_state_is_not_on_offer(operator: Visitor, store: Store) -> None:

@@ -135,7 +135,7 @@ def test_server_worker_and_producer_do_all_their_work_as_their_own_users(
 
         http.headers.update(headers)
         http.post(f"/api/jobs/{later}/cancel", json={}).raise_for_status()
-        made = http.post("/api/bulk", json={"action": "retry", "filter": {"queue": "mail"}}).raise_for_status().json()
+        made = http.post("/api/bulk", json={"action": "retry", "q": "queue:mail"}).raise_for_status().json()
         operation = f"/api/bulk/{made['id']}"
         eventually_sync(lambda: http.get(operation).json()["state"] == "ready", within_s=60)
         http.post(f"{operation}/run", json={}).raise_for_status()

@@ -9,7 +9,7 @@ from leaseforge import limits
 from leaseforge.bulk.actions import create_operation, get_operation, run_operation
 from leaseforge.bulk.calls import LEADER_ROLE, save_progress_call
 from leaseforge.bulk.fields import count_fields, found_fields
-from leaseforge.bulk.model import BulkAction, BulkFilter, BulkOperation, BulkRequest, BulkState
+from leaseforge.bulk.model import BulkAction, BulkOperation, BulkRequest, BulkState
 from leaseforge.bulk.steps import (
     FINISHED,
     BulkProgress,
@@ -19,14 +19,20 @@ from leaseforge.bulk.steps import (
     load_progress,
     sample_jobs,
 )
+from leaseforge.search.query import parse_query
 from leaseforge.store.leader import elect_leader
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually_sync
 
 
 def order(action: str, wanted: Mapping[str, Any], *, created_by: str = "ada", **fields: Any) -> BulkRequest:
-    """What an operator asks for."""
-    return BulkRequest(BulkAction(action), BulkFilter(**wanted), created_by=created_by, **fields)
+    """What an operator asks for: the query `q`, narrowed by the other values."""
+    values = dict(wanted)
+    groups = values.pop("groups", ())
+    query = parse_query(values.pop("q", "")).narrow(**values)
+    if groups:
+        query = query.narrow(queue=[group.queue for group in groups], group=[group.group for group in groups])
+    return BulkRequest(BulkAction(action), query, created_by=created_by, groups=groups, **fields)
 
 
 class Runner:

@@ -12,7 +12,6 @@ from leaseforge.bulk.calls import (
     drop_progress_call,
     halt_call,
     list_operations_call,
-    pick_call,
     read_operation_call,
     read_progress_call,
     save_progress_call,
@@ -39,7 +38,7 @@ from leaseforge.search.counts import common_call, counters_call
 from leaseforge.search.fields import list_search_fields, publish_search_fields
 from leaseforge.search.find import matches_call
 from leaseforge.search.matcher import pack_matcher
-from leaseforge.search.query import JobQuery
+from leaseforge.search.query import JobQuery, parse_query
 from leaseforge.search.scanner import SetScanner
 from leaseforge.statistics.history import (
     SERIES,
@@ -178,17 +177,13 @@ def bulk_samples(queue: str, job_id: str) -> dict[str, Call[Any]]:
         "bulk_collect": collect_call(
             queue,
             operation,
-            key="dead",
-            state="dead",
             term=1,
             step=0,
             as_of_ms=2**50,
             limit=10,
             max_jobs=100,
-            filter={"states": {"dead": True}},
-        ),
-        "bulk_pick": pick_call(
-            queue, operation, [job_id], term=1, step=0, as_of_ms=2**50, filter={"states": {"dead": True}}, stage=1
+            matcher=pack_matcher(parse_query("state:dead"), now_ms=0),
+            sources=[["dead"], [f"job:{job_id}"]],
         ),
         "bulk_act": act_call(queue, operation, "retry", term=1, run=1, at=0, limit=10, watch=10),
         "bulk_count_outcomes": count_outcomes_call(queue, operation, limit=10),

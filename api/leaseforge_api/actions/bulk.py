@@ -7,17 +7,18 @@ BulkNotFound, and BulkNotPossible if the operation's state does not allow the ac
 from dataclasses import replace
 
 from leaseforge.bulk import actions as engine
-from leaseforge.bulk.model import BulkFilter, BulkOperation, BulkPace, BulkRequest
+from leaseforge.bulk.model import BulkOperation, BulkPace, BulkRequest
 from leaseforge.observability import log_events
 from leaseforge.queries.dead_groups import get_dead_group
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.background.wakeup import WakeupEvent
-from leaseforge_api.bulk.schemas import summarize_filter
 from leaseforge_auth.access.bulk import check_bulk_permission
 
 MAX_ABOUT = 200
+MAX_AUDITED_QUERY = 500
 
 
 async def create_operation(
@@ -26,13 +27,13 @@ async def create_operation(
     """Creates an operation and starts to collect its jobs. It changes no job before it is run.
 
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
-    TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or filter.
+    TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
     engine.check_request(request)
     check_bulk_permission(context.identity, request)
-    request = replace(request, about=await describe_error(context.store, request.filter))
+    request = replace(request, about=await describe_error(context.store, request.query))
     about = {"about": request.about} if request.about else {}
-    context.note(action=request.action, filter=summarize_filter(request.filter), **about)
+    context.note(action=request.action, **_audit_fields(request.query), **about)
     operation = await context.store.run(engine.create_operation(operation_id, request))
     wakeup.set()
     context.note(operation=operation.id)
@@ -40,11 +41,19 @@ async def create_operation(
     return operation
 
 
-async def describe_error(store: Store, selected: BulkFilter) -> str:
-    """Returns kind and message of the error if the filter selects one group of dead jobs, or ""."""
-    if selected.queue is None or selected.group is None:
+def _audit_fields(query: JobQuery) -> dict[str, str | int]:
+    """Shortens a long query for the audit trail. The operation keeps all of it."""
+    if len(text := str(query)) <= MAX_AUDITED_QUERY:
+        return {"q": text}
+    return {"q": str(query.without("id"))[:MAX_AUDITED_QUERY] + "…", "ids": len(query.values("id"))}
+
+
+async def describe_error(store: Store, query: JobQuery) -> str:
+    """Returns kind and message of the error if the query selects one group of dead jobs, or ""."""
+    queues, groups = query.values("queue"), query.values("group")
+    if len(queues) != 1 or len(groups) != 1:
         return ""
-    group = await store.run(get_dead_group(selected.queue, selected.group))
+    group = await store.run(get_dead_group(queues[0], groups[0]))
     return f"{group.kind or 'unknown error'}: {group.message}"[:MAX_ABOUT] if group else ""
 
 

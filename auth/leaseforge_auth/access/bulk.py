@@ -14,7 +14,7 @@ def permissions_for(request: BulkRequest) -> set[Permission]:
     """Returns the permissions that the requested action needs, by the states of the selected jobs."""
     if request.action is BulkAction.PROMOTE:
         return {Permission.DELAYED_WRITE}
-    states = request.filter.states_for(request.action)
+    states = request.states
     needed = {Permission.DLQ_WRITE} if JobState.DEAD in states else set()
     return needed | ({Permission.JOBS_WRITE} if any(state is not JobState.DEAD for state in states) else set())
 

@@ -3,37 +3,67 @@
 import sys
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 import click
 
 from leaseforge_cli.api_client.client import ApiClient, printable
+from leaseforge_cli.api_client.output import confirm, count_of
 from leaseforge_cli.exit_codes import CommandFailed
 
 POLL_INTERVAL_S = 0.2
 
 
-def run_bulk_operation(client: ApiClient, request: Mapping[str, Any]) -> Any:
-    """Creates an operation, runs it, and returns it when it no longer runs. Ctrl-C aborts it.
+def run_bulk_operation(client: ApiClient, request: Mapping[str, Any], *, yes: bool) -> Any:
+    """Creates an operation, confirms its count, runs it, and returns it when it no longer runs. Ctrl-C aborts it.
 
     Raises CommandFailed if a request fails. A running operation then continues on the server.
     """
     operation = client.post("bulk", request, key=str(uuid.uuid4()))
     path = f"bulk/{operation['id']}"
-    try:
+    with _abort_on_interrupt(client, operation["id"]):
         while operation["state"] == "collecting":
             operation = _poll(client, path)
-        if operation["state"] != "ready":
-            return operation
+    if operation["state"] != "ready":
+        return operation
+    total = operation["counts"]["total"]
+    try:
+        confirm(f"{request['action'].capitalize()} {count_of(total, 'job')}?", yes=yes or not total)
+    except (CommandFailed, click.Abort):
+        client.post(f"{path}/abort")
+        raise
+    with _abort_on_interrupt(client, operation["id"]):
         return _follow(client, path, client.post(f"{path}/run", {"reason": request["reason"]}))
+
+
+def print_result(operation: Any, *, done: str) -> None:
+    """Prints the counts, with `done` as the verb. Raises CommandFailed if matching jobs remain."""
+    counts, state = operation["counts"], operation["state"]
+    click.echo(f"{done} {counts['done']:,} of {count_of(counts['total'], 'job')}")
+    if skipped := sum(counts["skipped"].values()):
+        click.echo(f"skipped {count_of(skipped, 'job')}: changed or deleted meanwhile")
+    problems = [f"{count_of(count, 'job')} not {done} ({kind})" for kind, count in counts["failed"].items()]
+    if state != "done":
+        problems.append(operation["error"] or state)
+    if operation["cut"]:
+        problems.append("more jobs match, run the command again")
+    if problems:
+        raise CommandFailed(printable(f"bulk operation {operation['id']}: {'; '.join(problems)}"))
+
+
+@contextmanager
+def _abort_on_interrupt(client: ApiClient, operation_id: str) -> Iterator[None]:
+    try:
+        yield
     except KeyboardInterrupt:
         client.close()  # the connection may be in the middle of a request
-        counts = client.post(f"{path}/abort")["counts"]
+        counts = client.post(f"bulk/{operation_id}/abort")["counts"]
         click.echo(f"aborted after {counts['done']:,} of {counts['total']:,} jobs", err=True)
         raise
     except CommandFailed as error:
-        hint = f"check bulk operation {printable(operation['id'])} in the console: it may still run"
+        hint = f"check bulk operation {printable(operation_id)} in the console: it may still run"
         raise CommandFailed(f"{error}; {hint}", error.code) from error
 
 

@@ -5,8 +5,9 @@ import uuid
 import click
 
 from leaseforge import limits
-from leaseforge_cli.api_client.bulk import run_bulk_operation
-from leaseforge_cli.api_client.client import api_client, printable, segment
+from leaseforge.search.query import JobQuery
+from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
+from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
     ago,
@@ -134,19 +135,11 @@ def purge(queue: str | None, reason: str | None, yes: bool, as_json: bool) -> No
 
 def _retry_group(group: str, queue: str | None, rate: int, reason: str | None) -> None:
     """Retries a group as a bulk operation. Raises CommandFailed if the group is empty or some of its jobs remain."""
-    request = {"action": "retry", "filter": {"group": group, "queue": queue}, "rate_per_second": rate, "reason": reason}
+    query = JobQuery().narrow(queue=queue, group=group)
+    request = {"action": "retry", "q": str(query), "rate_per_second": rate, "reason": reason}
     with api_client() as client:
-        operation = run_bulk_operation(client, request)
+        operation = run_bulk_operation(client, request, yes=True)
     counts, state = operation["counts"], operation["state"]
     if state == "done" and not counts["total"]:
         raise CommandFailed(f"no dead jobs in group {group!r}; see: leaseforge dlq groups", ExitCode.NOT_FOUND)
-    click.echo(f"retried {counts['done']:,} of {count_of(counts['total'], 'job')}")
-    if skipped := sum(counts["skipped"].values()):
-        click.echo(f"skipped {count_of(skipped, 'job')}: changed or deleted meanwhile")
-    problems = [f"{count_of(count, 'job')} not retried ({kind})" for kind, count in counts["failed"].items()]
-    if state != "done":
-        problems.append(operation["error"] or state)
-    if operation["cut"]:
-        problems.append("the group has more jobs, run the command again")
-    if problems:
-        raise CommandFailed(printable(f"bulk operation {operation['id']}: {'; '.join(problems)}"))
+    print_result(operation, done="retried")

@@ -5,7 +5,10 @@ from typing import Any
 
 import click
 
+from leaseforge import limits
+from leaseforge.bulk.model import BulkAction
 from leaseforge.jobs import JobState
+from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
@@ -139,6 +142,28 @@ LOG_COLUMNS: Columns = {
     "at": lambda line: line["at"],
     "line": lambda line: line["text"],
 }
+
+
+@jobs.command()
+@click.argument("action", type=click.Choice([action.value for action in BulkAction]))
+@click.argument("query")
+@click.option(
+    "--rate", type=click.IntRange(1, limits.MAX_OPERATION_RATE), default=100, show_default=True, help="jobs per second"
+)
+@click.option("--stop-at-failure-rate", type=click.FloatRange(0, 1), help="stop if a larger share of jobs fails again")
+@reason_option
+@yes_option
+def bulk(action: str, query: str, *, rate: int, yes: bool, **options: Any) -> None:
+    """Apply an action to all jobs that match a query.
+
+    Put the query in quotes: 'customer:acme error:timeout'. The command shows the count and asks first. Ctrl-C aborts.
+    """
+    with api_client() as client:
+        operation = run_bulk_operation(
+            client, {"action": action, "q": query, "rate_per_second": rate, **options}, yes=yes
+        )
+    click.echo(f"bulk operation {operation['id']}")
+    print_result(operation, done="changed")
 
 
 def error_text(item: Any) -> str:

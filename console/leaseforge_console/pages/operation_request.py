@@ -53,7 +53,7 @@ async def ask_anew(
     order = chosen.order(visit.user, snapshot.now)
     check_bulk_permission(visit.identity, order)
     check_request(order)
-    page = view.build(chosen, replace(order, about=await describe_error(visit.store, order.filter)))
+    page = view.build(chosen, replace(order, about=await describe_error(visit.store, order.query)))
     return visit.page("pages/operations/new.html", page, Place(page.title, "operations"), snapshot)
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from leaseforge.bulk.model import BulkAction, BulkOperation, BulkRequest, BulkState
 from leaseforge.jobs import JobState
-from leaseforge_console.filters import exact, plural
+from leaseforge_console.filters import plural
 
 DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 
@@ -63,12 +63,10 @@ def state_badge(operation: BulkOperation) -> StateBadge:
 
 def noun(order: BulkRequest) -> str:
     """What its jobs are called."""
-    wanted = order.filter
-    if wanted.group is not None or wanted.groups is not None or order.action is BulkAction.RETRY:
-        return "dead job"
-    if wanted.state is not None:
-        return f"{wanted.state} job"
-    return "delayed job" if wanted.states == DELAYED or order.action is BulkAction.PROMOTE else "job"
+    states = order.states
+    if len(states) == 1:
+        return f"{states[0]} job"
+    return "delayed job" if set(states) == set(DELAYED) else "job"
 
 
 def jobs_of(operation: BulkOperation) -> str:
@@ -86,31 +84,18 @@ def title(operation: BulkOperation) -> str:
 
 def scope(order: BulkRequest) -> tuple[tuple[str, str], ...]:
     """What the jobs have in common, as label and value."""
-    wanted = order.filter
-    rows = [("Queue", ", ".join(wanted.named_queues) or "all queues")]
-    if wanted.group is not None:
-        rows.append(("Failed with", order.about or f"the error of group {wanted.group}"))
-    if wanted.groups is not None:
-        rows.append(("Failed with", f"one of {plural(len(wanted.groups), 'ticked error')}"))
-    if wanted.operation is not None:
-        rows.append(("Last touched by", f"operation {wanted.operation[:8]}"))
-    rows += [
-        (label, value)
-        for label, value in (("Type", wanted.type), ("Tag", wanted.tag), ("Error contains", wanted.error))
-        if value is not None
-    ]
-    rows += [
-        (label, exact(at))
-        for label, at in (
-            ("Created since", wanted.created_since),
-            ("Created before", wanted.created_until),
-            ("Ended since", wanted.finished_since),
-            ("Ended before", wanted.finished_until),
-        )
-        if at is not None
-    ]
-    if wanted.ids is not None:
-        rows.append(("Chosen", f"{plural(len(wanted.ids), 'job')} by hand"))
+    query = order.query
+    rows = [("Queue", ", ".join(query.values("queue")) or "all queues")]
+    if len(order.groups) > 1:
+        rows.append(("Failed with", f"one of {plural(len(order.groups), 'ticked error')}"))
+    elif groups := query.values("group"):
+        rows.append(("Failed with", order.about or f"the error of group {' or '.join(groups)}"))
+    # The title names a single state.
+    described = {"queue", "group", "id"} | ({"state"} if len(order.states) == 1 else set())
+    if others := [str(term) for term in query.terms if term.sign or term.name not in described]:
+        rows.append(("Matching", " ".join(others)))
+    if ids := query.values("id"):
+        rows.append(("Chosen", f"{plural(len(ids), 'job')} by hand"))
     return tuple(rows)
 
 

@@ -5,9 +5,10 @@ from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 
-from leaseforge.bulk.model import BulkAction, BulkFilter, BulkGroup, BulkRequest
+from leaseforge.bulk.model import BulkAction, BulkGroup, BulkRequest
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobState
+from leaseforge.search.query import JobQuery
 from leaseforge_auth.access.bulk import permissions_for
 from leaseforge_console.filters import plural
 from leaseforge_console.views.asked import Asked
@@ -70,30 +71,32 @@ class Chosen:
     def order(self, user: str, now: datetime) -> BulkRequest:
         """As the engine takes it. Raises BadInput where the list has no filter that says which jobs."""
         asked = self.asked
-        state = JobState(asked.state) if asked.state else None
-        since = now - timedelta(seconds=asked.within) if asked.within else None
+        states: tuple[str, ...] | None = (asked.state,) if asked.state else None
         if self.list is JobList.DEAD:
-            state = JobState.DEAD
-        wanted = BulkFilter(
-            queue=asked.queue or None,
-            state=state,
-            states=DELAYED if self.list is JobList.DELAYED and state is None else None,
+            states = (JobState.DEAD,)
+        elif self.list is JobList.DELAYED:
+            states = states or DELAYED
+        query = JobQuery().narrow(queue=asked.queue or None, state=states)
+        if self.ids:
+            # The other filters of the list could only lose some of the selected jobs.
+            return BulkRequest(self.action, query.narrow(id=self.ids), created_by=user)
+        if self.groups:
+            query = query.narrow(
+                queue=[group.queue for group in self.groups], group=[group.group for group in self.groups]
+            )
+            return BulkRequest(self.action, query, created_by=user, groups=self.groups)
+        query = query.narrow(
             group=asked.group or None,
             type=asked.type or None,
             tag=asked.tag or None,
             error=asked.text or None,
             operation=asked.operation or None,
-            created_since=None if self.list is JobList.DEAD else since,
-            finished_since=since if self.list is JobList.DEAD else None,
         )
-        if self.ids:
-            # Where in the list they stood is told by the jobs themselves; its filter could only lose some.
-            wanted = BulkFilter(queue=asked.queue or None, state=wanted.state, states=wanted.states, ids=self.ids)
-        elif self.groups:
-            wanted = BulkFilter(queue=asked.queue or None, state=JobState.DEAD, groups=self.groups)
-        elif wanted == BulkFilter():
+        since = now - timedelta(seconds=asked.within) if asked.within else None
+        query = query.between("finished" if self.list is JobList.DEAD else "created", since, None)
+        if not query.terms:
             raise BadInput([FieldProblem("all", "needs a queue, a state or another filter that says which jobs")])
-        return BulkRequest(self.action, wanted, created_by=user)
+        return BulkRequest(self.action, query, created_by=user)
 
 
 def selection(list_: JobList, asked: Asked, total: int | None) -> Selection:
@@ -131,7 +134,7 @@ def _choice(action: BulkAction, list_: JobList, asked: Asked) -> Choice:
     try:
         order = Chosen(action, list_, asked).order("", _ANY_TIME)
     except BadInput:
-        order = BulkRequest(action, BulkFilter(), created_by="")
+        order = BulkRequest(action, JobQuery(), created_by="")
     word = "Run now" if action is BulkAction.PROMOTE else VERBS[action].now
     return Choice(action, word, action in _DESTROYS, tuple(sorted(permissions_for(order))))
 

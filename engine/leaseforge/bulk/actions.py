@@ -1,12 +1,11 @@
 """Creates, lists, runs, pauses and aborts bulk operations.
 
-A new operation first collects the jobs that match its filter, each with its revision. Then it can be run. It changes
+A new operation first collects the jobs that match its query, each with its revision. Then it can be run. It changes
 each job once, and skips jobs whose revision has changed. `steps.py` has the steps of the runner.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 
 from leaseforge import limits
 from leaseforge.bulk.calls import (
@@ -22,7 +21,6 @@ from leaseforge.bulk.fields import operation_from, pace_fields, request_fields
 from leaseforge.bulk.model import (
     ACTION_STATES,
     REPLAY_ACTIONS,
-    BulkFilter,
     BulkOperation,
     BulkPace,
     BulkRequest,
@@ -41,8 +39,8 @@ from leaseforge.errors import (
 from leaseforge.jobs import ResultCode
 from leaseforge.queries.jobs import Page, check_page
 from leaseforge.queries.queues import get_queue
+from leaseforge.search.query import MAX_QUERY_LENGTH
 from leaseforge.store.call import Batch, Plan
-from leaseforge.validation import is_job_id, queue_name_problem
 
 MAX_ID_BYTES = 64
 
@@ -59,10 +57,10 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
     """Creates an operation for the jobs that match now. It collects them until its state is `ready`.
 
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
-    TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or filter.
+    TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
     check_request(order)
-    for queue in order.filter.named_queues:
+    for queue in order.query.values("queue"):
         yield from get_queue(queue)
     answer, own = yield from create_call(operation_id, request_fields(order), user=order.created_by)
     if answer is ResultCode.REFUSED:
@@ -70,7 +68,7 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
         raise refusal(own)
     operation = yield from get_operation(operation_id)
     existing = operation.order
-    if answer is ResultCode.DUPLICATE and (existing.action, existing.filter) != (order.action, order.filter):
+    if answer is ResultCode.DUPLICATE and (existing.action, existing.query) != (order.action, order.query):
         raise IdempotencyConflict(operation_id, operation.id)
     return operation
 
@@ -199,70 +197,23 @@ def _is_operation_id(text: str) -> bool:
 
 
 def _request_problems(order: BulkRequest) -> Iterator[FieldProblem]:
-    filter = order.filter
-    if filter == BulkFilter():
-        yield FieldProblem("filter", "must have a queue, state, group, type, tag, ids or times")
-    if filter.queue is not None and (message := queue_name_problem(filter.queue)):
-        yield FieldProblem("filter.queue", message)
-    if filter.states is not None and not filter.states:
-        yield FieldProblem("filter.states", "must not be empty")
-    elif not filter.states_for(order.action):
-        possible = ", ".join(ACTION_STATES[order.action])
-        name = next((name for name in ("state", "states", "groups") if getattr(filter, name) is not None), "group")
-        yield FieldProblem(f"filter.{name}", f"matches no job to {order.action}: the job must be {possible}")
-    yield from _text_problems("filter.group", filter.group, limits.MAX_KEY_BYTES)
-    yield from _group_problems(filter)
-    yield from _text_problems("filter.operation", filter.operation, limits.MAX_OPERATION_BYTES)
-    yield from _text_problems("filter.type", filter.type, limits.MAX_TYPE_BYTES)
-    yield from _text_problems("filter.tag", filter.tag, limits.MAX_TAG_BYTES)
-    yield from _text_problems("filter.error", filter.error, limits.MAX_KEY_BYTES)
-    if filter.ids is not None:
-        if not 1 <= len(filter.ids) <= limits.MAX_OPERATION_IDS:
-            yield FieldProblem("filter.ids", f"must be 1 to {limits.MAX_OPERATION_IDS:,} job ids")
-        for index, job_id in enumerate(filter.ids[: limits.MAX_OPERATION_IDS]):
-            if not is_job_id(job_id):
-                yield FieldProblem(f"filter.ids[{index}]", "must be a UUID in lower-case hex with hyphens")
-    for name in ("created", "finished"):
-        yield from _time_problems(name, getattr(filter, f"{name}_since"), getattr(filter, f"{name}_until"))
+    if not order.query.terms:
+        yield FieldProblem("q", "must say which jobs to change, for example queue:mail state:failed")
+    elif not order.states:
+        possible = " or ".join(f"state:{state}" for state in ACTION_STATES[order.action])
+        yield FieldProblem("q", f"matches no job to {order.action}: use {possible}")
+    if len(str(order.query)) > MAX_QUERY_LENGTH:
+        yield FieldProblem("q", f"must be at most {MAX_QUERY_LENGTH:,} characters")
+    if len(order.reason) > limits.MAX_REASON:
+        yield FieldProblem("reason", f"must have at most {limits.MAX_REASON} characters")
     yield from _pace_problems(order)
 
 
-def _group_problems(filter: BulkFilter) -> Iterator[FieldProblem]:
-    if filter.groups is None:
-        return
-    if not 1 <= len(filter.groups) <= limits.MAX_OPERATION_GROUPS:
-        yield FieldProblem("filter.groups", f"must be 1 to {limits.MAX_OPERATION_GROUPS} groups")
-        return
-    for index, group in enumerate(filter.groups):
-        if message := queue_name_problem(group.queue):
-            yield FieldProblem(f"filter.groups[{index}].queue", message)
-        yield from _text_problems(f"filter.groups[{index}].group", group.group, limits.MAX_GROUP_BYTES)
-    if not filter.named_queues or filter.ids is not None:
-        yield FieldProblem("filter.groups", "cannot be combined with ids or with another queue")
-
-
 def _pace_problems(order: BulkRequest) -> Iterator[FieldProblem]:
-    if not 1 <= order.rate_per_second <= limits.MAX_OPERATION_RATE:
-        yield FieldProblem("rate_per_second", f"must be from 1 to {limits.MAX_OPERATION_RATE:,}")
+    if not isinstance(order.rate_per_second, int) or not 1 <= order.rate_per_second <= limits.MAX_OPERATION_RATE:
+        yield FieldProblem("rate_per_second", f"must be a whole number from 1 to {limits.MAX_OPERATION_RATE:,}")
     if order.stop_at_failure_rate is not None:
         if order.action not in REPLAY_ACTIONS:
             yield FieldProblem("stop_at_failure_rate", f"can only be used with {' and '.join(REPLAY_ACTIONS)}")
         if not 0 <= order.stop_at_failure_rate <= 1:
             yield FieldProblem("stop_at_failure_rate", "must be from 0 to 1")
-
-
-def _text_problems(field: str, value: str | None, max_bytes: int) -> Iterator[FieldProblem]:
-    if value is not None and not 1 <= len(value.encode("utf-8", "surrogatepass")) <= max_bytes:
-        yield FieldProblem(field, f"must be 1 to {max_bytes} bytes")
-
-
-def _time_problems(name: str, since: datetime | None, until: datetime | None) -> Iterator[FieldProblem]:
-    for word, at in (("since", since), ("until", until)):
-        if at is not None and at.tzinfo is None:
-            yield FieldProblem(f"filter.{name}_{word}", "must be a time with a time zone")
-            return
-        if at is not None and not limits.EARLIEST <= at <= limits.LATEST:
-            yield FieldProblem(f"filter.{name}_{word}", "must be between 1970 and 9999")
-            return
-    if since is not None and until is not None and since >= until:
-        yield FieldProblem(f"filter.{name}_until", f"must be later than {name}_since")

@@ -1,91 +1,126 @@
--- bulk_collect: collects the matching jobs of one state for a bulk operation
+-- bulk_collect: collects the next jobs of a queue that match the query of a bulk operation
 --
--- Reads the next `limit` entries of a sorted set. Stores the id and revision of the jobs that match and were in
--- this state at `as_of_ms`. No job is changed. The position is stored in the same call, so that a repeated step
--- does nothing, and another server can continue.
+-- Reads the next `limit` entries. Stores the id and revision of the jobs that match and were in their state at
+-- `as_of_ms`. No job is changed. The position is stored in the same call, so that a repeated step does nothing,
+-- and another server can continue.
+--
+-- A source is a list of sets that together have all matching jobs. The first step chooses the smallest source.
 --
 -- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] set      zset the state's set, or one of its dead groups
--- KEYS[3] progress hash progress in this queue, see bulk_progress.lua
--- KEYS[4] chosen   list id and revision of the collected jobs
--- KEYS[5] seen     set  running jobs already read; lease renewals change their order
+-- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
+-- KEYS[3] chosen   list id and revision of the collected jobs
+-- KEYS[4] seen     set  collected jobs that a later step can meet again
 -- ARGV[1] term     int     the runner's term; an earlier one is refused
 -- ARGV[2] step     int     number of this step
--- ARGV[3] state    text    the state
--- ARGV[4] as_of_ms int     Redis time at which the operation was created
--- ARGV[5] limit    int     number of entries, 1 to 100
--- ARGV[6] max_jobs int     jobs that may still be collected
--- ARGV[7] filter   msgpack the filter, see bulk_filter.lua
+-- ARGV[3] as_of_ms int     Redis time at which the operation was created
+-- ARGV[4] limit    int     number of entries, 1 to 100
+-- ARGV[5] max_jobs int     jobs that may still be collected
+-- ARGV[6] matcher  msgpack the query, see job_search.lua
+-- ARGV[7] sources  msgpack lists of names of sets
 -- ARGV[8] keep_ms  int     retention of the progress
 -- returns answer (ok, already_done, fenced), fields and values of the progress
 -- flags allow-oom
--- uses queue, text_search, bulk_progress, bulk_filter
+-- uses queue, job_search, bulk_progress
 
--- Returns the rank after a position, even if its entry is no longer in the set.
-local function rank_behind(key, score, member)
-  local low = redis.call('ZCOUNT', key, '-inf', '(' .. score)
-  local high = redis.call('ZCOUNT', key, '-inf', score)
-  while low < high do
-    local middle = math.floor((low + high) / 2)
-    if redis.call('ZRANGE', key, middle, middle)[1] <= member then
-      low = middle + 1
-    else
-      high = middle
-    end
+-- The field that holds when a job entered its state. For other states it is finished_at.
+local ENTERED = { ready = 'ready_at', running = 'started_at', retrying = 'started_at', scheduled = 'created_at',
+  deleted = 'deleted_at' }
+
+-- Returns the job's id and version, or nil if it entered its state after `as_of`.
+local function chosen_entry(job, as_of)
+  local record = read_record(job.id, 'rev', 'created_at', ENTERED[job.state] or 'finished_at')
+  local entered_at = record[4]
+  if job.state == 'retrying' then
+    -- Only the history has the end of the last attempt.
+    local last = ignore_damage(redis.pcall('LINDEX', record_key(job.id) .. ':history', -1))
+    local is_ok, attempt = pcall(cmsgpack.unpack, last)
+    entered_at = is_ok and type(attempt) == 'table' and attempt.e or entered_at
   end
-  return low
+  return int_or_zero(entered_at) <= as_of and job.id .. ' ' .. version_of(record[2], record[3]) or nil
 end
 
--- Returns the entries that no earlier step has read.
-local function not_seen(K, entries, keep)
-  local fresh = {}
-  for _, entry in ipairs(entries) do
-    if redis.call('SADD', K.seen, entry) == 1 then
-      fresh[#fresh + 1] = entry
+local function smallest_source(sources)
+  local best, best_size = 1, math.huge
+  for number, names in ipairs(sources) do
+    local size = 0
+    for _, name in ipairs(names) do
+      local key = PREFIX .. name
+      size = size + (string.sub(key, 1, #RECORDS) == RECORDS and 1 or redis.call('ZCARD', key))
+    end
+    if size < best_size then
+      best, best_size = number, size
     end
   end
-  redis.call('PEXPIRE', K.seen, keep)
-  return fresh
+  return best
+end
+
+-- Reads up to `limit` entries of the current set, adds the matching jobs to `walk.entries`, and moves the position.
+local function collect_from_set(K, walk, limit)
+  local name = walk.sets[walk.stage + 1]
+  local key, is_index = PREFIX .. name, string.sub(name, 1, 6) == 'index:'
+  -- Lease renewals change the order of running jobs, and a job can have several of the tags.
+  local can_repeat = name == 'running' or (#walk.sets > 1 and string.sub(name, 1, 10) == 'index:tag:')
+  local found = entries_after(key, false, walk.score, walk.member, limit)
+  local is_at_end = #found < 2 * limit
+  for i = 1, #found, 2 do
+    -- These sets are sorted by arrival, so all further jobs came later.
+    if (is_index or ENDED[name] or name == 'deleted') and tonumber(found[i + 1]) > walk.as_of then
+      is_at_end = true
+      break
+    end
+    if #walk.entries == walk.max_jobs then
+      return
+    end
+    walk.member, walk.score, walk.searched = found[i], found[i + 1], walk.searched + 1
+    local job = match_job(walk.matcher, member_id(key, walk.member))
+    local entry = job and chosen_entry(job, walk.as_of)
+    if entry and not (can_repeat and (walk.seen[job.id] or redis.call('SISMEMBER', K.seen, job.id) == 1)) then
+      walk.entries[#walk.entries + 1] = entry
+      walk.seen[job.id] = can_repeat or nil
+    end
+  end
+  if is_at_end then
+    walk.stage, walk.score, walk.member = walk.stage + 1, '', ''
+  end
 end
 
 local function bulk_collect(K, A)
-  local result = refusal(K, A[1], A[2])
-  if result then
-    return progress_reply(K, result)
+  local progress = redis.call('HMGET', K.progress, 'term', 'step', 'source', 'stage', 'score', 'member')
+  if int_or_zero(progress[1]) > int_or_zero(A[1]) then
+    return progress_reply(K, 'fenced')
   end
-  local state, as_of, limit = A[3], tonumber(A[4]), tonumber(A[5])
-  local max_jobs, filter = tonumber(A[6]), cmsgpack.unpack(A[7])
-  local place = redis.call('HMGET', K.progress, 'score', 'member', 'stage')
-  local from = (place[1] or '') ~= '' and rank_behind(K.set, place[1], place[2]) or 0
-  local found = redis.call('ZRANGE', K.set, from, from + limit - 1, 'WITHSCORES')
-  redis.call('SCARD', K.seen)
+  if int_or_zero(progress[2]) ~= int_or_zero(A[2]) then
+    return progress_reply(K, 'already_done')
+  end
+  redis.call('LLEN', K.chosen)
+  local sources, remaining = cmsgpack.unpack(A[7]), tonumber(A[4])
+  local source = tonumber(progress[3]) or smallest_source(sources)
+  local walk = { sets = sources[source], stage = int_or_zero(progress[4]), score = progress[5] or '',
+    member = progress[6] or '', matcher = cmsgpack.unpack(A[6]), as_of = tonumber(A[3]), max_jobs = tonumber(A[5]),
+    entries = {}, seen = {}, searched = 0 }
+  while remaining > 0 and walk.stage < #walk.sets and #walk.entries < walk.max_jobs do
+    local before = walk.searched
+    collect_from_set(K, walk, remaining)
+    remaining = remaining - math.max(1, walk.searched - before)
+  end
 
-  local entries, searched, is_over = {}, 0, #found < 2 * limit
-  local score, member = '', ''
-  for i = 1, #found, 2 do
-    -- Finished jobs are sorted by their end, so all further jobs ended later.
-    if ENDED[state] and tonumber(found[i + 1]) > as_of then
-      is_over = true
-      break
-    end
-    if #entries == max_jobs then
-      is_over = false
-      break
-    end
-    member, score = found[i], found[i + 1]
-    searched = searched + 1
-    local id = state == 'ready' and entry_id(member) or member
-    local entry = chosen_entry(id, state, as_of, filter)
-    if entry then
-      entries[#entries + 1] = entry
-    end
+  local is_collected = walk.stage >= #walk.sets
+  redis.call('HINCRBY', K.progress, 'found', #walk.entries)
+  redis.call('HINCRBY', K.progress, 'searched', walk.searched)
+  redis.call('HINCRBY', K.progress, 'step', 1)
+  redis.call('HSET', K.progress, 'term', A[1], 'source', source, 'stage', walk.stage, 'score', walk.score,
+    'member', walk.member, 'collected', is_collected and '1' or '')
+  if #walk.entries > 0 then
+    redis.call('RPUSH', K.chosen, unpack(walk.entries))
   end
-  if state == 'running' then
-    entries = not_seen(K, entries, A[8])
+  for id in pairs(walk.seen) do
+    redis.call('SADD', K.seen, id)
   end
-  if is_over then
+  if is_collected then
     redis.call('UNLINK', K.seen)
-    return step_on(K, A[1], entries, searched, { 'stage', text(int_or_zero(place[3]) + 1), 'score', '', 'member', '' }, A[8])
   end
-  return step_on(K, A[1], entries, searched, { 'score', score, 'member', member }, A[8])
+  for _, key in ipairs({ K.progress, K.chosen, K.seen }) do
+    redis.call('PEXPIRE', key, A[8])
+  end
+  return progress_reply(K, 'ok')
 end

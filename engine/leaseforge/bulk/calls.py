@@ -10,7 +10,7 @@ from leaseforge.jobs import ResultCode
 from leaseforge.limits import KEEP_OPERATION_MS, MAX_OPERATIONS, MAX_OPERATIONS_ALIVE, MAX_OPERATIONS_OF_ONE
 from leaseforge.store.call import Arg, Call, queue_keys
 from leaseforge.store.decoding import Fields, TracedTransition, int_or_zero, read_fields, read_traced_transitions
-from leaseforge.store.keys import bulk_key, queue_key, system_key
+from leaseforge.store.keys import bulk_key, system_key
 from leaseforge.store.scripts import ENGINE
 
 LEADER_ROLE = "bulk"
@@ -28,11 +28,11 @@ class QueueProgress:
     """The progress of an operation in one queue.
 
     `found` jobs were collected and `at` of them were handled: `done`, `changed`, `gone`, or `failed` by reason. See
-    BulkCounts for these and for `well` and `again`. `step` and `stage` are the position while jobs are collected.
+    BulkCounts for these and for `well` and `again`. `step` counts the calls that collected jobs.
     `fault` is the text of the last script error.
     """
 
-    stage: int = 0
+    is_collected: bool = False
     step: int = 0
     found: int = 0
     searched: int = 0
@@ -63,52 +63,27 @@ def collect_call(
     queue: str,
     operation_id: str,
     *,
-    key: str,
-    state: str,
     term: int,
     step: int,
     as_of_ms: int,
     limit: int,
     max_jobs: int,
-    filter: Mapping[str, Any],
+    matcher: bytes,
+    sources: Sequence[Sequence[str]],
 ) -> Call[BulkReply]:
-    """Collects the next jobs of a sorted set: ok, already_done, fenced."""
-    keys = (*queue_keys(queue), ("set", queue_key(queue, key)), *_progress_keys(queue, operation_id, "chosen", "seen"))
+    """Collects the next jobs of a queue: ok, already_done, fenced."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen", "seen"))
     args: tuple[tuple[str, Arg], ...] = (
         ("term", term),
         ("step", step),
-        ("state", state),
         ("as_of_ms", as_of_ms),
         ("limit", limit),
         ("max_jobs", max_jobs),
-        ("filter", msgspec.msgpack.encode(filter)),
+        ("matcher", matcher),
+        ("sources", msgspec.msgpack.encode(sources)),
         ("keep_ms", KEEP_OPERATION_MS),
     )
     return Call(ENGINE.load("bulk_collect"), keys, args, _reply)
-
-
-def pick_call(
-    queue: str,
-    operation_id: str,
-    ids: Sequence[str],
-    *,
-    term: int,
-    step: int,
-    as_of_ms: int,
-    filter: Mapping[str, Any],
-    stage: int,
-) -> Call[BulkReply]:
-    """Collects jobs by id: ok, already_done, fenced. `stage` is the stage after this step."""
-    args: tuple[tuple[str, Arg], ...] = (
-        ("term", term),
-        ("step", step),
-        ("as_of_ms", as_of_ms),
-        ("filter", msgspec.msgpack.encode(filter)),
-        ("keep_ms", KEEP_OPERATION_MS),
-        ("stage", stage),
-    )
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen"))
-    return Call(ENGINE.load("bulk_pick"), keys, args, _reply, tuple(ids))
 
 
 def act_call(
@@ -274,7 +249,12 @@ def _progress(flat: Sequence[bytes]) -> QueueProgress:
     fields = read_fields(flat)
     failed = {name.removeprefix(_FAILED): int_or_zero(n) for name, n in fields.items() if name.startswith(_FAILED)}
     numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
-    return QueueProgress(**numbers, failed=tuple(sorted(failed.items())), fault=fields.get("fault", ""))
+    return QueueProgress(
+        **numbers,
+        is_collected=bool(fields.get("collected")),
+        failed=tuple(sorted(failed.items())),
+        fault=fields.get("fault", ""),
+    )
 
 
-_NUMBERS = ("stage", "step", "found", "searched", "at", "done", "changed", "gone", "well", "again")
+_NUMBERS = ("step", "found", "searched", "at", "done", "changed", "gone", "well", "again")

@@ -5,7 +5,9 @@ from typing import TypeVar
 
 import msgspec
 
-from leaseforge.bulk.model import BulkAction, BulkCounts, BulkFilter, BulkOperation, BulkRequest, BulkSample, BulkState
+from leaseforge.bulk.model import BulkAction, BulkCounts, BulkGroup, BulkOperation, BulkRequest, BulkSample, BulkState
+from leaseforge.errors import BadInput
+from leaseforge.search.query import parse_query
 from leaseforge.store.decoding import Fields, datetime_or_none, int_or_zero
 
 T = TypeVar("T")
@@ -16,7 +18,8 @@ def request_fields(order: BulkRequest) -> dict[str, str]:
     """Returns the fields of a request, without its user."""
     return {
         "action": order.action,
-        "filter": msgspec.json.encode(order.filter).decode(),
+        "query": str(order.query),
+        "groups": msgspec.json.encode(order.groups).decode(),
         "reason": order.reason,
         "about": order.about,
         **pace_fields(order),
@@ -49,7 +52,8 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
     try:
         order = BulkRequest(
             action=BulkAction(fields["action"]),
-            filter=msgspec.json.decode(fields["filter"], type=BulkFilter),
+            query=parse_query(fields["query"]),
+            groups=msgspec.json.decode(fields["groups"], type=tuple[BulkGroup, ...]),
             created_by=fields.get("created_by", ""),
             reason=fields.get("reason", ""),
             about=fields.get("about", ""),
@@ -57,7 +61,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
             stop_at_failure_rate=float(fields["stop_at"]) if fields.get("stop_at") else None,
         )
         state = BulkState(fields["state"])
-    except (KeyError, ValueError, msgspec.MsgspecError):
+    except (BadInput, KeyError, ValueError, msgspec.MsgspecError):
         return None
     numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
     return BulkOperation(

@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from leaseforge.bulk.calls import QueueProgress
 from leaseforge.jobs import JobState
+from leaseforge.search.query import JobQuery
 
 
 class BulkAction(StrEnum):
@@ -63,56 +64,6 @@ class BulkGroup:
 
 
 @dataclass(frozen=True, slots=True)
-class BulkFilter:
-    """Selects the jobs that match all fields that are set.
-
-    A job matches `states` or `groups` if it is in one of them. `operation` is the id of the last action of an operator
-    on the job. `error` is searched for in the last error and in the reason of dead jobs, ignoring the case of A to Z.
-    `finished_*` match finished jobs only. `*_since` is inclusive, `*_until` is exclusive.
-    """
-
-    queue: str | None = None
-    state: JobState | None = None
-    states: tuple[JobState, ...] | None = None
-    group: str | None = None
-    groups: tuple[BulkGroup, ...] | None = None
-    operation: str | None = None
-    type: str | None = None
-    tag: str | None = None
-    error: str | None = None
-    ids: tuple[str, ...] | None = None
-    created_since: datetime | None = None
-    created_until: datetime | None = None
-    finished_since: datetime | None = None
-    finished_until: datetime | None = None
-
-    @property
-    def named_queues(self) -> tuple[str, ...]:
-        """The queues that can have matching jobs. Empty means all queues."""
-        if self.groups is None:
-            return (self.queue,) if self.queue is not None else ()
-        return tuple(dict.fromkeys(group.queue for group in self.groups if self.queue in (None, group.queue)))
-
-    def groups_of(self, queue: str) -> tuple[str, ...] | None:
-        """Returns the groups of a queue that match, or None if the filter does not select by group."""
-        if self.groups is None:
-            return None if self.group is None else (self.group,)
-        keys = dict.fromkeys(group.group for group in self.groups if group.queue == queue)
-        return tuple(key for key in keys if self.group in (None, key))
-
-    def states_for(self, action: BulkAction) -> tuple[JobState, ...]:
-        """Returns the states that match the filter and that the action can change."""
-        dead_only = self.group is not None or self.groups is not None
-        return tuple(
-            state
-            for state in ACTION_STATES[action]
-            if self.state in (None, state)
-            and (self.states is None or state in self.states)
-            and (not dead_only or state is JobState.DEAD)
-        )
-
-
-@dataclass(frozen=True, slots=True)
 class BulkRequest:
     """A request for a bulk operation. It changes at most `rate_per_second` jobs a second.
 
@@ -121,39 +72,34 @@ class BulkRequest:
     """
 
     action: BulkAction
-    filter: BulkFilter
+    query: JobQuery
     created_by: str
     reason: str = ""
     rate_per_second: int = 1000
     stop_at_failure_rate: float | None = None
     about: str = ""
     """Description of the jobs for operators, which is still shown after the jobs are deleted."""
+    groups: tuple[BulkGroup, ...] = ()
+    """Limits each of these queues to its own groups. A query cannot say "group a in mail and group b in shop"."""
+
+    @property
+    def states(self) -> tuple[JobState, ...]:
+        """The states that match the query and that the action can change."""
+        matching = self.query.states
+        return tuple(state for state in ACTION_STATES[self.action] if state in matching)
+
+    def query_in(self, queue: str) -> JobQuery:
+        """Returns the query for the jobs of one queue."""
+        return self.query.narrow(group=[group.group for group in self.groups if group.queue == queue] or None)
 
     def may_overlap(self, other: "BulkRequest") -> bool:
         """Returns whether a job can match both requests."""
-        mine, others = self.filter, other.filter
-        apart = any(
-            getattr(mine, name) not in (None, getattr(others, name)) and getattr(others, name) is not None
-            for name in ("queue", "group", "type")
-        )
-        if apart or not _groups_overlap(mine, others):
+        if set(self.states).isdisjoint(other.states):
             return False
-        if not set(mine.states_for(self.action)) & set(others.states_for(other.action)):
+        if self.groups and other.groups and set(self.groups).isdisjoint(other.groups):
             return False
-        return mine.ids is None or others.ids is None or not set(mine.ids).isdisjoint(others.ids)
-
-
-def _groups_overlap(mine: BulkFilter, others: BulkFilter) -> bool:
-    """Returns whether both filters can match the same group."""
-    if mine.groups is None and others.groups is None:
-        return True
-    named = (mine.named_queues, others.named_queues)
-    for queue in {*named[0], *named[1]}:
-        if all(queue in names or not names for names in named):
-            both = mine.groups_of(queue), others.groups_of(queue)
-            if None in both or set(both[0] or ()) & set(both[1] or ()):
-                return True
-    return False
+        pairs = ((self.query.values(name), other.query.values(name)) for name in ("queue", "group", "type", "id"))
+        return not any(mine and others and set(mine).isdisjoint(others) for mine, others in pairs)
 
 
 @dataclass(frozen=True, slots=True)

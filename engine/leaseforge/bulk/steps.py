@@ -5,25 +5,25 @@ runner keeps a copy in `BulkProgress`.
 """
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from functools import lru_cache
 
 from leaseforge import limits
 from leaseforge.bulk.calls import (
-    BulkReply,
     QueueProgress,
     act_call,
     collect_call,
     count_outcomes_call,
     drop_progress_call,
-    pick_call,
     read_progress_call,
 )
-from leaseforge.bulk.model import REPLAY_ACTIONS, BulkCounts, BulkFilter, BulkOperation, BulkSample, sum_progress
-from leaseforge.jobs import JobState
+from leaseforge.bulk.model import REPLAY_ACTIONS, BulkCounts, BulkOperation, BulkRequest, BulkSample, sum_progress
 from leaseforge.observability import tracing
 from leaseforge.queries.queues import list_queue_names
+from leaseforge.search.matcher import pack_matcher
+from leaseforge.search.query import WORD
+from leaseforge.search.sets import index_names
 from leaseforge.store.call import Batch, Plan
 
 SAMPLE_SIZE = 20
@@ -62,7 +62,9 @@ def load_progress(operation: BulkOperation) -> Plan[BulkProgress]:
     """Reads the progress of an operation from Redis."""
     queues: Sequence[str] = operation.queues
     if operation.ready_at is None:
-        queues = operation.order.filter.named_queues or (yield from list_queue_names())
+        query = operation.order.query
+        names = query.values("queue") or (yield from list_queue_names())
+        queues = [name for name in names if query.allows("queue", name)]
     replies = yield from Batch([read_progress_call(queue, operation.id) for queue in queues])
     progress_by_queue = {queue: progress for queue, (progress, _) in zip(queues, replies, strict=True)}
     return BulkProgress(operation, tuple(queues), progress_by_queue)
@@ -79,48 +81,26 @@ def collect_jobs(
 
     An operation has at most `max_jobs` jobs; if more match, it is cut. Each step reads `entries_per_step` jobs.
     """
-    operation, filter = work.operation, work.operation.order.filter
-    stages_by_queue = {queue: _stages(operation, queue) for queue in work.queues} if filter.groups else None
-    shared = [] if stages_by_queue else _stages(operation, "")
-
-    def stages_of(queue: str) -> list[Any]:
-        return stages_by_queue[queue] if stages_by_queue else shared
-
     remaining = max_jobs - work.found
-    queue = next((queue for queue in work.queues if work.by_queue[queue].stage < len(stages_of(queue))), None)
+    queue = next((queue for queue in work.queues if not work.by_queue[queue].is_collected), None)
     if queue is None:
         return FINISHED
     if remaining <= 0:
         work.is_cut = True
         return FINISHED
-    progress = work.by_queue[queue]
-    reply: BulkReply
-    if filter.ids is not None:
-        batch = stages_of(queue)[progress.stage]
-        reply = yield from pick_call(
-            queue,
-            operation.id,
-            batch,
-            term=term,
-            step=progress.step,
-            as_of_ms=operation.as_of_ms,
-            filter=_encode_filter(operation),
-            stage=progress.stage + 1,
-        )
-    else:
-        key, state = stages_of(queue)[progress.stage]
-        reply = yield from collect_call(
-            queue,
-            operation.id,
-            key=key,
-            state=state,
-            term=term,
-            step=progress.step,
-            as_of_ms=operation.as_of_ms,
-            limit=entries_per_step,
-            max_jobs=remaining,
-            filter=_encode_filter(operation),
-        )
+    operation = work.operation
+    matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms)
+    reply = yield from collect_call(
+        queue,
+        operation.id,
+        term=term,
+        step=work.by_queue[queue].step,
+        as_of_ms=operation.as_of_ms,
+        limit=entries_per_step,
+        max_jobs=remaining,
+        matcher=matcher,
+        sources=sources,
+    )
     work.by_queue[queue] = reply.progress
     return reply.result
 
@@ -184,28 +164,11 @@ def drop_progress(work: BulkProgress) -> Plan[None]:
     yield from Batch([drop_progress_call(queue, work.operation.id) for queue in work.queues])
 
 
-def _stages(operation: BulkOperation, queue: str) -> list[Any]:
-    """Returns what to search in a queue: batches of job ids, or sorted sets as (key, state)."""
-    filter = operation.order.filter
-    if filter.ids is not None:
-        ids = list(dict.fromkeys(filter.ids))
-        return [ids[start : start + limits.OPERATION_CHUNK] for start in range(0, len(ids), limits.OPERATION_CHUNK)]
-    if (groups := filter.groups_of(queue)) is not None:
-        return [(f"index:error:{group}", JobState.DEAD) for group in groups]
-    return [(state, state) for state in filter.states_for(operation.order.action)]
-
-
-def _encode_filter(operation: BulkOperation) -> Mapping[str, Any]:
-    """Returns the filter in the form that the scripts read, with times in ms."""
-    filter: BulkFilter = operation.order.filter
-    fields: dict[str, Any] = {"states": {str(state): True for state in filter.states_for(operation.order.action)}}
-    for name in ("type", "tag", "group", "operation"):
-        if (text := getattr(filter, name)) is not None:
-            fields[name] = text
-    if filter.error is not None:
-        # bytes.lower() changes A to Z only, like string.lower() in the script.
-        fields["error"] = filter.error.encode("utf-8", "replace").lower().decode()
-    for name in ("created_since", "created_until", "finished_since", "finished_until"):
-        if (at := getattr(filter, name)) is not None:
-            fields[name] = round(at.timestamp() * 1000)
-    return fields
+@lru_cache(maxsize=limits.MAX_OPERATIONS_ALIVE)
+def _plan_search(request: BulkRequest, queue: str, as_of_ms: int) -> tuple[bytes, list[Sequence[str]]]:
+    """Returns the matcher and the sources for bulk_collect.lua. They must be the same at every step."""
+    query = request.query_in(queue)
+    # The sets of a word depend on the declared fields, which can change between two steps.
+    conditions = [condition for condition in query.conditions if condition.name != WORD]
+    indexes = [names for condition in conditions if (names := index_names(condition))]
+    return pack_matcher(query, now_ms=as_of_ms, states=request.states), [request.states, *indexes]

@@ -19,9 +19,12 @@ _RECORD_FIELDS = {
 """The fields that a condition tests, where they differ from its name."""
 
 
-def pack_matcher(query: JobQuery, *, now_ms: int) -> bytes:
-    """Packs all conditions except `queue`. Times such as `created:2h` count back from `now_ms`."""
-    conditions = [Condition("state", query.states)]
+def pack_matcher(query: JobQuery, *, now_ms: int, states: tuple[str, ...] = ()) -> bytes:
+    """Packs all conditions except `queue`. Times such as `created:2h` count back from `now_ms`.
+
+    `states` replaces the states of the query.
+    """
+    conditions = [Condition("state", states or query.states)]
     conditions += [condition for condition in query.conditions if condition.name not in ("queue", "state")]
     fields = {"type", *(field for condition in conditions for field in _fields(condition))} - {"id", "state"}
     tests = [_translate(condition, now_ms) for condition in conditions]

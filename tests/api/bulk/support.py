@@ -24,8 +24,7 @@ class Clock:
 
 async def ask(client: Client, headers: Mapping[str, str], action: str, *, status: int = 202, **more: Any) -> Any:
     """Asks for an operation; the answer's JSON."""
-    wanted = more.pop("filter", {"queue": "default"})
-    answer = await client.post("/api/bulk", json={"action": action, "filter": wanted, **more}, headers=headers)
+    answer = await client.post("/api/bulk", json={"action": action, "q": "queue:default", **more}, headers=headers)
     assert answer.status_code == status, answer.text
     return answer.json()
 

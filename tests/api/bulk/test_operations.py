@@ -5,9 +5,10 @@ from typing import Any
 import pytest
 
 from leaseforge.bulk.actions import create_operation, get_operation
-from leaseforge.bulk.model import BulkAction, BulkFilter, BulkRequest
+from leaseforge.bulk.model import BulkAction, BulkRequest
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import get_job
+from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.transitions.operator import delete_job, retry_job
@@ -142,7 +143,7 @@ async def test_an_accounts_sixth_is_refused_and_everybodys_twenty_first(
     assert problem["type"] == "urn:leaseforge:problem:too-many-own-operations"
     assert all(one in problem["detail"] for one in own)
     for number in range(15):
-        filled = BulkRequest(BulkAction.RETRY, BulkFilter("default"), created_by=f"operator-{number}")
+        filled = BulkRequest(BulkAction.RETRY, parse_query("queue:default"), created_by=f"operator-{number}")
         await store.run(create_operation(f"{number:032x}", filled))
     problem = await ask(client, admin, "retry", status=409)
     assert problem["type"] == "urn:leaseforge:problem:too-many-operations"
@@ -152,23 +153,19 @@ async def test_an_accounts_sixth_is_refused_and_everybodys_twenty_first(
 @pytest.mark.parametrize(
     ("body", "fields"),
     [
-        ({}, ["action", "filter"]),
-        ({"action": "explode", "filter": {"queue": "default"}}, ["action"]),
-        ({"action": "retry", "filter": {}}, ["filter"]),
-        ({"action": "retry", "filter": {"colour": "red"}}, ["filter.colour"]),
-        ({"action": "retry", "filter": {"state": "asleep"}}, ["filter.state"]),
-        ({"action": "retry", "filter": {"state": "ready"}}, ["filter.state"]),
-        ({"action": "retry", "filter": {"ids": ["x"]}}, ["filter.ids[0]"]),
-        ({"action": "retry", "filter": {"queue": "a b"}}, ["filter.queue"]),
-        ({"action": "retry", "filter": {"states": []}}, ["filter.states"]),
-        ({"action": "retry", "filter": {"states": ["ready"]}}, ["filter.states"]),
-        ({"action": "retry", "filter": {"ids": ["x"] * 1001}}, ["filter.ids"]),
-        ({"action": "retry", "filter": {"created_since": "yesterday"}}, ["filter.created_since"]),
-        ({"action": "retry", "filter": {"created_since": "2026-01-01T00:00:00"}}, ["filter.created_since"]),
-        ({"action": "retry", "filter": {"queue": "default"}, "rate_per_second": 0}, ["rate_per_second"]),
-        ({"action": "retry", "filter": {"queue": "default"}, "rate_per_second": 10_001}, ["rate_per_second"]),
-        ({"action": "cancel", "filter": {"queue": "default"}, "stop_at_failure_rate": 0.1}, ["stop_at_failure_rate"]),
-        ({"action": "retry", "filter": {"queue": "default"}, "stop_at_failure_rate": 2}, ["stop_at_failure_rate"]),
+        ({}, ["action", "q"]),
+        ({"action": "explode", "q": "queue:default"}, ["action"]),
+        ({"action": "retry", "q": ""}, ["q"]),
+        ({"action": "retry", "q": " "}, ["q"]),
+        ({"action": "retry", "q": "state:asleep"}, ["q"]),
+        ({"action": "retry", "q": "state:ready"}, ["q"]),
+        ({"action": "retry", "q": "id:x"}, ["q"]),
+        ({"action": "retry", "q": 'queue:"a b"'}, ["q"]),
+        ({"action": "retry", "q": "created:yesterday"}, ["q"]),
+        ({"action": "retry", "q": "queue:default", "rate_per_second": 0}, ["rate_per_second"]),
+        ({"action": "retry", "q": "queue:default", "rate_per_second": 10_001}, ["rate_per_second"]),
+        ({"action": "cancel", "q": "queue:default", "stop_at_failure_rate": 0.1}, ["stop_at_failure_rate"]),
+        ({"action": "retry", "q": "queue:default", "stop_at_failure_rate": 2}, ["stop_at_failure_rate"]),
     ],
 )
 async def test_bad_requests_are_refused_by_field(
@@ -182,7 +179,7 @@ async def test_bad_requests_are_refused_by_field(
 
 
 async def test_an_unknown_queue_is_not_found(client: Client, operator: dict[str, str]) -> None:
-    problem = await ask(client, operator, "retry", filter={"queue": "nowhere"}, status=404)
+    problem = await ask(client, operator, "retry", q="queue:nowhere", status=404)
 
     assert problem["type"] == "urn:leaseforge:problem:queue-not-found"
 
@@ -213,14 +210,14 @@ async def test_who_may_write_nothing_may_ask_for_nothing(
 
 
 ASKED = [
-    ("retry", {"queue": "default"}, {"dlq:write"}),
-    ("delete", {"state": "dead"}, {"dlq:write"}),
-    ("requeue", {"state": "dead"}, {"dlq:write"}),
-    ("requeue", {"state": "completed"}, {"jobs:write"}),
-    ("requeue", {"queue": "default"}, {"jobs:write", "dlq:write"}),
-    ("cancel", {"queue": "default"}, {"jobs:write"}),
-    ("delete", {"queue": "default"}, {"jobs:write", "dlq:write"}),
-    ("promote", {"queue": "default"}, {"delayed:write"}),
+    ("retry", "queue:default", {"dlq:write"}),
+    ("delete", "state:dead", {"dlq:write"}),
+    ("requeue", "state:dead", {"dlq:write"}),
+    ("requeue", "state:completed", {"jobs:write"}),
+    ("requeue", "queue:default", {"jobs:write", "dlq:write"}),
+    ("cancel", "queue:default", {"jobs:write"}),
+    ("delete", "queue:default", {"jobs:write", "dlq:write"}),
+    ("promote", "queue:default", {"delayed:write"}),
 ]
 
 
@@ -230,42 +227,31 @@ async def test_an_action_needs_what_its_single_form_needs(
 ) -> None:
     await kill_job(store)
     every = {"jobs:write", "dlq:write", "delayed:write"}
-    made = await ask(client, operator, action, filter=wanted)
+    made = await ask(client, operator, action, q=wanted)
     with_it = await limited(client, admin, *sorted(needed))
 
-    await ask(client, with_it, action, filter=wanted)
+    await ask(client, with_it, action, q=wanted)
     await step(client, with_it, made, "abort")
     for one in sorted(needed):
         rest = sorted(every - {one})
         without = await limited(client, admin, *rest)
-        problem = await ask(client, without, action, filter=wanted, status=403)
+        problem = await ask(client, without, action, q=wanted, status=403)
         assert one in problem["detail"]
         await step(client, without, made, "run", status=403)
 
 
-async def test_what_a_filter_says_comes_back_as_it_was_asked(
-    client: Client, store: Store, operator: dict[str, str]
-) -> None:
+async def test_the_response_has_the_query(client: Client, store: Store, operator: dict[str, str]) -> None:
     await kill_job(store)
-    wanted = {
-        "queue": "default",
-        "state": "dead",
-        "type": "echo",
-        "states": ["dead", "completed"],
-        "tag": "red",
-        "error": "no answer",
-        "created_since": "2026-01-01T00:00:00.000Z",
-        "finished_until": "2036-01-01T00:00:00.000Z",
-    }
+    wanted = 'queue:default state:dead -type:echo order:7 error:"no answer" created:>=2026-01-01'
 
-    assert (await ask(client, operator, "retry", filter=wanted))["filter"] == wanted
+    assert (await ask(client, operator, "retry", q=wanted))["q"] == wanted
 
 
 async def test_a_selection_by_id_is_frozen_and_acted_on_once(
     client: Client, store: Store, operator: dict[str, str], runner: BulkRunner
 ) -> None:
     ids = await kill_many(store, 4)
-    made = await ask(client, operator, "delete", filter={"ids": ids[:3]})
+    made = await ask(client, operator, "delete", q=" ".join(f"id:{job_id}" for job_id in ids[:3]))
     await runner.turn()
     await store.run(retry_job(ids[0], action_id="by hand"))
 

@@ -54,7 +54,7 @@ class Operator:
 
     def __init__(self, server: ServerProcess) -> None:
         self.headers = server.login()
-        body = {"action": "retry", "filter": {"queue": "mail"}, "rate_per_second": RATE}
+        body = {"action": "retry", "q": "queue:mail", "rate_per_second": RATE}
         made = httpx.post(f"{server.url}/api/bulk", json=body, headers=self.headers, timeout=30)
         assert made.status_code == 202, made.text
         self.id = made.json()["id"]

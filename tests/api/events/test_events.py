@@ -14,8 +14,8 @@ import pytest
 from litestar import Litestar
 
 from leaseforge.bulk.actions import create_operation
-from leaseforge.bulk.model import BulkAction, BulkFilter, BulkRequest
-from leaseforge.jobs import JobState
+from leaseforge.bulk.model import BulkAction, BulkRequest
+from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.operator import delete_job, pause_queue, promote_job
@@ -137,7 +137,7 @@ async def test_a_stream_tells_everything_there_is_and_then_what_changes(
         assert listener.raw.startswith("retry: 3000\n")
 
         died = await kill_job(store, "mail")
-        order = BulkRequest(BulkAction.DELETE, BulkFilter(state=JobState.DEAD), created_by="ada")
+        order = BulkRequest(BulkAction.DELETE, parse_query("state:dead"), created_by="ada")
         operation = await store.run(create_operation("0" * 32, order))
         await store.run(pause_queue("mail"))
 

@@ -55,6 +55,18 @@ def test_a_purge_counts_first_and_keeps_to_its_queue(run: Run, api_store: SyncSt
     assert run("dlq", "purge", "--queue", "nowhere", "--yes").code == ExitCode.NOT_FOUND
 
 
+def test_jobs_of_a_query_are_changed_only_after_their_count_is_confirmed(run: Run, api_store: SyncStore) -> None:
+    ids = [kill(api_store, "cli.bulk", message=message) for message in ("no answer", "declined")]
+    command = ("jobs", "bulk", "retry", 'queue:cli.bulk error:"no answer"')
+
+    unconfirmed = run(*command)
+    assert (unconfirmed.code, "Retry 1 job?" in unconfirmed.err) == (ExitCode.USAGE, True)
+    assert api_store.run(list_operations(limit=1)).items[0].state == "aborted"
+
+    assert run(*command, "--yes").out.endswith("changed 1 of 1 job\n")
+    assert [state(api_store, id_) for id_ in ids] == ["ready", "dead"]
+
+
 def largest_group(run: Run, queue: str) -> str:
     return str(run("dlq", "groups", "--queue", queue, "--json").json()["items"][0]["key"])
 

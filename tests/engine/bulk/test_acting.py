@@ -179,7 +179,7 @@ def test_another_process_goes_on_where_one_ended_and_the_old_one_is_refused(line
 def test_of_two_operations_on_the_same_jobs_each_job_is_acted_on_by_one(line: LiveQueue, runner: Runner) -> None:
     ids = bring(line, JobState.DEAD, 60)
     first = runner.collect(runner.create("retry", queue=line.name))
-    second = runner.collect(runner.create("requeue", queue=line.name, ids=tuple(ids[20:])))
+    second = runner.collect(runner.create("requeue", queue=line.name, id=tuple(ids[20:])))
     runner.start(first), runner.start(second)
 
     for _ in range(6):

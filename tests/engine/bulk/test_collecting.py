@@ -144,7 +144,7 @@ def test_groups_of_several_queues_are_one_operation(line: LiveQueue, other: Live
 
 def test_orders_about_other_groups_do_not_meet() -> None:
     def of(*groups: BulkGroup, **more: Any) -> BulkRequest:
-        return order("retry", {"groups": groups or None, **more})
+        return order("retry", {"groups": groups, **more})
 
     one, two, there = BulkGroup("mail", "a"), BulkGroup("mail", "b"), BulkGroup("shop", "a")
 
@@ -155,6 +155,32 @@ def test_orders_about_other_groups_do_not_meet() -> None:
     assert not of(one).may_overlap(of(there))
     assert not of(one).may_overlap(of(queue="shop"))
     assert not of(one, there).may_overlap(of(group="b"))
+
+
+def test_tags_are_read_from_the_index_and_a_job_with_both_counts_once(line: LiveQueue, runner: Runner) -> None:
+    ids = [*line.add_many(70, tags=("red", "blue")), line.add(tags=("blue",))]
+    line.add_many(200)
+    made = runner.create("cancel", q="tag:red tag:blue")
+    runner.step(made)
+    line.add_many(300, tags=("blue",))  # now the states are the smaller source
+    line.add_many(300, tags=("red", "blue"))
+
+    ready = Runner(line, "two").collect(made)
+
+    assert sorted(runner.chosen(made)) == sorted(ids)
+    assert ready.counts.searched == 141
+
+
+def test_excluded_jobs_are_not_collected(line: LiveQueue, other: LiveQueue, runner: Runner) -> None:
+    bring(line, JobState.COMPLETED, tags=("order:7",))  # cannot be cancelled
+    wanted = line.add(tags=("order:7",))
+    line.add("mail", tags=("order:7",))
+    line.add_many(5)
+    other.add(tags=("order:7",))
+
+    for word in ("order:7", "tag:order:7"):
+        ready = runner.collect(runner.create("cancel", q=f"{word} -type:mail -queue:other"))
+        assert [job.id for job in ready.sample] == [wanted]
 
 
 def test_filters_hold_together(line: LiveQueue, runner: Runner) -> None:
@@ -180,16 +206,16 @@ def test_filters_hold_together(line: LiveQueue, runner: Runner) -> None:
     line.kill(other, job_type="other")
     assert found(operation="a" * 32) == [other]
     assert found(operation="a" * 31) == []
-    assert found(ids=(other, wanted[0], "00000000-0000-4000-8000-000000000000")) == sorted([other, wanted[0]])
-    assert found(ids=(other,), type="work") == []
+    assert found(id=(other, wanted[0], "00000000-0000-4000-8000-000000000000")) == sorted([other, wanted[0]])
+    assert found(id=(other,), type="work") == []
     assert found(error="no such words") == []
     died_at = datetime_or_none(line.field(other, "finished_at"))
     assert died_at is not None
     line.raw.hset(line.record_key(other), "finished_at", line.now_ms() - 3_600_000)
-    assert found(finished_until=died_at - timedelta(minutes=30)) == [other]
-    assert other not in found(finished_since=died_at - timedelta(minutes=30))
-    assert len(found(created_until=died_at + timedelta(minutes=1))) == 5
-    assert found(created_since=died_at + timedelta(minutes=1)) == []
+    assert found(finished="<-30m") == [other]
+    assert other not in found(finished="30m")
+    assert len(found(created=f"<{(died_at + timedelta(minutes=1)).isoformat()}")) == 5
+    assert found(created=f">={(died_at + timedelta(minutes=1)).isoformat()}") == []
 
 
 def test_words_of_the_error_are_looked_for_as_a_search_does(line: LiveQueue, runner: Runner) -> None:
@@ -205,7 +231,7 @@ def test_words_of_the_error_are_looked_for_as_a_search_does(line: LiveQueue, run
     assert found("pay.EXAMPLE is") == [long]
     assert found("valueerror: BAD") == [short]
     assert found("%a") == []
-    assert found("bad address", ids=(long, short)) == [short]
+    assert found("bad address", id=(long, short)) == [short]
 
 
 def test_some_states_leave_the_others_alone(line: LiveQueue, runner: Runner) -> None:
@@ -213,7 +239,7 @@ def test_some_states_leave_the_others_alone(line: LiveQueue, runner: Runner) -> 
     bring(line, JobState.READY)
     bring(line, JobState.RUNNING)
 
-    made = runner.create("cancel", queue=line.name, states=(JobState.SCHEDULED, JobState.RETRYING))
+    made = runner.create("cancel", queue=line.name, state=(JobState.SCHEDULED, JobState.RETRYING))
     runner.collect(made)
 
     assert sorted(runner.chosen(made)) == sorted(waiting)
@@ -226,12 +252,12 @@ def test_named_jobs_are_each_written_down_once_and_only_as_they_are_now(line: Li
     line.run(delete_job(gone))
     line.run(retry_job(moved, action_id="by hand"))
 
-    made = runner.create("retry", ids=(*dead, *dead))
+    made = runner.create("retry", id=(*dead, *dead))
     assert runner.step(made) == "ok"
     ready = runner.collect(made)
 
     assert sorted(runner.chosen(made)) == sorted(dead[2:])
-    assert (ready.counts.total, ready.counts.searched) == (148, 150)
+    assert (ready.counts.total, ready.counts.searched) == (148, 148)
 
 
 def test_jobs_of_all_queues_are_found(line: LiveQueue, runner: Runner) -> None:

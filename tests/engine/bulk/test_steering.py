@@ -1,6 +1,5 @@
 """What operators may do with a bulk operation in each state, and what they may ask for."""
 
-from datetime import UTC, datetime
 from typing import Any
 from uuid import uuid4
 
@@ -17,7 +16,7 @@ from leaseforge.bulk.actions import (
     run_operation,
 )
 from leaseforge.bulk.calls import save_progress_call
-from leaseforge.bulk.model import BulkGroup, BulkOperation, BulkPace, BulkState
+from leaseforge.bulk.model import BulkOperation, BulkPace, BulkState
 from leaseforge.errors import (
     BadInput,
     BulkNotFound,
@@ -26,7 +25,7 @@ from leaseforge.errors import (
     TooManyOperations,
     TooManyOwnOperations,
 )
-from leaseforge.jobs import JobState, ResultCode
+from leaseforge.jobs import ResultCode
 from leaseforge.store.keys import system_key
 from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue
@@ -189,37 +188,17 @@ def test_it_is_kept_for_a_week_after_its_last_change(line: LiveQueue, runner: Ru
         assert 0 < line.raw.pttl(key) <= limits.KEEP_OPERATION_MS
 
 
-AT = datetime(2026, 1, 1, tzinfo=UTC)
-
-
 @pytest.mark.parametrize(
     ("field", "action", "wanted", "more"),
     [
-        ("filter", "retry", {}, {}),
-        ("filter.queue", "retry", {"queue": "no/name"}, {}),
-        ("filter.queue", "retry", {"queue": "sys"}, {}),
-        ("filter.state", "retry", {"state": JobState.READY}, {}),
-        ("filter.state", "delete", {"state": JobState.RUNNING}, {}),
-        ("filter.group", "promote", {"group": "x"}, {}),
-        ("filter.state", "delete", {"group": "x", "state": JobState.READY}, {}),
-        ("filter.group", "retry", {"group": ""}, {}),
-        ("filter.groups", "retry", {"groups": ()}, {}),
-        ("filter.groups", "retry", {"groups": (BulkGroup("line", "x"),) * 101}, {}),
-        ("filter.groups[0].queue", "retry", {"groups": (BulkGroup("no/name", "x"),)}, {}),
-        ("filter.groups[0].group", "retry", {"groups": (BulkGroup("line", ""),)}, {}),
-        ("filter.groups", "retry", {"groups": (BulkGroup("line", "x"),), "queue": "other"}, {}),
-        ("filter.groups", "promote", {"groups": (BulkGroup("line", "x"),)}, {}),
-        ("filter.operation", "retry", {"operation": "x" * 65}, {}),
-        ("filter.type", "retry", {"type": "x" * 129}, {}),
-        ("filter.tag", "retry", {"tag": "x" * 65}, {}),
-        ("filter.error", "retry", {"error": "x" * 257}, {}),
-        ("filter.states", "retry", {"states": ()}, {}),
-        ("filter.states", "retry", {"states": (JobState.READY, JobState.RUNNING)}, {}),
-        ("filter.ids", "retry", {"ids": ()}, {}),
-        ("filter.ids", "retry", {"ids": (str(uuid4()),) * 1001}, {}),
-        ("filter.ids[1]", "retry", {"ids": (str(uuid4()), "x")}, {}),
-        ("filter.created_since", "retry", {"created_since": datetime(2026, 1, 1)}, {}),  # no zone: that is the point
-        ("filter.finished_until", "retry", {"finished_since": AT, "finished_until": AT}, {}),
+        ("q", "retry", {}, {}),
+        ("q", "retry", {"q": "state:ready state:running"}, {}),
+        ("q", "retry", {"q": "-state:failed"}, {}),
+        ("q", "delete", {"q": "state:running"}, {}),
+        ("q", "promote", {"q": "group:x"}, {}),
+        ("q", "delete", {"q": "group:x state:ready"}, {}),
+        ("group", "retry", {"group": [str(number) for number in range(101)]}, {}),
+        ("id", "retry", {"id": [str(uuid4()) for _ in range(1001)]}, {}),
         ("rate_per_second", "retry", {"queue": "line"}, {"rate_per_second": 0}),
         ("rate_per_second", "retry", {"queue": "line"}, {"rate_per_second": 10_001}),
         ("stop_at_failure_rate", "retry", {"queue": "line"}, {"stop_at_failure_rate": 1.5}),

@@ -94,7 +94,7 @@ async def bulk_operations(door: AnyStore, line: LiveQueue) -> None:
     for claimed in line.claim(4):
         line.settle(claimed, Outcome.FAIL, error_kind="Broken", permanent="told_so")
     term = await door.run(elect_leader(LEADER_ROLE, holder="one", ttl_ms=60_000))
-    filters: list[dict[str, Any]] = [{"ids": tuple(ids[:2])}, {"queue": line.name}]
+    filters: list[dict[str, Any]] = [{"id": tuple(ids[:2])}, {"queue": line.name}]
     for number, wanted in enumerate(filters):
         asked = order("retry", wanted, stop_at_failure_rate=0.5)
         made = await door.run(create_operation(f"{number:032x}", asked))
@@ -188,7 +188,6 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     bulk_operations: {
         "bulk_create",
         "bulk_collect",
-        "bulk_pick",
         "bulk_save_progress",
         "bulk_change_state",
         "bulk_act",

@@ -8,11 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from leaseforge.app import App
+    from leaseforge.bulk.model import BulkOperation
     from leaseforge.client import AsyncClient, Client
     from leaseforge.context import Context
     from leaseforge.errors import (
         AttemptEnded,
         BadInput,
+        BulkNotFound,
+        BulkNotPossible,
         FieldProblem,
         IdempotencyConflict,
         JobFailed,
@@ -50,6 +53,9 @@ __all__ = [
     "AsyncClient",
     "AttemptEnded",
     "BadInput",
+    "BulkNotFound",
+    "BulkNotPossible",
+    "BulkOperation",
     "Client",
     "Context",
     "FieldProblem",
@@ -90,6 +96,9 @@ _MODULES = {
     "AsyncClient": "leaseforge.client",
     "AttemptEnded": "leaseforge.errors",
     "BadInput": "leaseforge.errors",
+    "BulkNotFound": "leaseforge.errors",
+    "BulkNotPossible": "leaseforge.errors",
+    "BulkOperation": "leaseforge.bulk.model",
     "Client": "leaseforge.client",
     "Context": "leaseforge.context",
     "FieldProblem": "leaseforge.errors",

@@ -5,7 +5,8 @@
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Self, TypeVar, Unpack, overload
 
-from leaseforge.client import plans, results
+from leaseforge.bulk.model import BulkAction, BulkOperation
+from leaseforge.client import bulk, plans, results
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import ENDED, DeadGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
@@ -155,6 +156,53 @@ class AsyncClient:
     async def delete(self, job: JobRef[Any] | str, /) -> bool:
         """Deletes a job with its result and log. Returns False if it is running."""
         return await self.run(plans.delete(job))
+
+    # Bulk operations
+
+    async def prepare_bulk(
+        self,
+        action: BulkAction | str,
+        query: str,
+        /,
+        *,
+        rate_per_second: int = 1000,
+        stop_at_failure_rate: float | None = None,
+        reason: str = "",
+        timeout: Seconds | None = 60,
+    ) -> BulkOperation:
+        """Counts the jobs that match a query now, for an action such as "retry". No job changes before `run_bulk`.
+
+        Needs a running `leaseforge server`. After `timeout`, discards the operation and raises TimeoutError.
+        """
+        plan = bulk.prepare(
+            action,
+            query,
+            rate=rate_per_second,
+            stop_at_failure_rate=stop_at_failure_rate,
+            reason=reason,
+            timeout=timeout,
+        )
+        return await self.run(plan)
+
+    async def run_bulk(self, operation: BulkOperation | str, /) -> BulkOperation:
+        """Starts or continues an operation and returns at once. Raises BulkNotPossible if it has ended."""
+        return await self.run(bulk.run(operation))
+
+    async def wait_bulk(self, operation: BulkOperation | str, /, *, timeout: Seconds | None = None) -> BulkOperation:
+        """Returns an operation when it no longer runs: check its `state`. A TimeoutError does not stop it."""
+        return await self.run(bulk.wait(operation, timeout))
+
+    async def pause_bulk(self, operation: BulkOperation | str, /) -> BulkOperation:
+        """Pauses a running operation until `run_bulk`. Raises BulkNotPossible."""
+        return await self.run(bulk.pause(operation))
+
+    async def abort_bulk(self, operation: BulkOperation | str, /) -> BulkOperation:
+        """Ends an operation. Jobs that it has changed stay changed. Raises BulkNotPossible."""
+        return await self.run(bulk.abort(operation))
+
+    async def bulk_operation(self, operation: BulkOperation | str, /) -> BulkOperation:
+        """Returns an operation of the last 7 days with its current state and counts. Raises BulkNotFound."""
+        return await self.run(bulk.read(operation))
 
     # Queues
 

@@ -1,0 +1,69 @@
+"""The Python clients prepare and control operations, and the server's runner does the work."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from leaseforge import BadInput, BulkNotFound, BulkNotPossible
+from leaseforge.bulk.actions import count_open_operations
+from leaseforge.store.async_store import connect
+from leaseforge_api.background.bulk_runner import BulkRunner
+from leaseforge_auth.audit.chain import Chain
+from leaseforge_auth.audit.trail import AuditTrail
+from tests.api.conftest import SECRET
+from tests.support.live_queue import LiveQueue
+
+
+async def with_runner(runner: BulkRunner, call: Any) -> Any:
+    waiting = asyncio.create_task(call)
+    while not waiting.done():
+        await runner.turn()
+    return waiting.result()
+
+
+async def test_an_operation_changes_the_counted_jobs_only_after_it_is_run(client: Any, line: LiveQueue) -> None:
+    ids = [line.add(tags=(f"customer:{name}",)) for name in ("acme", "acme", "other")]
+    store = connect(line.url)
+    runner = BulkRunner(store, AuditTrail(store, Chain([SECRET]), keep=1000))
+    try:
+        ready = await with_runner(runner, client.prepare_bulk("cancel", "customer:acme", reason="left"))
+        assert (ready.state, ready.counts.total) == ("ready", 2)
+        assert [line.field(job_id, "state") for job_id in ids] == ["ready"] * 3
+
+        await client.run_bulk(ready)
+        assert (await client.pause_bulk(ready.id)).state == "paused"
+        await client.run_bulk(ready)
+        done = await with_runner(runner, client.wait_bulk(ready, timeout=30))
+    finally:
+        await store.aclose()
+
+    assert (done.state, done.counts.done, done.run_reason) == ("done", 2, "left")
+    assert [line.field(job_id, "state") for job_id in ids] == ["cancelled", "cancelled", "ready"]
+    with pytest.raises(BulkNotPossible, match="cannot abort"):
+        await client.abort_bulk(done)
+    with pytest.raises(BulkNotFound):
+        await client.bulk_operation("unknown")
+
+
+async def test_without_a_server_the_error_says_so_and_no_operation_stays_open(client: Any, line: LiveQueue) -> None:
+    with pytest.raises(TimeoutError, match="leaseforge server"):
+        await client.prepare_bulk("cancel", "type:work", timeout=0)
+
+    assert line.run(count_open_operations()).unfinished == 0
+
+
+async def test_bad_arguments_create_no_operation(client: Any, line: LiveQueue) -> None:
+    cases: list[tuple[str, Any, dict[str, Any]]] = [
+        ("explode", "type:work", {}),
+        ("delete", " ", {}),
+        ("delete", None, {}),
+        ("delete", "type:work", {"timeout": -1}),
+        ("delete", "type:work", {"rate_per_second": 2.5}),
+        ("delete", "type:work", {"reason": "x" * 10_000}),
+    ]
+    for action, query, options in cases:
+        with pytest.raises(BadInput):
+            await client.prepare_bulk(action, query, **options)
+
+    assert line.raw.keys("*bulk*") == []

@@ -172,6 +172,17 @@ def test_a_script_that_counts_without_the_key_counts_is_refused(tmp_path: Path) 
         ScriptLibrary(tmp_path, base=ENGINE).load("tally")
 
 
+def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None:
+    calls = {"inner": "1", "passed": "inner()", "leaf": "2", "unused": "leaf()", "main": "pcall(passed, 'unused')"}
+    (tmp_path / "main.lua").write_text(
+        "".join(f"local function {name}(K, A)\n  return {code}\nend\n" for name, code in calls.items())
+    )
+
+    script = ScriptLibrary(tmp_path, base=ENGINE).load("main")
+
+    assert functions(script.text).keys() & calls.keys() == {"inner", "passed", "main"}
+
+
 def test_a_key_has_one_type_whichever_header_names_it() -> None:
     kinds: dict[str, set[str]] = {}
     for name in ENGINE.names():

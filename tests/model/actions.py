@@ -40,6 +40,7 @@ class Order:
     idem: str | None = None
     max_attempts: int | None = None
     created_by: str | None = None
+    tags: tuple[str, ...] = ()
 
 
 Whose = Literal["own", "zombie", "any"]
@@ -220,6 +221,7 @@ _ORDER = st.builds(
     idem=st.sampled_from([None, None, None, None, "i1", "i2"]),
     max_attempts=st.sampled_from([None, 0, 1, 2]),
     created_by=st.sampled_from([None, None, "ada"]),
+    tags=st.sampled_from([(), ("vip",), ("vip", "order:1"), ('a "b", c',)]),
 )
 _ENDING = st.builds(
     Ending,

@@ -4,6 +4,7 @@ It knows nothing of scripts, keys or their order of writes. Times are logical ms
 runs a little after its step began, which is what `_later_than` is about.
 """
 
+import json
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
@@ -94,6 +95,7 @@ class AttemptModel(QueueState):
             content_type=None if job.content_type == "application/json" else job.content_type,
             options=job.options.encode() or None,
             created_by=job.created_by,
+            tags=json.dumps(job.tags, separators=(",", ":")) if job.tags else None,
         )
         self.jobs[job.id] = stored
         if due > now:

@@ -98,6 +98,7 @@ class ComparisonBase:
             idempotency_key=order.idem,
             max_attempts=order.max_attempts,
             created_by=order.created_by,
+            tags=order.tags,
         )
         job = replace(job, queue=queue)
         self._requests[job.id] = order, job

@@ -39,6 +39,7 @@ from leaseforge.search.fields import list_search_fields, publish_search_fields
 from leaseforge.search.find import matches_call
 from leaseforge.search.matcher import pack_matcher
 from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.search.reindex import prune_index, reindex_call
 from leaseforge.search.scanner import SetScanner
 from leaseforge.statistics.history import (
     SERIES,
@@ -205,6 +206,8 @@ def journal_samples(queue: str, job_id: str) -> dict[str, Call[Any]]:
         "read_changes": _first(read_changes(queue, "1-1")),
         "read_records": _first(read_records(queue, [job_id])),
         "trim_changes": _first(trim_changes(queue, "1-1")),
+        "reindex_jobs": reindex_call(queue, JobState.READY),
+        "prune_index": _first(prune_index(queue, "tag:vip")),
         "list_unfinished": _first(list_unfinished_ids(queue)),
         "restore_jobs": _first(restore_jobs(queue, [lost], [1])),
         "set_journal": _first(disable_journal()),

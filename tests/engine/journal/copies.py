@@ -7,6 +7,7 @@ from leaseforge.journal.postgres import connect
 from leaseforge.journal.reconcile import compare_queue, sync_setting
 from leaseforge.journal.tables import Coverage
 from leaseforge.store.async_store import Store
+from tests.support.index_audit import audit_index
 from tests.support.live_queue import LiveQueue
 
 
@@ -28,6 +29,7 @@ def audit_restored(line: LiveQueue) -> None:
     gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed"))
     line.foreign = sum(len(jobs) for jobs in seen.sets.values()) + gone - seen.counts.get("enqueued", 0)
     line.audit()
+    audit_index(line.raw, line.name)
 
 
 class Backup:

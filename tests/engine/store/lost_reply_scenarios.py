@@ -12,6 +12,7 @@ from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.queries.queues import get_queue
 from leaseforge.search.fields import publish_search_fields
+from leaseforge.search.reindex import reindex_queue
 from leaseforge.statistics.history import BucketSize, get_throughput, roll_up_all
 from leaseforge.store.leader import elect_leader
 from leaseforge.transitions.follow_ups import forward_follow_ups
@@ -23,6 +24,7 @@ from leaseforge.workers.payload_schemas import payload_schema_call, publish_payl
 from leaseforge.workers.registration import command_worker, register_worker
 from tests.engine.store.any_store import AnyStore
 from tests.support.bulk_steps import order
+from tests.support.index_audit import audit_index
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
 
@@ -124,6 +126,15 @@ async def promote_job(door: AnyStore, line: LiveQueue) -> None:
     assert line.ready() == [job_id]
 
 
+async def reindex(door: AnyStore, line: LiveQueue) -> None:
+    line.add(tags=["vip"])
+    line.raw.zadd(line.key("index:tag:vip"), {"gone": 1})
+
+    assert (await door.run(reindex_queue(line.name))).jobs == 1
+
+    audit_index(line.raw, line.name)
+
+
 async def explain(door: AnyStore, line: LiveQueue) -> None:
     line.add()
     lost = line.claim_one()
@@ -179,6 +190,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     forward: {"register_queue", "enqueue", "remove_forwarded"},
     add_up: {"elect_leader", "roll_up", "add_statistics"},
     command: {"command_worker"},
+    reindex: {"reindex_jobs", "prune_index"},
     promote_job: {"promote_job"},
     explain: {"explain_loss"},
     purge_dead: {"purge_dead"},

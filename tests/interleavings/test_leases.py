@@ -16,6 +16,7 @@ ENDS = {
     "complete": "completed",
     "fail": "retrying",
     "crash": "retrying",
+    "snooze": "retrying",
     "release": "ready",
     "cancelled": "cancelled",
 }

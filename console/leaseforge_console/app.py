@@ -86,6 +86,8 @@ _PAGES = [
     job_actions.cancel_live_job,
     job_actions.confirm_delete,
     job_actions.delete_job,
+    job_actions.confirm_restore,
+    job_actions.restore_job,
     job_edit.edit_payload,
     job_edit.show_changes,
     job_edit.retry_edited,

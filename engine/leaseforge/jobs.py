@@ -309,6 +309,16 @@ class Lease:
 
 
 @dataclass(frozen=True, slots=True)
+class Deletion:
+    """When a job was deleted, by which user and operation. Restoring it returns it to `previous_state`."""
+
+    at: datetime
+    by: str | None
+    operation: str | None
+    previous_state: str
+
+
+@dataclass(frozen=True, slots=True)
 class Job:
     """A stored job.
 
@@ -358,6 +368,7 @@ class Job:
     follow_ups: int = 0
     """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None
+    deletion: Deletion | None = None
     cancel_requested: bool = False
     progress: "Progress | None" = None
     group: str | None = None

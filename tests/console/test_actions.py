@@ -198,6 +198,7 @@ ACTIONS = [
     "/console/jobs/{job}/retry",
     "/console/jobs/{job}/promote",
     "/console/jobs/{job}/requeue",
+    "/console/jobs/{job}/restore",
     "/console/jobs/{job}/cancel",
     "/console/jobs/{job}/delete",
 ]

@@ -75,13 +75,15 @@ class AttemptModel(QueueState):
 
     def _enqueue_one(self, job: NewJob) -> tuple[str, str]:
         scope = sha256(f"{job.created_by or ''}\0{job.idempotency_key}".encode()).hexdigest()
-        if job.id in self.jobs:
+        if job.id in self.jobs and self.jobs[job.id].state != "deleted":
             return "duplicate", job.id
         if job.idempotency_key is not None and scope in self.idem:
             body, first, _ = self.idem[scope]
             return ("duplicate" if body == body_hash(job) else "refused"), first
         if job.unique_key is not None and (holder := self._holder(job.id, job.unique_key)):
             return "duplicate", holder
+        if job.id in self.jobs:
+            self._forget(job.id)
         now = self.now
         due = now + job.delay_ms if job.at is None else round(job.at.timestamp() * 1000) - self.clock.base_ms
         stored = JobPicture(

@@ -99,7 +99,7 @@ local function move_end(key)
   return true
 end
 
-local TIMED = { running = 1, scheduled = 1, retrying = 1, completed = 1, cancelled = 1, dead = 1 }
+local TIMED = { running = 1, scheduled = 1, retrying = 1, completed = 1, cancelled = 1, dead = 1, deleted = 1 }
 local buckets, entries = {}, {}
 for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
   local queue, name = string.match(key, '^lf:{(.-)}:(.*)$')
@@ -112,7 +112,7 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
     elseif string.find(name, '^index:') then
       move_scores(key)
     elseif string.find(name, '^job:[^:]*$') then
-      move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at' })
+      move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at', 'deleted_at', 'due' })
     elseif string.find(name, ':history$') then
       move_entries(key, 's', 'e')
     elseif string.find(name, ':log$') then

@@ -11,6 +11,7 @@ from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import get_queue
 from leaseforge.store.keys import queue_key
 from leaseforge.transitions.operator import (
+    DeleteOptions,
     cancel_job,
     configure_queue,
     delete_job,
@@ -18,6 +19,7 @@ from leaseforge.transitions.operator import (
     promote_job,
     purge_queue,
     requeue_job,
+    restore_job,
     resume_queue,
     retry_job,
 )
@@ -183,6 +185,12 @@ class Comparison(WorkerComparison):
                 case "delete":
                     plan = delete_job(job_id)
                     expected = model.delete(job_id)
+                case "erase":
+                    plan = delete_job(job_id, options=DeleteOptions(erase=True))
+                    expected = model.delete(job_id, erase=True)
+                case "restore":
+                    plan = restore_job(job_id, action_id=operation)
+                    expected = model.restore(job_id, operation)
             # A conflict says what stands in the way; any other answer of a plan is one word.
             assert self._told(plan) == (expected if expected[0] == "conflict" else (expected[0], ""))
             self._compare()

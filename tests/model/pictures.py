@@ -15,10 +15,10 @@ from tests.model.clockwork import GRID_MS, Entry
 from tests.support.audit import PARTS, Snapshot
 
 STATES = tuple(str(state) for state in JobState)
-ENDED = frozenset({"completed", "cancelled", "dead"})
+ENDED = frozenset({"completed", "cancelled", "dead", "deleted"})
 COARSE = (300, 3600)
 
-_TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at"})
+_TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due"})
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
     | {"unique_ttl", "size"}
@@ -40,6 +40,10 @@ class JobPicture:
     scheduled_at: int | None = None
     started_at: int | None = None
     finished_at: int | None = None
+    deleted_at: int | None = None
+    deleted_by: str | None = None
+    was: str | None = None
+    due: int | None = None
     attempts: int = 0
     attempts_base: int = 0
     failures: int = 0

@@ -88,6 +88,10 @@ class QueueModel(AttemptModel):
                 self._forget(job_id)
                 self._count("trimmed")
                 left -= 1
+        deleted = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == "deleted")
+        for _, job_id in [pair for pair in deleted if self._later_than(pair[0] + 86_400_000)][:left]:
+            self._forget(job_id)
+            left -= 1
         return limit - left, left == 0
 
     def sweep(self, limit: int, max_recoveries: int, base_ms: int, cap_ms: int, bounds: Sequence[int]) -> Sweep:
@@ -154,7 +158,7 @@ class QueueModel(AttemptModel):
     def cancel(self, job_id: str, operation: str) -> tuple[str, str]:
         """ok, already_done, not_found or conflict, and the state."""
         job = self.jobs.get(job_id)
-        if job is None:
+        if job is None or job.state == "deleted":
             return "not_found", ""
         if job.last_op == operation:
             return "already_done", job.state
@@ -171,7 +175,7 @@ class QueueModel(AttemptModel):
     def promote_job(self, job_id: str, operation: str) -> tuple[str, str]:
         """ok, already_done, not_found or conflict, and the state."""
         job = self.jobs.get(job_id)
-        if job is None:
+        if job is None or job.state == "deleted":
             return "not_found", ""
         if job.last_op == operation:
             return "already_done", job.state
@@ -190,7 +194,7 @@ class QueueModel(AttemptModel):
     ) -> tuple[str, str]:
         """Retry and requeue. On a conflict the state, or the id of the live job that holds the unique key."""
         job = self.jobs.get(job_id)
-        if job is None:
+        if job is None or job.state == "deleted":
             return "not_found", ""
         if job.last_op == operation:
             return "already_done", job.state
@@ -216,16 +220,47 @@ class QueueModel(AttemptModel):
         self._wake()
         return "ok", "ready"
 
-    def delete(self, job_id: str) -> tuple[str, str]:
+    def delete(self, job_id: str, *, erase: bool = False) -> tuple[str, str]:
         """ok, not_found or conflict, and the state."""
         job = self.jobs.get(job_id)
-        if job is None:
+        if job is None or (job.state == "deleted" and not erase):
             return "not_found", ""
         if job.state == "running":
             return "conflict", "running"
+        if job.state != "deleted":
+            self._discard(job_id)
+            self._count("deleted")
+        if erase:
+            self._forget(job_id)
+        return "ok", job.state
+
+    def _discard(self, job_id: str) -> None:
+        job = self.jobs[job_id]
         self._free_unique(job_id, job)
-        self._forget(job_id)
-        self._count("deleted")
+        job.due = self.places[job_id] if job.state in ("scheduled", "retrying") else None
+        job.was, job.state, job.deleted_by, job.last_op = job.state, "deleted", "", ""
+        job.deleted_at = self.places[job_id] = self.now
+        job.rev += 1
+
+    def restore(self, job_id: str, operation: str) -> tuple[str, str]:
+        """ok, already_done, not_found or conflict, and the state or the job that holds the unique key."""
+        job = self.jobs.get(job_id)
+        if job is None:
+            return "not_found", ""
+        if job.was is None:
+            return "already_done" if job.last_op == operation else "conflict", job.state
+        if job.unique_key is not None and job.was not in ENDED:
+            if holder := self._holder(job_id, job.unique_key):
+                return "conflict", holder
+            self._take_unique(job_id, job)
+        del self.places[job_id]
+        if (place := job.finished_at if job.due is None else job.due) is not None:
+            self.places[job_id] = place
+        job.state, job.last_op = job.was, operation
+        job.was = job.due = job.deleted_at = job.deleted_by = None
+        job.rev += 1
+        self._count("restored")
+        self._wake()
         return "ok", job.state
 
     def purge(self, sequence: int, as_of: int) -> int:
@@ -233,7 +268,6 @@ class QueueModel(AttemptModel):
         doomed = [job_id for job_id in self.ready() if self.jobs[job_id].seq <= sequence]
         doomed = [job_id for job_id in doomed if (self.jobs[job_id].ready_at or 0) <= as_of]
         for job_id in doomed:
-            self._free_unique(job_id, self.jobs[job_id])
-            self._forget(job_id)
+            self._discard(job_id)
             self._count("purged")
         return len(doomed)

@@ -92,7 +92,7 @@ class QueueState:
                 sets["ready"][f"{job.seq:016d}{job_id}"] = -job.priority
             else:
                 sets[job.state][job_id] = self.places[job_id]
-            if job.fp is not None:
+            if job.fp is not None and job.state == "dead":
                 groups.setdefault(job.fp, (self.titles[job.fp], {}))[1][job_id] = self.places[job_id]
         return QueuePicture(
             jobs=self.jobs,

@@ -8,7 +8,16 @@ from typing import Any
 from leaseforge.errors import InvalidTransition, JobNotFound
 from leaseforge.transitions.claim import Claim
 from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, delete_job, pause_queue, promote_job, requeue_job, retry_job
+from leaseforge.transitions.operator import (
+    DeleteOptions,
+    cancel_job,
+    delete_job,
+    pause_queue,
+    promote_job,
+    requeue_job,
+    restore_job,
+    retry_job,
+)
 from leaseforge.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.validation import new_job
 from tests.model.script_calls import script_call
@@ -114,6 +123,10 @@ class RowCase:
     def _cancelled(self) -> None:
         self._settle(self._claimed(), Outcome.CANCELLED)
 
+    def _deleted(self) -> None:
+        _BRING[self._row.target if self._row.event is Event.RESTORE else State.READY](self)
+        self._line.run(delete_job(self.job_id))
+
     def _add(self, delay_ms: int = 0) -> None:
         self._line.add(id=self.job_id, delay_ms=delay_ms)
         self._line.add(delay_ms=delay_ms)
@@ -185,14 +198,14 @@ class RowCase:
                 recovered, *_ = line.run(script_call("recover", line.name, 200, MAX_RECOVERIES, LATER_MS, LATER_MS, 0))
                 return str(recovered)
             case Event.TRIM:
-                line.age(self._row.source, [self.job_id], 120_000)
+                line.age(self._row.source, [self.job_id], 90_000_000 if self._row.source is State.DELETED else 120_000)
                 removed, _ = line.run(script_call("trim", line.name, 200, 10_000, 60_000, 100, 60_000, 100))
                 return str(removed)
             case Event.PURGE:
-                shown = line.run(script_call("purge", line.name, 1, line.now_ms(), "-inf", 0))
+                shown = line.run(script_call("purge", line.name, 1, line.now_ms(), "-inf", 0, "", "", 0))
                 return str(shown[0])
             case Event.PURGE_DEAD:
-                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200))[0])
+                return str(line.run(script_call("purge_dead", line.name, line.now_ms() + 1, 200, "", "", 0))[0])
         return self._fire_operation(event)
 
     def _fire_settlement(self, outcome: Outcome) -> str:
@@ -208,8 +221,8 @@ class RowCase:
 
     def _fire_operation(self, event: Event) -> str:
         try:
-            if event is Event.DELETE:
-                return str(self._line.run(delete_job(self.job_id)))
+            if event in (Event.DELETE, Event.ERASE):
+                return str(self._line.run(delete_job(self.job_id, options=DeleteOptions(erase=event is Event.ERASE))))
             return str(self._line.run(_OPERATIONS[event](self.job_id, action_id=self._operation)))
         except JobNotFound:
             return "not_found"
@@ -254,6 +267,7 @@ _OPERATIONS: Mapping[Event, Callable[..., Any]] = {
     Event.PROMOTE_JOB: promote_job,
     Event.RETRY: retry_job,
     Event.REQUEUE: requeue_job,
+    Event.RESTORE: restore_job,
 }
 _BRING: Mapping[State, Callable[[RowCase], None]] = {
     State.GONE: RowCase._gone,
@@ -264,4 +278,5 @@ _BRING: Mapping[State, Callable[[RowCase], None]] = {
     State.COMPLETED: RowCase._completed,
     State.DEAD: RowCase._dead,
     State.CANCELLED: RowCase._cancelled,
+    State.DELETED: RowCase._deleted,
 }

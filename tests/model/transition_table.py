@@ -19,6 +19,7 @@ class State(StrEnum):
     COMPLETED = "completed"
     DEAD = "dead"
     CANCELLED = "cancelled"
+    DELETED = "deleted"
 
 
 class Event(StrEnum):
@@ -42,6 +43,8 @@ class Event(StrEnum):
     RETRY = "retry"
     REQUEUE = "requeue"
     DELETE = "delete"
+    RESTORE = "restore"
+    ERASE = "erase"
     PURGE = "purge"
     PURGE_DEAD = "purge_dead"
     TRIM = "trim"
@@ -58,6 +61,9 @@ class When(StrEnum):
     LEASE_OVER, LEASE_HELD = "lease over", "lease held"
     FIRST_LOSS, LATER_LOSS, LAST_LOSS = "first crash or lost lease", "later one", "one too many"
     NEW_OPERATION, SAME_OPERATION = "new operation", "the operation it had last"
+    WAS_SCHEDULED, WAS_READY, WAS_RETRYING, WAS_COMPLETED, WAS_CANCELLED, WAS_DEAD = (
+        "was scheduled", "was ready", "was retrying", "was completed", "was cancelled", "was dead",
+    )  # fmt: skip
 
 
 class Effect(StrEnum):
@@ -139,6 +145,8 @@ def _into_store() -> list[Row]:
     return [
         _row(Event.ENQUEUE, State.GONE, State.READY, "created", [When.NOW], [Effect.LAST_PLACE]),
         _row(Event.ENQUEUE, State.GONE, State.SCHEDULED, "created", [When.LATER]),
+        _row(Event.ENQUEUE, State.DELETED, State.READY, "created", [When.NOW], [Effect.LAST_PLACE]),
+        _row(Event.ENQUEUE, State.DELETED, State.SCHEDULED, "created", [When.LATER]),
         *_stays(Event.ENQUEUE, STORED, "duplicate"),
         _row(Event.PROMOTE, State.SCHEDULED, State.READY, "1", [When.NOW], [Effect.LAST_PLACE]),
         _row(Event.PROMOTE, State.RETRYING, State.READY, "1", [When.NOW], [Effect.LAST_PLACE]),
@@ -193,7 +201,7 @@ def _swept() -> list[Row]:
         _row(Event.RECOVER, running, State.RETRYING, "1", [over, going_on, When.LATER_LOSS], lost),
         _row(Event.RECOVER, running, State.DEAD, "0", [over, going_on, When.LAST_LOSS], lost),
         *_stays(Event.RECOVER, (running,), "0", When.LEASE_HELD),
-        *(_row(Event.TRIM, state, State.GONE, "1") for state in ENDED),
+        *(_row(Event.TRIM, state, State.GONE, "1") for state in (*ENDED, State.DELETED)),
     ]
 
 
@@ -205,10 +213,13 @@ def _operated() -> list[Row]:
         *_stays(Event.CANCEL, ENDED, "conflict", new),
         *_stays(Event.RETRY, (*LIVE, State.COMPLETED, State.CANCELLED), "conflict", new),
         *_stays(Event.REQUEUE, LIVE, "conflict", new),
-        *(_row(Event.DELETE, state, State.GONE, "ok") for state in (*WAITING, *ENDED)),
+        *(_row(Event.DELETE, state, State.DELETED, "ok") for state in (*WAITING, *ENDED)),
+        *(_row(Event.RESTORE, State.DELETED, state, "ok", [When(f"was {state}")]) for state in (*WAITING, *ENDED)),
+        *_stays(Event.RESTORE, STORED, "conflict", new),
+        _row(Event.ERASE, State.DELETED, State.GONE, "ok"),
         *_stays(Event.DELETE, (State.RUNNING,), "conflict"),
-        _row(Event.PURGE, State.READY, State.GONE, "1"),
-        _row(Event.PURGE_DEAD, State.DEAD, State.GONE, "1"),
+        _row(Event.PURGE, State.READY, State.DELETED, "1"),
+        _row(Event.PURGE_DEAD, State.DEAD, State.DELETED, "1"),
         _row(Event.PROMOTE_JOB, State.SCHEDULED, State.READY, "ok", [new], [Effect.LAST_PLACE]),
         _row(Event.PROMOTE_JOB, State.RETRYING, State.READY, "ok", [new], [Effect.LAST_PLACE]),
         *_stays(Event.PROMOTE_JOB, (State.READY, State.RUNNING, *ENDED), "conflict", new),
@@ -218,8 +229,8 @@ def _operated() -> list[Row]:
     rows += [_row(Event.REQUEUE, state, State.READY, "ok", [new], replayed) for state in ENDED]
     for event in (Event.PROMOTE_JOB, Event.CANCEL, Event.RETRY, Event.REQUEUE):
         rows += _stays(event, STORED, "already_done", again)
-        rows += _stays(event, (State.GONE,), "not_found", new)
-    return [*rows, *_stays(Event.DELETE, (State.GONE,), "not_found")]
+        rows += _stays(event, (State.GONE, State.DELETED), "not_found", new)
+    return [*rows, *_stays(Event.DELETE, (State.GONE, State.DELETED), "not_found")]
 
 
 TABLE: tuple[Row, ...] = (*_into_store(), *_under_token(), *_swept(), *_operated())

@@ -7,7 +7,7 @@ from typing import Any
 from leaseforge.jobs import JobState
 
 STATES = tuple(str(state) for state in JobState)
-TERMINAL = frozenset({"completed", "dead", "cancelled"})
+TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})
 PARTS = ("in", "out", "log", "history", "corrupt")
 """What may stand behind a job's record key."""
 SEQUENCE_DIGITS = 16
@@ -152,6 +152,9 @@ def _record_problems(seen: Snapshot, job_id: str, record: Mapping[str, str], pla
         found.append(f"{job_id} runs without a token")
     if state != "running" and "cancel_requested" in record:
         found.append(f"{job_id} is {state} and still asked to stop")
+    if (state == "deleted") != ("was" in record):
+        found.append(f"{job_id} is {state}, its state before a deletion is {record.get('was')}")
+    state = record.get("was", state)
     if (state in TERMINAL) != ("finished_at" in record):
         found.append(f"{job_id} is {state}, finished_at is {record.get('finished_at')}")
     if (state == "dead") != ("reason" in record):
@@ -176,8 +179,8 @@ def _orphans(seen: Snapshot) -> list[str]:
 
 def _counter_problems(seen: Snapshot, foreign: int) -> list[str]:
     found = [f"counter {name} is {value}" for name, value in seen.counts.items() if value < 0]
-    held = sum(len(seen.sets[state]) for state in STATES)
-    gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed"))
+    held = sum(len(seen.sets[state]) for state in STATES if state != "deleted")
+    gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed")) - seen.counts.get("restored", 0)
     if seen.counts.get("enqueued", 0) + foreign != held + gone:
         found.append(f"enqueued {seen.counts.get('enqueued', 0)} (+{foreign} foreign), held {held}, gone {gone}")
     sequence = _number(seen.meta.get("seq"))
@@ -285,7 +288,7 @@ def _group_problems(found: _References, seen: Snapshot) -> Iterator[str]:
     for job_id, record in seen.records.items():
         if record.get("state") == "dead":
             dead.setdefault(record.get("fp", ""), set()).add(job_id)
-        elif "fp" in record:
+        elif "fp" in record and record.get("was") != "dead":
             yield f"{job_id} is {record.get('state')} and names the dead group {record['fp']}"
     if dead != found.members:
         yield f"dead jobs by group: {_sizes(dead)}, members of groups: {_sizes(found.members)}"

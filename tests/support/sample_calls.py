@@ -64,6 +64,7 @@ from leaseforge.transitions.operator import (
     purge_call,
     purge_dead_call,
     requeue_call,
+    restore_call,
     resume_call,
     retry_call,
 )
@@ -129,6 +130,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "purge_dead": purge_dead_call(queue, before_ms=2**50),
         "retry": retry_call(queue, job_id, action_id="op", payload=b"new"),
         "delete": delete_call(queue, job_id),
+        "restore": restore_call(queue, job_id, action_id="undo"),
         "read_job": job_call(queue, job_id),
         "read_jobs": _first(list_jobs(queue, JobState.READY)),
         "search_jobs": search_call(queue, queue_key(queue, "ready"), JobState.READY, Filter(type="work"), None, 5, 5),

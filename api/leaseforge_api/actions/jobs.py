@@ -1,4 +1,4 @@
-"""Actions on one job: retry, requeue, promote, cancel, delete.
+"""Actions on one job: retry, requeue, promote, cancel, delete, restore.
 
 `action_id` identifies one request. Sent again with the same `action_id`, an action changes nothing and returns
 `ResultCode.ALREADY_DONE`. All functions raise JobNotFound, and InvalidTransition if the job's state does not allow it.
@@ -40,19 +40,33 @@ async def cancel_job(
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
 
 
-async def delete_job(context: ActionContext, job_id: str, *, allowed_states: Sequence[JobState] = ()) -> ResultCode:
-    """Deletes a job that is not running, with its history. Empty `allowed_states` means all states."""
-    return await _run(
-        context, log_events.JOB_DELETED, job_id, operator.delete_job(job_id, allowed_states=allowed_states)
-    )
+async def restore_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
+    """Returns a deleted job to the state that it had. Raises UniqueKeyTaken."""
+    return await _run(context, log_events.JOB_RESTORED, job_id, operator.restore_job(job_id, action_id=action_id))
+
+
+async def delete_job(
+    context: ActionContext, job_id: str, *, allowed_states: Sequence[JobState] = (), erase: bool = False
+) -> ResultCode:
+    """Deletes a job that is not running; with `erase` for good. Empty `allowed_states` means all states."""
+    if erase:
+        context.note(erase=True)
+    options = operator.DeleteOptions(user=context.identity.username, erase=erase)
+    plan = operator.delete_job(job_id, allowed_states=allowed_states, options=options)
+    return await _run(context, log_events.JOB_DELETED, job_id, plan)
 
 
 async def delete_kept_job(
-    context: ActionContext, reader: JobReader, job_id: str, *, allowed_states: Sequence[JobState] = ()
+    context: ActionContext,
+    reader: JobReader,
+    job_id: str,
+    *,
+    allowed_states: Sequence[JobState] = (),
+    erase: bool = False,
 ) -> ResultCode:
-    """Does the same, and deletes a job that only the Postgres journal still has there."""
+    """Does the same, and erases a job that only the Postgres journal still has there."""
     try:
-        return await delete_job(context, job_id, allowed_states=allowed_states)
+        return await delete_job(context, job_id, allowed_states=allowed_states, erase=erase)
     except JobNotFound:
         if reader.history is None:
             raise

@@ -1,5 +1,6 @@
 """Actions on a queue: pause, resume, change settings, purge."""
 
+import uuid
 from collections.abc import Mapping
 
 from leaseforge.errors import QueueNotFound
@@ -8,6 +9,7 @@ from leaseforge.observability import log_events
 from leaseforge.queries.queues import QueueLimits, get_queue, list_queues
 from leaseforge.transitions import operator
 from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.queues.schemas import PurgeAnswer
 
 
 async def pause_queue(context: ActionContext, name: str) -> bool:
@@ -35,25 +37,43 @@ async def configure_queue(context: ActionContext, name: str, changes: Mapping[st
     context.log(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)
 
 
-async def purge_queue(context: ActionContext, name: str, *, sequence: int, as_of_ms: int) -> int:
-    """Deletes the ready jobs that existed at `sequence` and `as_of_ms`. Returns how many."""
-    purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms))
+async def purge_queue(
+    context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
+) -> PurgeAnswer:
+    """Deletes the ready jobs that existed at `sequence` and `as_of_ms`."""
+    options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
+    purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
     context.note(removed=purged.removed)
     context.log(log_events.QUEUE_PURGED, queue=name, removed=purged.removed)
-    return purged.removed
+    return PurgeAnswer(purged.removed, purged.restorable, options.action_id)
 
 
-async def purge_dead_jobs(context: ActionContext, queue: str | None, *, before_ms: int | None = None) -> int:
-    """Deletes jobs that died before `before_ms` (default: now), of one queue or of all. Returns how many."""
+async def purge_dead_jobs(
+    context: ActionContext, queue: str | None, *, before_ms: int | None = None, erase: bool = False
+) -> PurgeAnswer:
+    """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
     infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
-    removed = 0
+    options = _start_purge(context, f"dead {queue} {before_ms or uuid.uuid4()}", erase=erase)
+    removed = restorable = 0
     context.note(queue=queue, removed=removed)
     for info in infos:
         if info.counts[JobState.DEAD]:
             # A time in the future would also delete jobs that die during the purge, which might then never end.
             now_ms = info.as_of_ms + 1
             until_ms = now_ms if before_ms is None else min(now_ms, before_ms)
-            removed += (await context.store.run(operator.purge_dead_jobs(info.name, before_ms=until_ms))).removed
+            purged = await context.store.run(operator.purge_dead_jobs(info.name, before_ms=until_ms, options=options))
+            removed += purged.removed
+            restorable += purged.restorable
             context.note(queue=queue, removed=removed)
     context.log(log_events.DEAD_PURGED, queue=queue, removed=removed)
-    return removed
+    return PurgeAnswer(removed, restorable, options.action_id)
+
+
+def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> operator.DeleteOptions:
+    """Notes the id of a purge in the audit entry. A repeated request gets the same id, so one undo covers both."""
+    action_id = uuid.uuid5(uuid.NAMESPACE_OID, selection).hex
+    if erase:
+        context.note(erase=True)
+    else:
+        context.note(undo=f"operation:{action_id}")
+    return operator.DeleteOptions(action_id, context.identity.username, erase)

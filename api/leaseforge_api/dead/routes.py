@@ -62,7 +62,7 @@ async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | N
 
 @delete("/{job_id:str}", summary="Delete a dead job", **permission(Permission.DLQ_WRITE, audit="dlq.delete"))
 async def remove(job_id: FromPath[str], context: NamedDependency[ActionContext]) -> None:
-    """Deletes a dead job with its history. A job in another state is refused."""
+    """Deletes a dead job. It can be restored for 24 hours. A job in another state is refused."""
     await delete_job(context, job_id, allowed_states=(JobState.DEAD,))
 
 
@@ -80,7 +80,7 @@ async def purge(
 ) -> PurgeAnswer:
     """Deletes dead jobs: those that had died at `frozen`, or all that are dead now."""
     before_ms = None if data is None or data.frozen is UNSET else data.frozen.as_of_ms
-    return PurgeAnswer(await purge_dead_jobs(context, queue, before_ms=before_ms))
+    return await purge_dead_jobs(context, queue, before_ms=before_ms, erase=data is not None and data.erase)
 
 
 dead_router = Router(

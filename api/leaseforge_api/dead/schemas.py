@@ -27,6 +27,7 @@ class PurgeDeadRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """Which dead jobs to delete: those that died before `frozen`, a value of `GET /api/dlq`. Default: now."""
 
     frozen: Moment | UnsetType = UNSET
+    erase: bool = False
     reason: Reason | None = None
 
 

@@ -1,15 +1,15 @@
-"""Routes that act on one job: retry, requeue, cancel, reveal, delete."""
+"""Routes that act on one job: retry, requeue, cancel, reveal, delete, restore."""
 
 from functools import partial
 
 from litestar import Router, delete, post
 from litestar.di import NamedDependency
-from litestar.params import FromPath, JSONBody
+from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
 from leaseforge.validation import check_json_depth
 from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.jobs import cancel_job, delete_kept_job, requeue_job, retry_job
+from leaseforge_api.actions.jobs import cancel_job, delete_kept_job, requeue_job, restore_job, retry_job
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import ActionRequest, RetryRequest, Revealed, RevealRequest
@@ -81,12 +81,30 @@ async def reveal(
 
 @delete("/{job_id:str}", summary="Delete a job", **permission(Permission.JOBS_WRITE, audit="job.delete"))
 async def remove(
-    job_id: FromPath[str], context: NamedDependency[ActionContext], job_reader: NamedDependency[JobReader]
+    job_id: FromPath[str],
+    context: NamedDependency[ActionContext],
+    job_reader: NamedDependency[JobReader],
+    erase: FromQuery[bool] = False,
 ) -> None:
-    """Deletes a job with its history, also in the Postgres journal. A running job is refused."""
-    await delete_kept_job(context, job_reader, job_id)
+    """Deletes a job that is not running. It can be restored for 24 hours.
+
+    `erase` removes the job for good, also one that is already deleted.
+    """
+    await delete_kept_job(context, job_reader, job_id, erase=erase)
+
+
+@post(
+    "/{job_id:str}/restore",
+    summary="Restore a deleted job",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.JOBS_WRITE, audit="job.restore"),
+)
+async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
+    """Returns a deleted job to its previous state. Fails with 409 if another job has taken its unique key."""
+    return await job.run_and_show("restore", restore_job)
 
 
 job_actions_router = Router(
-    "/jobs", route_handlers=[retry, requeue, cancel, reveal, remove], dependencies=JOB_ACTION, tags=["jobs"]
+    "/jobs", route_handlers=[retry, requeue, cancel, reveal, remove, restore], dependencies=JOB_ACTION, tags=["jobs"]
 )

@@ -39,7 +39,7 @@ class JobAction:
         If someone deleted the job in the meantime, returns it as it was before, with status `gone`.
         """
         identity, store = self.context.identity, self.context.store
-        before = await store.run(get_job(self.id))
+        before = await store.run(get_job(self.id, with_deleted=True))
         await self.run(name, action)
         try:
             return await shown_to(identity, await store.run(get_job(self.id)))

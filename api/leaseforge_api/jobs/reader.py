@@ -30,10 +30,10 @@ class JobReader:
             async with self.history.running():
                 yield
 
-    async def get_job(self, job_id: str) -> Job:
+    async def get_job(self, job_id: str, *, with_deleted: bool = False) -> Job:
         """Returns the job. Raises JobNotFound, and JournalUnavailable if only Postgres can have it but is away."""
         try:
-            return await self._store.run(get_job(job_id))
+            return await self._store.run(get_job(job_id, with_deleted=with_deleted))
         except JobNotFound:
             if self.history is None:
                 raise

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from leaseforge.jobs import Attempt, Job, LogLine, NewJob
+from leaseforge.jobs import Attempt, Deletion, Job, LogLine, NewJob
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge_api.field_types import Instant, instant, instant_or_none, seconds
 from leaseforge_api.server.offload import content_size, run_sized
@@ -37,6 +37,15 @@ class AttemptShown(Struct, frozen=True):
     ended_at: Instant
     error: Error | None
     traceback: str
+
+
+class DeletionShown(Struct, frozen=True):
+    """When a job was deleted, by which user and operation, and the status that restoring gives it."""
+
+    at: Instant
+    by: str | None
+    operation: str | None
+    previous_status: str
 
 
 class ProgressShown(Struct, frozen=True):
@@ -100,6 +109,7 @@ class JobShown(Struct, frozen=True):
     payload_base64: str | UnsetType = UNSET
     result: Raw | UnsetType | None = UNSET
     result_base64: str | UnsetType = UNSET
+    deletion: DeletionShown | UnsetType = UNSET
     in_journal: bool | UnsetType = UNSET
 
 
@@ -132,6 +142,7 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         progress=ProgressShown(job.progress.percent, job.progress.note) if job.progress else None,
         unique_key=job.unique_key,
         cancel_requested=job.cancel_requested,
+        deletion=_deletion(job.deletion) if job.deletion else UNSET,
         group=job.group,
         tags=list(job.tags),
         worker=job.worker,
@@ -141,6 +152,10 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         in_journal=job.is_in_journal or UNSET,
         **({"payload_masked": False} if in_list else _contents(job, with_payload=with_payload)),
     )
+
+
+def _deletion(deletion: Deletion) -> DeletionShown:
+    return DeletionShown(instant(deletion.at), deletion.by, deletion.operation, deletion.previous_state)
 
 
 def is_foreign(identity: Identity, job: Job) -> bool:

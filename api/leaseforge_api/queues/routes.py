@@ -127,7 +127,8 @@ async def purge(
     """Deletes the queue's ready jobs: those that existed at `frozen`, or those that exist now."""
     info = await store.run(get_queue(name))
     frozen = data.frozen if data and data.frozen is not UNSET else Frozen(info.sequence, info.as_of_ms)
-    return PurgeAnswer(await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms))
+    erase = data is not None and data.erase
+    return await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
 
 
 async def _all_queues(store: Store) -> list[QueueInfo]:

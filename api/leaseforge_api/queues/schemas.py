@@ -104,13 +104,16 @@ class PurgeRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """Which ready jobs to delete: those that existed at `frozen`, a value of the queue. Default: now."""
 
     frozen: Frozen | UnsetType = UNSET
+    erase: bool = False
     reason: Reason | None = None
 
 
 class PurgeAnswer(Struct, frozen=True):
-    """The number of deleted jobs."""
+    """The number of deleted jobs. The bulk action `restore` with `operation:<operation>` restores the `restorable`."""
 
     removed: Annotated[int, Meta(ge=0)]
+    restorable: Annotated[int, Meta(ge=0)]
+    operation: str
 
 
 def queue(info: QueueInfo, rate: Rate) -> Queue:

@@ -19,6 +19,7 @@ _UNITS = ((86_400.0, "d"), (3600.0, "h"), (60.0, "m"))
 MIN_LAST_COLUMN = 20
 
 json_option = click.option("--json", "as_json", is_flag=True, help="print the response of the server as JSON")
+erase_option = click.option("--erase", is_flag=True, help="delete for good, without undo")
 yes_option = click.option("--yes", is_flag=True, help="skip the confirmation")
 reason_option = click.option("--reason", metavar="TEXT", help="reason for the audit trail")
 

@@ -13,16 +13,17 @@ from leaseforge_cli.api_client.output import (
     ago,
     confirm,
     count_of,
+    erase_option,
     for_each,
     json_option,
     limit_option,
-    print_json,
     print_page,
     reason_option,
     search_options,
     yes_option,
 )
 from leaseforge_cli.commands.jobs import error_text, ids_argument
+from leaseforge_cli.commands.queues import print_purge
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 DEFAULT_RATE = 100
@@ -108,8 +109,8 @@ def retry(ids: tuple[str, ...], group: str | None, queue: str | None, rate: int 
 @reason_option
 @yes_option
 def delete(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
-    """Delete dead jobs and their history."""
-    confirm(f"Delete {count_of(len(ids), 'dead job')} permanently?", yes=yes)
+    """Delete dead jobs. They can be restored for 24 hours."""
+    confirm(f"Delete {count_of(len(ids), 'dead job')}?", yes=yes)
     with api_client() as client:
         return for_each(ids, lambda id_: client.delete(f"dlq/{segment(id_)}", reason=reason), done="deleted")
 
@@ -119,18 +120,16 @@ def delete(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
 @reason_option
 @yes_option
 @json_option
-def purge(queue: str | None, reason: str | None, yes: bool, as_json: bool) -> None:
+@erase_option
+def purge(queue: str | None, reason: str | None, yes: bool, erase: bool, as_json: bool) -> None:
     """Delete all dead jobs of one queue or of every queue, except those that die after the prompt."""
     with api_client() as client:
         dead = client.get("dlq", limit=1, queue=queue)
         place = queue or "all queues"
-        confirm(f"Delete {count_of(dead['total'], 'dead job')} of {place} permanently?", yes=yes)
-        body = {"frozen": dead["frozen"]} | ({} if reason is None else {"reason": reason})
+        confirm(f"Delete {count_of(dead['total'], 'dead job')} of {place}{' for good' if erase else ''}?", yes=yes)
+        body = {"frozen": dead["frozen"], "erase": erase} | ({} if reason is None else {"reason": reason})
         answer = client.post("dlq/purge", body, queue=queue)
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(f"deleted {count_of(answer['removed'], 'job')}")
+    print_purge(answer, as_json=as_json)
 
 
 def _retry_group(group: str, queue: str | None, rate: int, reason: str | None) -> None:

@@ -15,6 +15,7 @@ from leaseforge_cli.api_client.output import (
     ago,
     confirm,
     count_of,
+    erase_option,
     for_each,
     json_option,
     limit_option,
@@ -120,11 +121,22 @@ def cancel(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
 @ids_argument
 @reason_option
 @yes_option
-def delete(ids: tuple[str, ...], reason: str | None, yes: bool) -> int:
-    """Delete jobs that are not running, and their history."""
-    confirm(f"Delete {count_of(len(ids), 'job')} permanently?", yes=yes)
+@erase_option
+def delete(ids: tuple[str, ...], reason: str | None, yes: bool, erase: bool) -> int:
+    """Delete jobs that are not running. They can be restored for 24 hours."""
+    confirm(f"Delete {count_of(len(ids), 'job')}{' for good' if erase else ''}?", yes=yes)
     with api_client() as client:
-        return for_each(ids, lambda id_: client.delete(f"jobs/{segment(id_)}", reason=reason), done="deleted")
+        return for_each(
+            ids, lambda id_: client.delete(f"jobs/{segment(id_)}", reason=reason, erase=erase or None), done="deleted"
+        )
+
+
+@jobs.command()
+@ids_argument
+@reason_option
+def restore(ids: tuple[str, ...], reason: str | None) -> int:
+    """Return deleted jobs to the state that they had."""
+    return _act(ids, "restore", reason, done="is restored")
 
 
 @jobs.command()

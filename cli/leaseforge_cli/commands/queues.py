@@ -13,6 +13,7 @@ from leaseforge_cli.api_client.output import (
     confirm,
     count_of,
     duration,
+    erase_option,
     json_option,
     limit_option,
     print_fields,
@@ -129,16 +130,27 @@ def resume(name: str, reason: str | None, as_json: bool) -> None:
 @reason_option
 @yes_option
 @json_option
-def purge(name: str, reason: str | None, yes: bool, as_json: bool) -> None:
+@erase_option
+def purge(name: str, reason: str | None, yes: bool, erase: bool, as_json: bool) -> None:
     """Delete all ready jobs of a queue, except those enqueued after the prompt."""
     with api_client() as client:
         queue = client.get(f"queues/{segment(name)}")
-        confirm(f"Delete {count_of(queue['counts']['ready'], 'ready job')} of {queue['name']} permanently?", yes=yes)
-        answer = _post(client, name, "purge", reason, frozen=queue["frozen"])
+        ready = count_of(queue["counts"]["ready"], "ready job")
+        confirm(f"Delete {ready} of {queue['name']}{' for good' if erase else ''}?", yes=yes)
+        answer = _post(client, name, "purge", reason, frozen=queue["frozen"], erase=erase)
+    print_purge(answer, as_json=as_json)
+
+
+def print_purge(answer: Any, *, as_json: bool) -> None:
+    """Prints the result of a purge, and the command that undoes it."""
     if as_json:
         print_json(answer)
-    else:
-        click.echo(f"deleted {count_of(answer['removed'], 'job')}")
+        return
+    click.echo(f"deleted {count_of(answer['removed'], 'job')}")
+    if erased := answer["removed"] - answer["restorable"]:
+        click.echo(f"{count_of(erased, 'job')} cannot be restored", err=True)
+    if answer["restorable"]:
+        click.echo(f"undo within 24 hours: leaseforge jobs bulk restore operation:{answer['operation']}", err=True)
 
 
 def rates(queue: Any) -> str:

@@ -27,6 +27,7 @@ from leaseforge_console.forms import FromForm
 from leaseforge_console.moved_on import carried_out
 from leaseforge_console.pages.job_list import found_jobs, list_tools, live_path
 from leaseforge_console.stream import Watched
+from leaseforge_console.undo import redirect_after_delete, redirect_after_purge
 from leaseforge_console.views import dead as view
 from leaseforge_console.views import job as job_view
 from leaseforge_console.views.asked import Asked
@@ -115,7 +116,7 @@ async def delete_dead(visit: NamedDependency[Visit], job_id: FromPath[str]) -> R
         visit, job_id, delete_job(visit.context, job_id, allowed_states=(JobState.DEAD,)), undone="deleted"
     )
     back = visit.after_confirmation("/console/dead/jobs" + Asked(queue=job.queue).query())
-    return visit.go(back, f"Deleted job {job_id} ({job.type}).")
+    return await redirect_after_delete(visit, back, job)
 
 
 @get("/dead/purge", **permission(Permission.DLQ_WRITE))
@@ -133,10 +134,10 @@ async def purge_dead(visit: NamedDependency[Visit], data: FromForm[view.PurgeSen
         raise CrossSiteRequest("the confirmation is not one this session was shown")
     if again := view.problem_of(frozen, data, key):
         return await _ask(visit, again)
-    removed = await purge_dead_jobs(visit.context, frozen.queue or None, before_ms=frozen.before_ms)
-    told = f"Purged {plural(removed, 'dead job')}. Jobs that died later were not touched."
+    purge = await purge_dead_jobs(visit.context, frozen.queue or None, before_ms=frozen.before_ms)
+    told = f"Purged {plural(purge.removed, 'dead job')}. Jobs that died later were not touched."
     back = visit.after_confirmation("/console/dead" + Asked(queue=frozen.queue).query())
-    return visit.go(back, told)
+    return redirect_after_purge(visit, back, told, purge)
 
 
 async def _ask(visit: Visit, form: view.PurgeForm) -> Response[str]:

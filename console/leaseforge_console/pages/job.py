@@ -24,7 +24,7 @@ from leaseforge_console.visit import Visit
 
 async def load(store: Store, _snapshot: Snapshot, job_id: str) -> tuple[Job, view.Contents, list[LogLine]]:
     """The whole job, its payload and result as text, and what it logged."""
-    job = await store.run(get_job(job_id))
+    job = await store.run(get_job(job_id, with_deleted=True))
     contents = await run_sized(content_size(job), view.contents_of, job)
     return job, contents, await store.run(get_job_log(job.queue, job_id))
 

@@ -26,6 +26,7 @@ from leaseforge_console.console import Place
 from leaseforge_console.forms import FromForm
 from leaseforge_console.moved_on import MovedOn, Otherwise, carried_out
 from leaseforge_console.pages import job as job_page
+from leaseforge_console.undo import redirect_after_delete
 from leaseforge_console.views import job_asks
 from leaseforge_console.views.frame import Flash
 from leaseforge_console.views.job import ActionSent
@@ -115,7 +116,9 @@ async def confirm_delete(
 ) -> Response[str]:
     """Shows what would be deleted."""
     snapshot = await visit.snapshot()
-    return _question(visit, job_asks.delete(await job_reader.get_job(job_id), snapshot.now), snapshot)
+    return _question(
+        visit, job_asks.delete(await job_reader.get_job(job_id, with_deleted=True), snapshot.now), snapshot
+    )
 
 
 @post("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE, audit="job.delete"))
@@ -125,17 +128,34 @@ async def delete_job(
     job_id: FromPath[str],
     data: FromForm[Answered],
 ) -> Response[Any]:
-    """Removes the job with its history while it is in the state it was shown in; a running one is refused."""
+    """Deletes the job if it is still in the state that was shown. Erases a job that was shown as deleted."""
+    erase = data.state == JobState.DELETED
     try:
-        job = await job_reader.get_job(job_id)
+        job = await job_reader.get_job(job_id, with_deleted=erase)
     except JobNotFound:
         if not data.state:
             raise
         return visit.go("/console/jobs", f"Job {job_id} was deleted already.")
-    action = actions.delete_kept_job(visit.context, job_reader, job_id, allowed_states=data.shown())
+    action = actions.delete_kept_job(visit.context, job_reader, job_id, allowed_states=data.shown(), erase=erase)
     await carried_out(visit, job_id, action, undone="deleted", otherwise=asked_again(job_asks.delete))
     visit.note(queue=job.queue, type=job.type, state=job.state.value)
-    return visit.go(f"/console/queues/{job.queue}?state={job.state.value}", f"Deleted job {job_id} ({job.type}).")
+    return await redirect_after_delete(visit, f"/console/queues/{job.queue}?state={job.state.value}", job)
+
+
+@get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE))
+async def confirm_restore(visit: NamedDependency[Visit], job_id: FromPath[str]) -> Response[str]:
+    """Shows the state that the job would return to."""
+    snapshot = await visit.snapshot()
+    job = await visit.store.run(get_job(job_id, with_deleted=True))
+    return _question(visit, job_asks.restore(job, snapshot.now), snapshot)
+
+
+@post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, audit="job.restore"))
+async def restore_job(visit: NamedDependency[Visit], job_id: FromPath[str], data: FromForm[Answered]) -> Response[Any]:
+    """Returns a deleted job to the state that it had."""
+    action = actions.restore_job(visit.context, job_id, action_id=f"restore-{data.operation}")
+    await carried_out(visit, job_id, action, undone="restored", otherwise=asked_again(job_asks.restore))
+    return visit.go(f"/console/jobs/{job_id}", "Job restored.")
 
 
 async def _ask(visit: Visit, job_id: str, question: Question) -> Response[str]:

@@ -16,14 +16,14 @@ from leaseforge_console.views.job_file import as_file
 @get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
 async def download_payload(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
     """The whole payload, masked."""
-    job = await job_reader.get_job(job_id)
+    job = await job_reader.get_job(job_id, with_deleted=True)
     return await file_of(job.payload, job.content_type, job_id=job.id, what="payload")
 
 
 @get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
 async def download_result(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
     """The whole result, masked."""
-    job = await job_reader.get_job(job_id)
+    job = await job_reader.get_job(job_id, with_deleted=True)
     return await file_of(job.result, JSON, job_id=job.id, what="result")
 
 

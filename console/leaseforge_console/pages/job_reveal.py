@@ -22,7 +22,7 @@ async def ask_to_reveal(
     visit: NamedDependency[Visit], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[str]:
     """Asks for a reason."""
-    return await _ask(visit, view.form(await job_reader.get_job(job_id)))
+    return await _ask(visit, view.form(await job_reader.get_job(job_id, with_deleted=True)))
 
 
 @post("/jobs/{job_id:str}/reveal", **permission(Permission.PAYLOADS_REVEAL, audit="job.reveal"))
@@ -32,7 +32,7 @@ async def reveal_job(
     """Shows payload and result with nothing masked, or sends one of them as a file."""
     form = await visit.sent()
     reason, whole = form.text("reason"), form.text("whole")
-    job = await job_reader.get_job(job_id)
+    job = await job_reader.get_job(job_id, with_deleted=True)
     if problem := view.problem_of(reason):
         return await _ask(visit, view.form(job, reason, problem))
     visit.note(shown=whole if whole in view.WHOLE else "page")

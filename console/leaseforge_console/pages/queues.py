@@ -18,6 +18,7 @@ from leaseforge_console.filters import plural
 from leaseforge_console.forms import FromForm
 from leaseforge_console.pages.still import load_nothing
 from leaseforge_console.stream import Watched
+from leaseforge_console.undo import redirect_after_purge
 from leaseforge_console.views import queues
 from leaseforge_console.views.tables import Look
 from leaseforge_console.visit import Visit
@@ -56,9 +57,9 @@ async def purge_queue(
         raise CrossSiteRequest("the confirmation is not one this session was shown")
     if again := queues.problem_of(frozen, data, key):
         return await _ask(visit, again)
-    removed = await actions.purge_queue(visit.context, queue, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms)
-    told = f"Purged {plural(removed, 'ready job')} of {queue}. Jobs that came later were not touched."
-    return visit.go(visit.after_confirmation(f"/console/queues/{queue}"), told)
+    purge = await actions.purge_queue(visit.context, queue, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms)
+    told = f"Purged {plural(purge.removed, 'ready job')} of {queue}. Jobs that came later were not touched."
+    return redirect_after_purge(visit, visit.after_confirmation(f"/console/queues/{queue}"), told, purge)
 
 
 async def _ask(visit: Visit, form: queues.PurgeForm) -> Response[str]:

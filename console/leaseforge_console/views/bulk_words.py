@@ -24,6 +24,8 @@ VERBS = {
     BulkAction.CANCEL: Verb("Cancel", "cancelled", "cancelling"),
     BulkAction.DELETE: Verb("Delete", "deleted", "deleting"),
     BulkAction.PROMOTE: Verb("Promote", "promoted", "promoting"),
+    BulkAction.RESTORE: Verb("Restore", "restored", "restoring"),
+    BulkAction.ERASE: Verb("Erase", "erased", "erasing"),
 }
 FAILURES = {
     "unique_key_taken": "another job holds the unique key",

@@ -24,8 +24,9 @@ _BY_STATE: Mapping[str, tuple[BulkAction, ...]] = {
     JobState.COMPLETED: (BulkAction.REQUEUE, BulkAction.DELETE),
     JobState.CANCELLED: (BulkAction.REQUEUE, BulkAction.DELETE),
     JobState.DEAD: (BulkAction.RETRY, BulkAction.DELETE),
+    JobState.DELETED: (BulkAction.RESTORE, BulkAction.ERASE),
 }
-_DESTROYS = (BulkAction.DELETE, BulkAction.CANCEL)
+_DESTROYS = (BulkAction.DELETE, BulkAction.ERASE, BulkAction.CANCEL)
 
 
 class JobList(StrEnum):

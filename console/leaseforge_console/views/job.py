@@ -127,7 +127,7 @@ def build(
         when_exact=exact(at) if at else "",
         can_retry=job.state is JobState.DEAD and not job.is_in_journal,
         can_requeue=job.state in (JobState.COMPLETED, JobState.CANCELLED) and not job.is_in_journal,
-        can_cancel=job.state not in ENDED and not job.cancel_requested,
+        can_cancel=job.state not in ENDED and not job.deletion and not job.cancel_requested,
         can_delete=job.state is not JobState.RUNNING,
         is_delayed=job.state in DELAYED,
         is_asked_to_stop=job.cancel_requested,

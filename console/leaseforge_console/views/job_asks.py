@@ -91,11 +91,20 @@ def requeue(job: Job, now: datetime) -> Ask:
     return _ask(job, now, "requeue", "Run this job once more?", what, "Run it again", refused)
 
 
+def restore(job: Job, now: datetime) -> Ask:
+    """The confirmation before a deleted job is restored."""
+    what = f"The job becomes {job.deletion.previous_state} again in the queue {job.queue}." if job.deletion else ""
+    refused = "" if job.deletion else late(job, now, "restored")
+    return _ask(job, now, "restore", "Restore this job?", what, "Restore the job", refused)
+
+
 def delete(job: Job, now: datetime) -> Ask:
-    """Before a job is removed."""
-    what = (
-        f"This deletes one job of the queue {job.queue}, with its payload and its history. It cannot be brought back."
-    )
+    """The confirmation before a job is deleted, or a deleted one is erased."""
+    what = f"This deletes one job of the queue {job.queue}, with its payload and its history. "
+    if job.deletion or job.is_in_journal:
+        what += "It cannot be brought back."
+    else:
+        what += "You can undo this for 24 hours, unless Redis is more than 80 % full."
     refused = ""
     if job.state is JobState.RUNNING:
         refused = "The job runs right now and cannot be deleted before it ends. Cancel it first."

@@ -154,6 +154,8 @@ def _latest(job: Job, since: datetime | None, now: datetime) -> list[Event]:
             return [Event("dead", "Dead", reason, job.finished_at)]
         case JobState.CANCELLED:
             return [Event("cancelled", "Cancelled", job.reason or "", job.finished_at)]
+        case JobState.DELETED:
+            return [Event("cancelled", "Deleted", *told_when(job, now))]
 
 
 def _claimed(worker: str, fence: int | None, at: datetime, since: datetime | None) -> Event:

@@ -70,6 +70,7 @@ class OperationPage:
     is_cut: bool
     destroys: bool
     effect: str
+    undo_path: str
     others: tuple[Other, ...]
     start: StartForm | None
     progress: Progress
@@ -90,9 +91,16 @@ _EFFECTS = {
     BulkAction.RETRY: "They become ready again, with fresh attempts.",
     BulkAction.REQUEUE: "They become ready again; results are cleared.",
     BulkAction.CANCEL: "Those that wait will not run; those that run are asked to stop.",
-    BulkAction.DELETE: "Payloads and histories go, too. They cannot be brought back.",
+    BulkAction.DELETE: "You can undo this for 24 hours, unless Redis is more than 80 % full.",
+    BulkAction.RESTORE: "They return to the state that they had. Waiting jobs will run.",
+    BulkAction.ERASE: "This deletes them for good, with payloads and histories. You cannot undo it.",
     BulkAction.PROMOTE: "They become ready now instead of at their time.",
 }
+
+
+def undo_path(operation_id: str) -> str:
+    """The page that restores the jobs deleted by an operation or a purge."""
+    return f"/operations/new?action=restore&state=deleted&operation={operation_id}"
 
 
 def build(
@@ -127,8 +135,9 @@ def build(
         total=counts.total,
         searched=counts.searched,
         is_cut=operation.is_cut,
-        destroys=order.action in (BulkAction.DELETE, BulkAction.CANCEL),
+        destroys=order.action in (BulkAction.DELETE, BulkAction.ERASE, BulkAction.CANCEL),
         effect=_EFFECTS[order.action],
+        undo_path=undo_path(operation.id) if order.action is BulkAction.DELETE and counts.done else "",
         others=others,
         start=start_form(operation, meeting, sent or {}, problems or {}),
         progress=far,

@@ -24,6 +24,7 @@ TABS = (
     JobState.DEAD,
     JobState.COMPLETED,
     JobState.CANCELLED,
+    JobState.DELETED,
 )
 _ORDER = {
     JobState.READY: "next to run first",
@@ -210,6 +211,9 @@ def told_when(job: Job, now: datetime) -> tuple[str, datetime | None]:
             return f"died {relative(job.finished_at, now)}", job.finished_at
         case JobState.CANCELLED if job.finished_at:
             return f"cancelled {relative(job.finished_at, now)}", job.finished_at
+        case JobState.DELETED if job.deletion:
+            by = f" by {job.deletion.by}" if job.deletion.by else ""
+            return f"deleted{by} {relative(job.deletion.at, now)}", job.deletion.at
     return "", None
 
 

@@ -14,46 +14,50 @@
 -- KEYS[8] completed zset id -> finished
 -- KEYS[9] cancelled zset id -> finished
 -- KEYS[10] dead      zset id -> finished
--- KEYS[11] groups    hash dead groups: key -> title
--- KEYS[12] wake      list wake token
--- KEYS[13] progress  hash progress in this queue, see bulk_progress.lua
--- KEYS[14] chosen    list id and revision of the remaining jobs
--- KEYS[15] watched   zset watched jobs -> last check
+-- KEYS[11] deleted   zset id -> time of deletion
+-- KEYS[12] groups    hash dead groups: key -> title
+-- KEYS[13] wake      list wake token
+-- KEYS[14] progress  hash progress in this queue, see bulk_progress.lua
+-- KEYS[15] chosen    list id and revision of the remaining jobs
+-- KEYS[16] watched   zset watched jobs -> last check
 -- ARGV[1] term      int  the runner's term; an earlier one is refused
 -- ARGV[2] run       int  number of the run; a halted one is refused
 -- ARGV[3] at        int  jobs handled before this call; a repeated call does nothing
 -- ARGV[4] limit     int  number of jobs, 1 to 100
--- ARGV[5] action    text retry, requeue, cancel, delete, promote
+-- ARGV[5] action    text retry, requeue, cancel, delete, promote, restore, erase
 -- ARGV[6] operation text the operation's id, stored as last_op of the jobs
 -- ARGV[7] watch     int  limit of watched jobs
 -- ARGV[8] keep_ms   int  retention of the progress
+-- ARGV[9] user      text the user who runs the operation
 -- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; moves if any
 -- flags allow-oom
--- uses queue, bulk_progress, replay, retry, requeue, cancel, delete, promote_job
-local function perform(K, action, id, operation)
+-- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job
+local function perform(K, action, id, operation, user)
   if action == 'retry' then
     return retry(K, { id, operation, '0', '' })
   elseif action == 'requeue' then
     return requeue(K, { id, operation })
   elseif action == 'cancel' then
     return cancel(K, { id, operation })
-  elseif action == 'delete' then
-    return delete(K, { id })
+  elseif action == 'delete' or action == 'erase' then
+    return delete(K, { id, '', operation, user, action == 'erase' and '1' or '0' })
+  elseif action == 'restore' then
+    return restore(K, { id, operation })
   end
   return promote_job(K, { id, operation })
 end
 
 -- Applies the action to one job. Returns the name of the counter, and stores the text of an error in `faults`.
-local function act(K, entry, action, operation, faults)
+local function act(K, entry, action, operation, user, faults)
   local id, version = string.match(entry, '^(.*) (%S+)$')
   local values = read_record(id, 'rev', 'created_at')
   if not values then
     return 'gone', id
   end
   if version_of(values[2], values[3]) ~= version then
-    return 'changed', id
+    return values[1] == 'deleted' and 'gone' or 'changed', id
   end
-  local is_ok, reply = pcall(perform, K, action, id, operation)
+  local is_ok, reply = pcall(perform, K, action, id, operation, user)
   if not is_ok then
     faults[1] = string.sub(type(reply) == 'table' and reply.err or reply, 1, 200)
     return 'failed:fault', id
@@ -88,7 +92,7 @@ local function bulk_act(K, A)
   local results, faults, watching = {}, {}, {}
   wakes_later = true
   for _, entry in ipairs(entries) do
-    local result, id = act(K, entry, A[5], A[6], faults)
+    local result, id = act(K, entry, A[5], A[6], A[9], faults)
     results[result] = (results[result] or 0) + 1
     if result == 'done' and #watching < 2 * room then
       watching[#watching + 1] = NOW_TEXT

@@ -87,10 +87,10 @@ def collect_call(
 
 
 def act_call(
-    queue: str, operation_id: str, action: str, *, term: int, run: int, at: int, limit: int, watch: int
+    queue: str, operation_id: str, action: str, *, term: int, run: int, at: int, limit: int, watch: int, user: str = ""
 ) -> Call[BulkReply]:
     """Changes the next jobs of a queue: ok, already_done, fenced, halted, not_found."""
-    states = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead")
+    states = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
     keys = (
         *queue_keys(queue, "meta", "counts", *states, "groups", "wake"),
         *_progress_keys(queue, operation_id, "chosen", "watched"),
@@ -104,6 +104,7 @@ def act_call(
         ("operation", operation_id),
         ("watch", watch),
         ("keep_ms", KEEP_OPERATION_MS),
+        ("user", user),
     )
     return Call(ENGINE.load("bulk_act"), keys, args, _reply)
 

@@ -18,6 +18,9 @@ class BulkAction(StrEnum):
     CANCEL = "cancel"
     DELETE = "delete"
     PROMOTE = "promote"
+    RESTORE = "restore"
+    ERASE = "erase"
+    """Removes deleted jobs for good."""
 
 
 ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
@@ -26,6 +29,8 @@ ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
     BulkAction.CANCEL: (JobState.SCHEDULED, JobState.RETRYING, JobState.READY, JobState.RUNNING),
     BulkAction.DELETE: tuple(state for state in JobState if state not in (JobState.RUNNING, JobState.DELETED)),
     BulkAction.PROMOTE: (JobState.SCHEDULED, JobState.RETRYING),
+    BulkAction.RESTORE: (JobState.DELETED,),
+    BulkAction.ERASE: (JobState.DELETED,),
 }
 """States of the jobs that an action can change."""
 

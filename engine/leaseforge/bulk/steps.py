@@ -131,6 +131,7 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
         run=work.operation.run,
         at=progress.at,
         limit=limit,
+        user=work.operation.run_by or order.created_by,
         watch=MAX_WATCHED if order.stop_at_failure_rate is not None and order.action in REPLAY_ACTIONS else 0,
     )
     tracing.record_transitions(reply.moves, since_ns=started_ns)

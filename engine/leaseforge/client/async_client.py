@@ -153,9 +153,13 @@ class AsyncClient:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return await self.run(plans.run_now(job, action_id))
 
-    async def delete(self, job: JobRef[Any] | str, /) -> bool:
-        """Deletes a job with its result and log. Returns False if it is running."""
-        return await self.run(plans.delete(job))
+    async def delete(self, job: JobRef[Any] | str, /, *, erase: bool = False) -> bool:
+        """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
+        return await self.run(plans.delete(job, erase=erase))
+
+    async def restore(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+        """Returns a deleted job to its previous state. Returns False if it is not deleted. Raises UniqueKeyTaken."""
+        return await self.run(plans.restore(job, action_id))
 
     # Bulk operations
 
@@ -226,10 +230,10 @@ class AsyncClient:
         """Changes the given limits of a queue, for all workers together. None resets a limit."""
         await self.run(plans.set_limits(queue, limits))
 
-    async def purge(self, queue: str, /) -> int:
+    async def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
         """Deletes the jobs of a queue that are ready now, and returns their number."""
-        return await self.run(plans.purge(queue))
+        return await self.run(plans.purge(queue, action_id, erase=erase))
 
-    async def purge_dead(self, queue: str, /) -> int:
+    async def purge_dead(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
         """Deletes the jobs of a queue that are dead now, and returns their number."""
-        return await self.run(plans.purge_dead(queue))
+        return await self.run(plans.purge_dead(queue, action_id, erase=erase))

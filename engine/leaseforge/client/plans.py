@@ -12,7 +12,7 @@ from leaseforge.store.call import Plan
 from leaseforge.tasks import AnyTask, build_job
 from leaseforge.transitions import operator
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.validation import LIMIT_BOUNDS, encode_payload
+from leaseforge.validation import LIMIT_BOUNDS, check_action_id, encode_payload
 
 Out = TypeVar("Out")
 MIN_REPLY_TIMEOUT_S = 0.25
@@ -124,10 +124,22 @@ def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     return _try_action(operator.promote_job(job_id, queue=queue, action_id=_or_random(action_id)))
 
 
-def delete(job: JobRef | str) -> Plan[bool]:
+def delete(job: JobRef | str, *, erase: bool) -> Plan[bool]:
     """Deletes a job that is not running."""
     job_id, queue = id_and_queue(job)
-    return _try_action(operator.delete_job(job_id, queue=queue))
+    return _try_action(operator.delete_job(job_id, queue=queue, options=operator.DeleteOptions(erase=erase)))
+
+
+def restore(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+    """Restores a deleted job."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(operator.restore_job(job_id, queue=queue, action_id=_or_random(action_id)))
+
+
+def _purge_options(action_id: str | None, *, erase: bool) -> operator.DeleteOptions:
+    action_id = _or_random(action_id)
+    check_action_id(action_id)
+    return operator.DeleteOptions(action_id, erase=erase)
 
 
 def _or_random(action_id: str | None) -> str:
@@ -158,15 +170,17 @@ def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:
     return operator.configure_queue(queue, changes)
 
 
-def purge(queue: str) -> Plan[int]:
+def purge(queue: str, action_id: str | None, *, erase: bool) -> Plan[int]:
     """Deletes the jobs that are ready now. Jobs that arrive during the purge stay."""
     info = yield from get_queue(queue)
-    purged = yield from operator.purge_queue(queue, sequence=info.sequence, as_of_ms=info.as_of_ms)
+    options = _purge_options(action_id, erase=erase)
+    purged = yield from operator.purge_queue(queue, sequence=info.sequence, as_of_ms=info.as_of_ms, options=options)
     return purged.removed
 
 
-def purge_dead(queue: str) -> Plan[int]:
+def purge_dead(queue: str, action_id: str | None, *, erase: bool) -> Plan[int]:
     """Deletes the jobs that are dead now. Jobs that die during the purge stay."""
     info = yield from get_queue(queue)
-    purged = yield from operator.purge_dead_jobs(queue, before_ms=info.as_of_ms + 1)
+    options = _purge_options(action_id, erase=erase)
+    purged = yield from operator.purge_dead_jobs(queue, before_ms=info.as_of_ms + 1, options=options)
     return purged.removed

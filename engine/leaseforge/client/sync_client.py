@@ -151,9 +151,13 @@ class Client:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return self.run(plans.run_now(job, action_id))
 
-    def delete(self, job: JobRef[Any] | str, /) -> bool:
-        """Deletes a job with its result and log. Returns False if it is running."""
-        return self.run(plans.delete(job))
+    def delete(self, job: JobRef[Any] | str, /, *, erase: bool = False) -> bool:
+        """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
+        return self.run(plans.delete(job, erase=erase))
+
+    def restore(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+        """Returns a deleted job to its previous state. Returns False if it is not deleted. Raises UniqueKeyTaken."""
+        return self.run(plans.restore(job, action_id))
 
     # Bulk operations
 
@@ -224,10 +228,10 @@ class Client:
         """Changes the given limits of a queue, for all workers together. None resets a limit."""
         self.run(plans.set_limits(queue, limits))
 
-    def purge(self, queue: str, /) -> int:
+    def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
         """Deletes the jobs of a queue that are ready now, and returns their number."""
-        return self.run(plans.purge(queue))
+        return self.run(plans.purge(queue, action_id, erase=erase))
 
-    def purge_dead(self, queue: str, /) -> int:
+    def purge_dead(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
         """Deletes the jobs of a queue that are dead now, and returns their number."""
-        return self.run(plans.purge_dead(queue))
+        return self.run(plans.purge_dead(queue, action_id, erase=erase))

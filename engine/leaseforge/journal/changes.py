@@ -200,7 +200,19 @@ def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) 
             _pack_strings(text for name, value in fields.items() for text in (name.encode(), value)),
             _pack_strings(b"0" if content is None else b"1" + content for content in contents),
         ]
-    names = ("meta", "ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "groups", "wake")
+    names = (
+        "meta",
+        "ready",
+        "running",
+        "scheduled",
+        "retrying",
+        "completed",
+        "cancelled",
+        "dead",
+        "deleted",
+        "groups",
+        "wake",
+    )
     call: Call[list[str]] = Call(
         ENGINE.load("restore_jobs"), queue_keys(queue, *names), (), lambda raw: [word.decode() for word in raw], rest
     )

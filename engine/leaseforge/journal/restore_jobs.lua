@@ -17,8 +17,9 @@
 -- KEYS[7] completed zset id -> end time
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
--- KEYS[10] groups    hash groups of dead jobs: key -> title
--- KEYS[11] wake      list one token at most, wakes one idle worker
+-- KEYS[10] deleted   zset id -> time of deletion
+-- KEYS[11] groups    hash groups of dead jobs: key -> title
+-- KEYS[12] wake      list one token at most, wakes one idle worker
 -- ARGV[1...] id text | rev int | due_at int or empty | fields packed names and values | content packed payload and result, each absent or present
 -- returns per job: restored, exists, ended
 -- uses queue

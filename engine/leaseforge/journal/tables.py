@@ -201,10 +201,14 @@ def _to_cursor(row: Row) -> Cursor:
 
 
 def _to_row(job: JobRecord) -> tuple[object, ...]:
+    if job.fields.get("state") == JobState.DELETED.encode():
+        # Only Redis keeps the content. A restored job has a higher rev and is copied again.
+        kept = {name: job.fields[name] for name in ("type", "rev", "created_at") if name in job.fields}
+        job = JobRecord(job.id, kept | {"state": REMOVED.encode()}, None, None)
     fields = job.fields
     state = _text(fields.get("state", b""))
     finished_at = None
-    if state in ENDED:
+    if state in ENDED or state == REMOVED:
         finished_at = datetime_or_none(_text(fields.get("finished_at", b""))) or datetime.now(UTC)
     error = ": ".join(_text(fields[name]) for name in ("error_kind", "error") if name in fields)
     return (
@@ -219,7 +223,7 @@ def _to_row(job: JobRecord) -> tuple[object, ...]:
         _text("\x1f".join(read_tags(fields.get("tags"))).encode("utf-8", "replace")),
         _text(fields["created_by"]) if "created_by" in fields else None,
         error or None,
-        msgspec.msgpack.encode(job.fields),
+        b"" if state == REMOVED else msgspec.msgpack.encode(job.fields),
         job.payload,
         job.result,
     )

@@ -27,9 +27,12 @@ class Page(Generic[T]):
     limit: int
 
 
-def get_job(job_id: str, *, queue: str | None = None) -> Plan[Job]:
-    """One job, searched in all queues unless `queue` is given. Raises JobNotFound."""
-    return (yield from _job(job_id, queue, content=True))
+def get_job(job_id: str, *, queue: str | None = None, with_deleted: bool = False) -> Plan[Job]:
+    """One job, searched in all queues unless `queue` is given.
+
+    Raises JobNotFound, also for a deleted job unless `with_deleted` is set.
+    """
+    return (yield from _job(job_id, queue, content=True, with_deleted=with_deleted))
 
 
 def get_job_summary(job_id: str, *, queue: str | None = None) -> Plan[Job]:
@@ -37,11 +40,13 @@ def get_job_summary(job_id: str, *, queue: str | None = None) -> Plan[Job]:
     return (yield from _job(job_id, queue, content=False))
 
 
-def _job(job_id: str, queue: str | None, *, content: bool) -> Plan[Job]:
+def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:
     if is_job_id(job_id):
         names = [queue] if queue is not None else (yield from list_queue_names())
-        for job in (yield from Batch([job_call(name, job_id, content=content) for name in names])):
-            if job is not None:
+        replies = yield from Batch([job_call(name, job_id, content=content) for name in names])
+        # The id of a deleted job may be in use again in another queue.
+        for job in sorted(filter(None, replies), key=lambda job: job.state is JobState.DELETED):
+            if with_deleted or job.state is not JobState.DELETED:
                 return job
     raise JobNotFound(job_id)
 

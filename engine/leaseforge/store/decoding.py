@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from leaseforge.jobs import Attempt, Job, JobError, JobState, Lease, LogLine, Options, Parent, Progress
+from leaseforge.jobs import Attempt, Deletion, Job, JobError, JobState, Lease, LogLine, Options, Parent, Progress
 
 Fields = dict[str, str]
 _EXACT = 2**53
@@ -102,6 +102,7 @@ def read_job(
         created_by=fields.get("created_by"),
         rev=int_or_zero(fields.get("rev")),
         history=attempts,
+        deletion=_deletion(fields) if state is JobState.DELETED else None,
         unique_key=fields.get("unique_key"),
         cancel_requested=fields.get("cancel_requested") == "1",
         progress=read_progress(fields.get("progress")),
@@ -130,6 +131,11 @@ def _parent(fields: Fields) -> Parent | None:
         return Parent(fields["parent"], fields["parent_queue"], fields["parent_type"])
     except KeyError:
         return None
+
+
+def _deletion(fields: Fields) -> Deletion:
+    at = datetime_or_epoch(int_or_zero(fields.get("deleted_at")))
+    return Deletion(at, fields.get("deleted_by") or None, fields.get("last_op") or None, fields.get("was", ""))
 
 
 def _lease(fields: Fields, state: JobState, score: bytes | None) -> Lease | None:

@@ -1,4 +1,4 @@
--- delete: any state but running -> deleted; running without a lease -> deleted
+-- delete: any state but running -> deleted; running without a lease -> deleted; with `erase`, these and deleted -> gone
 --
 -- Never deletes a job that has a lease. A running job without one can only be deleted or requeued, because `recover`
 -- searches by lease and does not find it.
@@ -12,17 +12,21 @@
 -- KEYS[7] completed zset id -> end time
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
--- KEYS[10] groups    hash groups of dead jobs: key -> title
+-- KEYS[10] deleted   zset id -> time of deletion
+-- KEYS[11] groups    hash groups of dead jobs: key -> title
 -- ARGV[1] id             text the job
 -- ARGV[2] allowed_states text allowed states, separated by spaces; empty: all states
+-- ARGV[3] action_id text id of the operator's action, stored as last_op
+-- ARGV[4] user      text the user who deletes, or empty
+-- ARGV[5] erase     int  1: keep nothing
 -- returns answer (ok, not_found, conflict while it has a lease or is in another state), the state it had
 -- flags allow-oom
--- uses queue
+-- uses queue, deletion
 local function delete(K, A)
   check_sets(K)
   local id = A[1]
   local values = read_record(id, 'seq', 'fp', 'unique_key')
-  if not values then
+  if not values or (values[1] == 'deleted' and A[5] ~= '1') then
     return { 'not_found', '' }
   end
   local state = values[1]
@@ -34,6 +38,7 @@ local function delete(K, A)
     return { 'conflict', state }
   end
   local entry = state == 'ready' and ready_member(values[2], id) or id
+  local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], id)
   if K[state] then
     redis.call('ZREM', K[state], entry)
   end
@@ -41,8 +46,12 @@ local function delete(K, A)
     leave_group(K, id, values[3])
   end
   free_unique(id, values[4])
-  delete_jobs({ id })
+  if discard(K, { id }, A[3], A[4], A[5]) == 1 and due then
+    redis.call('HSET', record_key(id), 'due', due)
+  end
   changed(id)
-  count('deleted')
+  if state ~= 'deleted' then
+    count('deleted')
+  end
   return { 'ok', state }
 end

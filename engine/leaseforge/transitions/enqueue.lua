@@ -2,7 +2,8 @@
 --
 -- Stores up to 1,000 new jobs. It never changes an existing job. A job counts as a duplicate if its id exists, if its
 -- idempotency key was used in the last 24 h for the same request, or if a live job holds its unique key. The answer
--- then names the first job. An idempotency key that was used for another request is refused.
+-- then names the first job. An idempotency key that was used for another request is refused. A deleted job with the
+-- same id is erased.
 --
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
@@ -52,7 +53,8 @@ local function enqueue(K, A)
     local id = A[i]
     local extra = A[i + 5] ~= '' and cmsgpack.unpack(A[i + 5]) or NO_FIELDS
     local answer, first = 'created', id
-    if seen[id] or redis.call('EXISTS', record_key(id)) == 1 then
+    local exists = redis.call('EXISTS', record_key(id)) == 1
+    if seen[id] or (exists and redis.pcall('HGET', record_key(id), 'state') ~= 'deleted') then
       answer = 'duplicate'
     elseif extra.idem then
       local used = keyed[extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem)
@@ -79,7 +81,7 @@ local function enqueue(K, A)
         to_ready = to_ready + 1
         due = nil
       end
-      fresh[#fresh + 1] = { at = i, extra = extra, due = due }
+      fresh[#fresh + 1] = { at = i, extra = extra, due = due, replaces = exists }
     end
     replies[#replies + 1] = answer
     replies[#replies + 1] = first
@@ -99,6 +101,10 @@ local function enqueue(K, A)
     local i, extra = job.at, job.extra
     local id, payload, priority = A[i], A[i + 2], A[i + 3]
     local key = record_key(id)
+    if job.replaces then
+      ignore_damage(redis.pcall('ZREM', PREFIX .. 'deleted', id))
+      delete_jobs({ id })
+    end
     changed(id)
     local fields = { 'type', A[i + 1], 'created_at', NOW_TEXT, 'rev', '1' }
     local function set(name, value)

@@ -1,4 +1,4 @@
-"""Actions of operators on jobs and queues: retry, requeue, cancel, promote, delete, purge, pause, resume, configure.
+"""Actions of operators on jobs and queues: retry, requeue, cancel, promote, delete, restore, purge, pause, and more.
 
 A function that ends in `_call` runs one script on a queue. The others find the job's queue themselves and raise errors:
 `store.run(retry_job(job_id, action_id="1"))`.
@@ -18,8 +18,8 @@ from leaseforge.errors import InvalidTransition, JobNotFound, QueueNotFound, Uni
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import tracing
 from leaseforge.queries.jobs import job_call
-from leaseforge.queries.queues import get_queue, list_queue_names
-from leaseforge.store.call import Batch, Call, Plan, queue_keys, read_result_code
+from leaseforge.queries.queues import SIZES, get_queue, list_queue_names
+from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
 from leaseforge.store.decoding import TracedTransition, read_traced_transitions
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.enqueue import register_queue
@@ -37,34 +37,63 @@ def resume_call(queue: str) -> Call[ResultCode]:
 
 
 @dataclass(frozen=True, slots=True)
+class DeleteOptions:
+    """How to delete jobs. They can be restored for 24 hours, unless `erase` is set or Redis is more than 80 % full.
+
+    The query `state:deleted operation:<action_id>` finds them.
+    """
+
+    action_id: str = ""
+    user: str = ""
+    erase: bool = False
+
+    def args(self) -> tuple[tuple[str, Arg], ...]:
+        """The last arguments of each script that deletes."""
+        return (("action_id", self.action_id), ("user", self.user), ("erase", int(self.erase)))
+
+
+_RESTORABLE = DeleteOptions()
+
+
+@dataclass(frozen=True, slots=True)
 class PurgedChunk:
     """The number of removed jobs, and the position of the next chunk. `score` is '' after the last one."""
 
     removed: int
     score: str
     skip: int
+    restorable: int
 
 
-def purge_call(queue: str, *, sequence: int, as_of_ms: int, score: str = "-inf", skip: int = 0) -> Call[PurgedChunk]:
+def purge_call(
+    queue: str,
+    *,
+    sequence: int,
+    as_of_ms: int,
+    score: str = "-inf",
+    skip: int = 0,
+    options: DeleteOptions = _RESTORABLE,
+) -> Call[PurgedChunk]:
     """Deletes up to 200 of the jobs that were ready at `as_of_ms` (Redis time)."""
     return Call(
         ENGINE.load("purge"),
-        queue_keys(queue, "counts", "ready"),
-        (("sequence", sequence), ("as_of_ms", as_of_ms), ("score", score), ("skip", skip)),
-        lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2]),
+        queue_keys(queue, "counts", "ready", "deleted"),
+        (("sequence", sequence), ("as_of_ms", as_of_ms), ("score", score), ("skip", skip), *options.args()),
+        lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2], raw[3]),
     )
 
 
-def purge_dead_call(queue: str, *, before_ms: int) -> Call[tuple[int, int]]:
+def purge_dead_call(queue: str, *, before_ms: int, options: DeleteOptions = _RESTORABLE) -> Call[tuple[int, int, int]]:
     """Deletes up to 200 jobs that died before `before_ms` (Redis time).
 
-    Returns the number of deleted jobs and of removed entries. Some entries may belong to jobs that are not dead.
+    Returns the number of deleted jobs, of removed entries and of restorable jobs. Some entries may belong to jobs that
+    are not dead.
     """
     return Call(
         ENGINE.load("purge_dead"),
-        queue_keys(queue, "counts", "dead", "groups"),
-        (("before_ms", before_ms), ("limit", limits.CHUNK)),
-        lambda raw: (raw[0], raw[1]),
+        queue_keys(queue, "counts", "dead", "deleted", "groups"),
+        (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args()),
+        lambda raw: (raw[0], raw[1], raw[2]),
     )
 
 
@@ -121,15 +150,18 @@ def promote_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResul
     return Call(ENGINE.load("promote_job"), queue_keys(queue, *names), args, _read_action)
 
 
-def delete_call(queue: str, job_id: str, *, allowed_states: Iterable[JobState] = ()) -> Call[ActionResult]:
+def delete_call(
+    queue: str, job_id: str, *, allowed_states: Iterable[JobState] = (), options: DeleteOptions = _RESTORABLE
+) -> Call[ActionResult]:
     """Deletes a job that has no lease: ok, not_found or conflict. Empty `allowed_states` means all states."""
-    names = ("counts", "ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "groups")
-    return Call(
-        ENGINE.load("delete"),
-        queue_keys(queue, *names),
-        (("id", job_id), ("allowed_states", " ".join(allowed_states))),
-        _read_action,
-    )
+    args = (("id", job_id), ("allowed_states", " ".join(allowed_states)), *options.args())
+    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES, "groups"), args, _read_action)
+
+
+def restore_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
+    """Deleted to the state before: ok, already_done, not_found or conflict."""
+    args = (("id", job_id), ("action_id", action_id))
+    return Call(ENGINE.load("restore"), queue_keys(queue, "counts", *SIZES, "groups", "wake"), args, _read_action)
 
 
 def _read_action(raw: Sequence[Any]) -> ActionResult:
@@ -141,9 +173,10 @@ def _read_action(raw: Sequence[Any]) -> ActionResult:
 
 @dataclass(frozen=True, slots=True)
 class Purged:
-    """The number of jobs a purge deleted."""
+    """The number of jobs a purge deleted, and how many of them can be restored."""
 
     removed: int
+    restorable: int
 
 
 def pause_queue(queue: str) -> Plan[ResultCode]:
@@ -158,30 +191,32 @@ def resume_queue(queue: str) -> Plan[ResultCode]:
     return _check_found(queue, result)
 
 
-def purge_queue(queue: str, *, sequence: int, as_of_ms: int) -> Plan[Purged]:
+def purge_queue(queue: str, *, sequence: int, as_of_ms: int, options: DeleteOptions = _RESTORABLE) -> Plan[Purged]:
     """Deletes the jobs that were ready when the operator read `QueueInfo.sequence` and `QueueInfo.as_of_ms`.
 
     Newer jobs stay. Safe to repeat.
     """
     check_queue_name(queue)
-    total = 0
+    total = restorable = 0
     # Claims shift the entries while a pass runs, so it may miss some. Repeat until a pass finds none.
     while True:
-        removed = yield from _purge_pass(queue, sequence, as_of_ms)
-        total += removed
-        if not removed:
-            return Purged(total)
+        purged = yield from _purge_pass(queue, sequence, as_of_ms, options)
+        total += purged.removed
+        restorable += purged.restorable
+        if not purged.removed:
+            return Purged(total, restorable)
 
 
-def purge_dead_jobs(queue: str, *, before_ms: int) -> Plan[Purged]:
+def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = _RESTORABLE) -> Plan[Purged]:
     """Deletes the jobs that died before `before_ms` (Redis time). Safe to repeat. Raises QueueNotFound."""
     yield from get_queue(queue)
-    total = 0
+    total = restorable = 0
     while True:
-        removed, entries = yield from purge_dead_call(queue, before_ms=before_ms)
+        removed, entries, kept = yield from purge_dead_call(queue, before_ms=before_ms, options=options)
+        restorable += kept
         total += removed
         if entries < limits.CHUNK:
-            return Purged(total)
+            return Purged(total, restorable)
 
 
 def retry_job(
@@ -227,14 +262,34 @@ def promote_job(job_id: str, *, queue: str | None = None, action_id: str) -> Pla
     return (yield from _act_on_job("promote", job_id, queue, partial(promote_call, action_id=action_id)))
 
 
-def delete_job(job_id: str, *, queue: str | None = None, allowed_states: Iterable[JobState] = ()) -> Plan[ResultCode]:
-    """Deletes a job that is not running. Empty `allowed_states` means all states.
+def delete_job(
+    job_id: str,
+    *,
+    queue: str | None = None,
+    allowed_states: Iterable[JobState] = (),
+    options: DeleteOptions = _RESTORABLE,
+) -> Plan[ResultCode]:
+    """Deletes a job that is not running, or erases a deleted one. Empty `allowed_states` means all states.
 
     Returns ok, or already_done if the job was deleted during the call, for example by the first try of a repeated
     request. Raises JobNotFound, InvalidTransition.
     """
-    act = partial(delete_call, allowed_states=tuple(allowed_states))
-    return (yield from _act_on_job("delete", job_id, queue, act, if_gone=ResultCode.ALREADY_DONE))
+    act = partial(delete_call, allowed_states=tuple(allowed_states), options=options)
+    return (
+        yield from _act_on_job(
+            "delete", job_id, queue, act, if_gone=ResultCode.ALREADY_DONE, with_deleted=options.erase
+        )
+    )
+
+
+def restore_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
+    """Returns a deleted job to the state and place that it had: ok or already_done.
+
+    Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
+    """
+    check_action_id(action_id)
+    act = partial(restore_call, action_id=action_id)
+    return (yield from _act_on_job("restore", job_id, queue, act, with_deleted=True))
 
 
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
@@ -269,17 +324,20 @@ def _act_on_job(
     act: Callable[[str, str], Call[ActionResult]],
     *,
     if_gone: ResultCode | None = None,
+    with_deleted: bool = False,
 ) -> Plan[ResultCode]:
     """Finds the job's queue and calls `act` for the job. Raises an error if its state or its unique key forbids that.
 
     A job that is deleted in between gives the result `if_gone`, or JobNotFound if that is None.
     """
-    for name in (yield from _find_queues(job_id, queue)):
+    for name in (yield from _find_queues(job_id, queue, with_deleted=with_deleted)):
         started_ns = time.time_ns()
         result = yield from act(name, job_id)
         tracing.record_transitions(result.moves, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)
+        if result.answer is ResultCode.CONFLICT and result.state == JobState.DELETED and not with_deleted:
+            continue
         if result.answer is ResultCode.CONFLICT:
             raise InvalidTransition(job_id, result.state, verb)
         if result.answer is ResultCode.NOT_FOUND and if_gone is not None:
@@ -289,20 +347,23 @@ def _act_on_job(
     raise JobNotFound(job_id)
 
 
-def _purge_pass(queue: str, sequence: int, as_of_ms: int) -> Plan[int]:
-    removed, score, skip = 0, "-inf", 0
+def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[Purged]:
+    removed, restorable, score, skip = 0, 0, "-inf", 0
     while score:
-        chunk = yield from purge_call(queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip)
+        chunk = yield from purge_call(
+            queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip, options=options
+        )
+        restorable += chunk.restorable
         removed += chunk.removed
         score, skip = chunk.score, chunk.skip
-    return removed
+    return Purged(removed, restorable)
 
 
-def _find_queues(job_id: str, queue: str | None) -> Plan[list[str]]:
+def _find_queues(job_id: str, queue: str | None, *, with_deleted: bool) -> Plan[list[str]]:
     """Searches `queue`, or else all queues, for the job. Usually returns one queue or none."""
     names = [queue] if queue is not None else (yield from list_queue_names())
     jobs = yield from Batch([job_call(name, job_id, content=False) for name in names])
-    return [job.queue for job in jobs if job is not None]
+    return [job.queue for job in jobs if job is not None and (with_deleted or job.state is not JobState.DELETED)]
 
 
 def _check_found(queue: str, result: ResultCode) -> ResultCode:

@@ -6,18 +6,23 @@
 -- KEYS[1] guard  none never exists, see lib/queue.lua
 -- KEYS[2] counts hash totals of all transitions
 -- KEYS[3] ready  zset claimable jobs
+-- KEYS[4] deleted   zset id -> time of deletion
 -- ARGV[1] sequence int   the queue's sequence when the count was shown
 -- ARGV[2] as_of_ms int   Redis time when the count was shown
 -- ARGV[3] score    text  score where the last chunk ended, -inf for the first chunk
 -- ARGV[4] skip     int   entries with that score to skip
--- returns number deleted, score for the next chunk or empty when done, skip for the next chunk
+-- ARGV[5] action_id text id of the operator's action, stored as last_op
+-- ARGV[6] user      text the user who deletes, or empty
+-- ARGV[7] erase     int  1: keep nothing
+-- returns number deleted, score for the next chunk or empty when done, skip for the next chunk, number restorable
 -- flags allow-oom
--- uses queue
+-- uses queue, deletion
 local function purge(K, A)
+  check_sets(K)
   local bound, as_of, skip = tonumber(A[1]), tonumber(A[2]), tonumber(A[4])
   local found = redis.call('ZRANGE', K.ready, A[3], '+inf', 'BYSCORE', 'LIMIT', skip, 200, 'WITHSCORES')
   local entries, ids, kept = {}, {}, {}
-  local next_score, next_skip = '', 0
+  local next_score, next_skip, restorable = '', 0, 0
   for i = 1, #found, 2 do
     local entry, score = found[i], found[i + 1]
     local seq, id = int_or_zero(string.sub(entry, 1, 16)), entry_id(entry)
@@ -47,8 +52,8 @@ local function purge(K, A)
   end
   if #entries > 0 then
     redis.call('ZREM', K.ready, unpack(entries))
-    delete_jobs(ids)
+    restorable = discard(K, ids, A[5], A[6], A[7])
     count('purged', #ids)
   end
-  return { #ids, next_score, next_skip }
+  return { #ids, next_score, next_skip, restorable }
 end

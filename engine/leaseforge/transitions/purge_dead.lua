@@ -6,16 +6,20 @@
 -- KEYS[1] guard  none never exists, see lib/queue.lua
 -- KEYS[2] counts hash totals of all transitions
 -- KEYS[3] dead   zset id -> end time
--- KEYS[4] groups hash groups of dead jobs: key -> title
+-- KEYS[4] deleted   zset id -> time of deletion
+-- KEYS[5] groups hash groups of dead jobs: key -> title
 -- ARGV[1] before_ms int Redis time
 -- ARGV[2] limit     int maximum number of jobs, 1 to 200
--- returns number of jobs deleted, number of entries removed
+-- ARGV[3] action_id text id of the operator's action, stored as last_op
+-- ARGV[4] user      text the user who deletes, or empty
+-- ARGV[5] erase     int  1: keep nothing
+-- returns number of jobs deleted, number of entries removed, number of jobs restorable
 -- flags allow-oom
--- uses queue
+-- uses queue, deletion
 local function purge_dead(K, A)
   check_sets(K)
   local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', 0, tonumber(A[2]))
-  local ids = {}
+  local ids, restorable = {}, 0
   for _, id in ipairs(entries) do
     local values = read_record(id, 'fp', 'unique_key')
     if values and values[1] ~= 'dead' then
@@ -32,10 +36,10 @@ local function purge_dead(K, A)
   end
   if #entries > 0 then
     redis.call('ZREM', K.dead, unpack(entries))
-    delete_jobs(ids)
+    restorable = discard(K, ids, A[3], A[4], A[5])
   end
   if #ids > 0 then
     count('purged', #ids)
   end
-  return { #ids, #entries }
+  return { #ids, #entries, restorable }
 end

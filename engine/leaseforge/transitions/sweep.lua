@@ -17,6 +17,7 @@
 -- KEYS[12] groups    hash groups of dead jobs: key -> title
 -- KEYS[13] wake      list one token at most, wakes one idle worker
 -- KEYS[14] outbox    hash follow-ups for other queues
+-- KEYS[15] deleted   zset id -> time of deletion
 -- ARGV[1] limit           int maximum number of jobs to recover, and to promote
 -- ARGV[2] max_recoveries  int lost leases and crashes allowed; one more makes a job poison
 -- ARGV[3] backoff_base_ms int pause before the second recovery, doubled each time
@@ -30,7 +31,7 @@
 -- ARGV[11] dead_keep       int maximum number of dead jobs
 -- returns recovered, dead, promoted, trimmed, ms until the next due job or -1, 1 to call again at once, outbox size; traced transitions, if any
 -- flags allow-oom
--- uses queue, crash_budget, recover, promote, trim, roll_up
+-- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
 local function sweep(K, A)
   local recovered = recover(K, { A[1], A[2], A[3], A[4], A[5] })
   local promoted = promote(K, { A[1] })

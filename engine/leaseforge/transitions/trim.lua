@@ -1,10 +1,11 @@
--- trim: completed | cancelled | dead -> deleted
+-- trim: completed | cancelled | dead | deleted -> gone
 --
 -- Deletes up to `trim_limit` ended jobs, oldest first, that exceed the maximum age or number for their state. The
 -- queue's own retention settings override the arguments. Jobs that ended less than `recent_ms` ago are kept, because
 -- their producer may still repeat the enqueue: without the record the job would be stored again.
 --
 -- A completed job whose `keep_until` has not passed only leaves its set. Its keys expire at that time.
+-- Deleted jobs are erased after a day, or at once while Redis is more than 80 % full.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
@@ -12,7 +13,8 @@
 -- KEYS[4] completed zset id -> end time
 -- KEYS[5] cancelled zset id -> end time
 -- KEYS[6] dead      zset id -> end time
--- KEYS[7] groups    hash groups of dead jobs: key -> title
+-- KEYS[7] deleted   zset id -> time of deletion
+-- KEYS[8] groups    hash groups of dead jobs: key -> title
 -- ARGV[1] trim_limit  int maximum number of jobs to remove, 1 to 500
 -- ARGV[2] recent_ms   int jobs that ended less than this long ago are kept
 -- ARGV[3] age_ms      int maximum age of completed and cancelled jobs
@@ -21,7 +23,30 @@
 -- ARGV[6] dead_keep   int maximum number of dead jobs
 -- returns number of jobs removed, 1 if the limit was reached
 -- flags allow-oom
--- uses queue
+-- uses queue, deletion
+
+-- Returns the number of entries that it removed from `deleted`.
+local function trim_deleted(K, limit)
+  if limit == 0 or redis.call('EXISTS', K.deleted) == 0 then
+    return 0
+  end
+  local before = is_memory_high() and '+inf' or '(' .. text(NOW - KEEP_DELETED_MS)
+  local entries, ids = redis.call('ZRANGE', K.deleted, '-inf', before, 'BYSCORE', 'LIMIT', 0, limit), {}
+  for _, id in ipairs(entries) do
+    local values = read_record(id)
+    if values and values[1] ~= 'deleted' then
+      count('dropped')
+    else
+      ids[#ids + 1] = id
+    end
+  end
+  if #entries > 0 then
+    redis.call('ZREM', K.deleted, unpack(entries))
+    delete_jobs(ids)
+  end
+  return #entries
+end
+
 local function trim(K, A)
   check_sets(K)
   local left, removed, recent = tonumber(A[1]), 0, '(' .. text(NOW - tonumber(A[2]))
@@ -61,5 +86,6 @@ local function trim(K, A)
   if removed > 0 then
     count('trimmed', removed)
   end
-  return { removed, left == 0 and 1 or 0 }
+  local erased = trim_deleted(K, left)
+  return { removed + erased, left == erased and 1 or 0 }
 end

@@ -211,7 +211,7 @@ def sweep_call(
     `spread` (0 to 1000) distributes recovered jobs over up to half of their backoff, so that they do not all return at
     the same time.
     """
-    keys = queue_keys(queue, *_ALL_KEYS, "outbox")
+    keys = queue_keys(queue, *_ALL_KEYS, "outbox", "deleted")
     return Call(
         ENGINE.load("sweep"),
         keys,

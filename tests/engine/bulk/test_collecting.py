@@ -16,6 +16,7 @@ from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
 
 ACTION_OF = {
+    JobState.DELETED: BulkAction.RESTORE,
     JobState.SCHEDULED: BulkAction.CANCEL,
     JobState.READY: BulkAction.CANCEL,
     JobState.RUNNING: BulkAction.CANCEL,
@@ -44,6 +45,10 @@ def bring(line: LiveQueue, state: JobState, count: int = 1, **fields: Any) -> li
         return line.add_many(count, delay_ms=600_000, **fields)
     ids = line.add_many(count, **fields)
     if state is JobState.READY:
+        return ids
+    if state is JobState.DELETED:
+        for job_id in ids:
+            line.run(delete_job(job_id))
         return ids
     ended: dict[JobState, tuple[Outcome, dict[str, Any]]] = {
         JobState.COMPLETED: (Outcome.COMPLETE, {}),

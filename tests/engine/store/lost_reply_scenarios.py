@@ -16,7 +16,15 @@ from leaseforge.search.reindex import reindex_queue
 from leaseforge.statistics.history import BucketSize, get_throughput, roll_up_all
 from leaseforge.store.leader import elect_leader
 from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.operator import cancel_job, configure_queue, delete_job, purge_dead_jobs, requeue_job
+from leaseforge.transitions.operator import (
+    DeleteOptions,
+    cancel_job,
+    configure_queue,
+    delete_job,
+    purge_dead_jobs,
+    requeue_job,
+    restore_job,
+)
 from leaseforge.transitions.operator import promote_job as engine_promote_job
 from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.validation import new_job
@@ -44,6 +52,15 @@ async def cancel(door: AnyStore, line: LiveQueue) -> None:
     assert await door.run(cancel_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
     assert (line.state(job_id), line.count("cancelled")) == (JobState.CANCELLED, 1)
+
+
+async def restore(door: AnyStore, line: LiveQueue) -> None:
+    job_id = line.add()
+    line.run(delete_job(job_id))
+
+    assert await door.run(restore_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
+
+    assert (line.state(job_id), line.count("restored")) == (JobState.READY, 1)
 
 
 async def configure(door: AnyStore, line: LiveQueue) -> None:
@@ -173,7 +190,7 @@ async def journal(door: AnyStore, line: LiveQueue) -> None:
     changes = await door.run(read_changes(line.name, ""))
     assert changes.ids == (lost,)
     copies = [record for record in await door.run(read_records(line.name, [lost])) if record is not None]
-    line.run(delete_job(lost))
+    line.run(delete_job(lost, options=DeleteOptions(erase=True)))
     line.foreign = 1
 
     assert await door.run(restore_jobs(line.name, copies, [1])) == ["exists"]
@@ -184,6 +201,7 @@ async def journal(door: AnyStore, line: LiveQueue) -> None:
 
 SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     requeue: {"requeue"},
+    restore: {"restore"},
     cancel: {"cancel"},
     configure: {"configure"},
     speak: {"progress", "log"},

@@ -31,14 +31,14 @@ def release(line: LiveQueue, claimed: Sequence[Claim]) -> None:
         line.exchange(0, [Settlement(job.id, job.token, Outcome.RELEASE) for job in part])
 
 
-def test_ready_jobs_go_without_a_trace(line: LiveQueue) -> None:
+def test_ready_jobs_are_deleted(line: LiveQueue) -> None:
     ids = line.add_many(3)
     line.settle(line.claim_one(), Outcome.RELEASE)  # leaves a history
 
     assert purge(line, shown(line)) == 3
 
     assert line.ready() == []
-    assert [key for job_id in ids for key in line.raw.keys(line.record_key(job_id, "*"))] == []
+    assert set(line.snapshot().job_ids("deleted")) == set(ids)
     assert line.count("purged") == 3
 
 
@@ -84,7 +84,7 @@ def test_what_was_released_or_recovered_since_stays_though_its_sequence_is_old(l
 
     assert line.ready() == [released, recovered]
     assert line.run(get_queue(line.name)).totals["purged"] == 1
-    assert line.raw.exists(line.record_key(waiting)) == 0
+    assert line.snapshot().places(waiting) == ["deleted"]
 
 
 def test_a_replayed_job_stays(line: LiveQueue) -> None:

@@ -94,7 +94,7 @@ def test_what_only_counts_or_wakes_does_not_keep_a_transition_from_happening(
     put_back(line, name)
     line.raw.delete(line.key("counts"))
     line.raw.restore(line.key("counts"), 0, kept)
-    held = sum(len(line.snapshot().sets[state]) for state in SETS)
+    held = sum(len(line.snapshot().sets[state]) for state in SETS - {"deleted"})
     line.raw.hset(line.key("counts"), mapping={"enqueued": held, "purged": 0, "trimmed": 0, "deleted": 0})
 
 

@@ -100,7 +100,7 @@ end
 
 -- Raises if one of the queue's sets has the wrong type. Called before the first write, because Redis does not undo
 -- writes.
-local SETS = { 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead' }
+local SETS = { 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead', 'deleted' }
 local sets_checked = false
 
 local function check_sets(K)
@@ -241,7 +241,7 @@ local function free_unique(id, unique_key)
 end
 
 -- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
-local ENDED = { completed = true, cancelled = true, dead = true }
+local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
 
 local function unique_holder(id, unique_key)
   local holder = redis.call('GET', PREFIX .. 'unique:' .. unique_key)

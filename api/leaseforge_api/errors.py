@@ -82,6 +82,7 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
     errors.QueueNotFound: ErrorKind(
         404, "queue-not-found", "No such queue", "A queue is created when its first job is enqueued."
     ),
+    errors.ErrorGroupNotFound: ErrorKind(404, "error-group-not-found", "No such error group"),
     errors.WorkerNotFound: ErrorKind(
         404, "worker-not-found", "No such worker", "It has stopped, or has not reported for a long time."
     ),

@@ -11,7 +11,7 @@ from bench.harness.measuring import Meter, SlowLog, percentile
 from bench.harness.server import Bench
 from bench.scale.population import fill_queue, job_id, register_busy_worker
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job, get_job_log, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names, list_queues
@@ -175,7 +175,7 @@ class Scenario:
         """Measures the reads of an operator's pages: the first page of a list, and one in the middle."""
         far = (self.page - 1) * 100
         some_id = job_id(self.jobs // 2)
-        group = self.store.run(list_dead_groups(QUEUE)).items[0]
+        group = self.store.run(list_error_groups(QUEUE)).items[0]
         reads: dict[str, Callable[[], Plan[Any]]] = {
             "queue": lambda: get_queue(QUEUE),
             f"all {self.queues + 1} queues": list_queues,
@@ -186,7 +186,7 @@ class Scenario:
             f"dead, page {self.page:,}": lambda: list_jobs(QUEUE, JobState.DEAD, offset=far, limit=100),
             "search of everything, page 1": lambda: search(Filter(), limit=100),
             "search that looks at 5,000 jobs in vain": lambda: search(Filter(type="none")),
-            "dead groups (1,000), page 1": lambda: list_dead_groups(QUEUE),
+            "dead groups (1,000), page 1": lambda: list_error_groups(QUEUE),
             "a group, page 1": lambda: search(Filter(queue=QUEUE, group=group.key, states=(JobState.DEAD,)), limit=100),
             "one job by its id alone": lambda: get_job(some_id),
             "its log": lambda: get_job_log(QUEUE, some_id),

@@ -75,7 +75,9 @@ for number = first, first + count - 1 do
           s = ended - 1000, e = ended, k = 'ValueError', m = said, t = string.rep('x', 200) }))
       end
       redis.call('ZADD', PREFIX .. 'index:error:' .. group, score, id)
-      redis.call('HSETNX', PREFIX .. 'dead:groups', group, 'type-' .. number % 40 .. '\\nValueError\\nuser N not found')
+      redis.call('HSET', PREFIX .. 'errors', group, score)
+      redis.call('HSET', PREFIX .. 'error:' .. group, 'type', 'type-' .. number % 40, 'kind', 'ValueError',
+        'message', said)
     end
     entries[#entries + 1] = score
     entries[#entries + 1] = id

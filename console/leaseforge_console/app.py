@@ -103,6 +103,7 @@ _PAGES = [
     delayed.cancel_job,
     dead.show_groups,
     dead.show_jobs,
+    dead.mark_known,
     dead.retry_dead,
     dead.confirm_delete_dead,
     dead.delete_dead,

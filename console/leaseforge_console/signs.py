@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.statistics.history import BucketSize, get_throughput, get_type_statistics
 from leaseforge.store.async_store import Store
@@ -46,7 +46,7 @@ async def _growth(store: Store, snapshot: Snapshot) -> Growth | None:
         return None
     died, queue, job_type = max(found)
     since = snapshot.now - timedelta(seconds=LATELY_S)
-    groups = await store.run(list_dead_groups(queue))
+    groups = await store.run(list_error_groups(queue))
     kinds = {group.kind for group in groups.items if group.type == job_type and group.last_at >= since}
     return Growth(queue, job_type, died, kinds.pop() if len(kinds) == 1 else "")
 

@@ -96,6 +96,14 @@ class QueueNotFound(LeaseforgeError):
         super().__init__(f"queue {queue} not found")
 
 
+class ErrorGroupNotFound(LeaseforgeError):
+    """The queue has no error group with this key."""
+
+    def __init__(self, group: str) -> None:
+        self.group = group
+        super().__init__(f"the queue has no error group {group!r}")
+
+
 class WorkerNotFound(LeaseforgeError):
     """No worker has this id. It never registered, it deregistered, or its registration expired."""
 

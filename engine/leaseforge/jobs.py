@@ -266,6 +266,7 @@ class Attempt:
     ended_at: datetime
     error: JobError | None
     traceback: str
+    release: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -287,8 +288,13 @@ class LogLine:
 
 
 @dataclass(frozen=True, slots=True)
-class DeadGroup:
-    """Dead jobs of a queue with the same type, the same kind of error and a similar message."""
+class ErrorGroup:
+    """Failures in a queue with the same job type, kind of error and function, and a similar message.
+
+    `message` and `frame` (`module:function:line`) are those of the newest failure. `size` counts the jobs that are dead
+    now, `total` all failures, `hourly` those of each of the last 48 hours, oldest first. `releases` has the first
+    release with this error and the latest nine. A group is new for 7 days, or until it is marked as known.
+    """
 
     queue: str
     key: str
@@ -298,6 +304,16 @@ class DeadGroup:
     size: int
     first_at: datetime
     last_at: datetime
+    frame: str
+    total: int
+    hourly: tuple[int, ...]
+    releases: tuple[str, ...]
+    is_new: bool
+
+    @property
+    def is_mixed(self) -> bool:
+        """Whether the group collects different errors, because there are too many groups."""
+        return self.key in ("other", f"{self.key[:8]}-other")
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ LISTS = (
 
 
 @pytest.mark.usefixtures("_clean")
-@pytest.mark.parametrize("name", ["meta", "counts", "ready", "dead", "dead:groups"])
+@pytest.mark.parametrize("name", ["meta", "counts", "ready", "dead", "errors"])
 async def test_a_damaged_queue_fails_alone(
     client: Client, bearer: Bearer, store: Store, redis_client: Any, name: str
 ) -> None:
@@ -31,7 +31,7 @@ async def test_a_damaged_queue_fails_alone(
 
     answers = {path: (await client.get(f"/api/{path}", headers=headers)).status_code for path in LISTS}
     assert answers == dict.fromkeys(LISTS, 200)
-    path = "/api/dlq/groups?queue=mail" if name == "dead:groups" else "/api/queues/mail"
+    path = "/api/dlq/groups?queue=mail" if name == "errors" else "/api/queues/mail"
     refused = await client.get(path, headers=headers)
     assert (refused.status_code, refused.json()["type"]) == (503, "urn:leaseforge:problem:wrong-key-type")
     assert f"lf:{{mail}}:{name}" in refused.json()["detail"]

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from leaseforge.jobs import Attempt, DeadGroup, Job, JobError, JobState, Options
+from leaseforge.jobs import Attempt, ErrorGroup, Job, JobError, JobState, Options
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.statistics.history import Point, Throughput
 from leaseforge.workers.model import ReportedJob, WorkerInfo, WorkerState
@@ -97,7 +97,7 @@ def job(state: JobState = JobState.READY, **fields: Any) -> Job:
     return Job(**(values | fields))
 
 
-def dead_group(**fields: Any) -> DeadGroup:
+def error_group(**fields: Any) -> ErrorGroup:
     values: dict[str, Any] = {
         "queue": "billing",
         "key": "0123456789abcdef",
@@ -107,8 +107,13 @@ def dead_group(**fields: Any) -> DeadGroup:
         "size": 12,
         "first_at": ago(900),
         "last_at": ago(4),
+        "frame": "shop.billing:charge_card:41",
+        "total": 36,
+        "hourly": (0,) * 47 + (36,),
+        "releases": ("1.4.2",),
+        "is_new": True,
     }
-    return DeadGroup(**(values | fields))
+    return ErrorGroup(**(values | fields))
 
 
 def attempt(number: int, outcome: str, *, began_s: float, ended_s: float, kind: str = "", trace: str = "") -> Attempt:

@@ -5,7 +5,7 @@ import pytest
 
 from leaseforge.errors import JobNotFound
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.jobs import Page, get_job
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.operator import retry_job
@@ -25,7 +25,7 @@ async def kill_with(store: Store, queue: str, kind: str, message: str) -> str:
 
 
 async def group_path(store: Store, queue: str) -> str:
-    [group] = (await store.run(list_dead_groups(queue))).items
+    [group] = (await store.run(list_error_groups(queue))).items
     return f"/console/dead/jobs?queue={queue}&group={group.key}"
 
 
@@ -43,6 +43,16 @@ async def test_groups_come_first_the_largest_on_top_and_lead_to_their_jobs(opera
     assert "3 jobs that failed alike" in words(of_group.text)
     assert all(f'id="job-{job_id}"' in of_group.text for job_id in many)
     assert one not in of_group.text
+
+
+async def test_a_new_error_is_marked_as_known(operator: Visitor, store: Store) -> None:
+    await kill_job(store, "billing")
+    assert ">New<" in (await operator.get("/console/dead")).text
+    page = await operator.get(await group_path(store, "billing"))
+
+    await operator.post("/console/dead/known", hidden_fields(page.text, "/console/dead/known"))
+
+    assert ">New<" not in (await operator.get("/console/dead")).text
 
 
 async def test_hostile_errors_stay_text(operator: Visitor, store: Store) -> None:
@@ -203,7 +213,7 @@ async def test_viewers_look_on(visit: Callable[[Role], Any], store: Store) -> No
 
 
 def test_the_group_of_what_is_left_says_so() -> None:
-    group = sample.dead_group(key="other", type="other", kind="", message="")
+    group = sample.error_group(key="other", type="other", kind="", message="")
 
     row = dead.group_row(group)
 
@@ -211,7 +221,7 @@ def test_the_group_of_what_is_left_says_so() -> None:
 
 
 def test_pages_of_groups_keep_the_queue() -> None:
-    groups = tuple(sample.dead_group(key=f"{n:016x}") for n in range(50))
+    groups = tuple(sample.error_group(key=f"{n:016x}") for n in range(50))
     snapshot = sample.snapshot(sample.queue("billing", dead=500))
 
     page = dead.groups(Page(groups, 120, 50, 50), Asked(queue="billing"), snapshot)

@@ -244,7 +244,9 @@ class AttemptModel(QueueState):
         job.settled, job.cancel_requested = job.token, None
         job.rev += 1
         self._count_type("run", job.type)
+        group = fingerprint(settlement.job_type, settlement.error_kind, settlement.error_message)
         if is_failure:
+            self._record_error(group)
             job.failures += 1
             job.error_kind, job.error = truncate(settlement.error_kind, 60), truncate(settlement.error_message, 60)
             self._count("failed")
@@ -268,12 +270,7 @@ class AttemptModel(QueueState):
             self._count("crashed")
             self._charge_crash(settlement.id, settlement.max_recoveries, settlement.delay_ms, stop=bool(stop))
         elif is_failure and (settlement.permanent or spent):
-            kind = settlement.permanent or settlement.error_kind
-            self._bury(
-                settlement.id,
-                settlement.permanent or "attempts_exhausted",
-                *fingerprint(settlement.job_type, kind, settlement.error_message),
-            )
+            self._bury(settlement.id, settlement.permanent or "attempts_exhausted", group)
             self._count_type("dead", job.type)
         elif stop or settlement.outcome is Outcome.CANCELLED:
             self._end(settlement.id, "cancelled")
@@ -297,7 +294,8 @@ class AttemptModel(QueueState):
         if stop:
             self._end(job_id, "cancelled")
         elif job.recoveries > most:
-            self._bury(job_id, "poison", f"poison:{job.type}", f"{job.type}\npoison\n")
+            self._record_error(f"poison:{job.type}")
+            self._bury(job_id, "poison", f"poison:{job.type}")
             self._count_type("dead", job.type)
         elif pause is None:
             self._put_back(job_id, job)

@@ -6,7 +6,7 @@ from typing import Any
 
 from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import get_queue
 from leaseforge.store.keys import queue_key
@@ -227,8 +227,8 @@ class Comparison(WorkerComparison):
         in_state.sort(key=lambda job_id: (model.places.get(job_id, 0), job_id), reverse=state in ENDED)
         ids = model.ready() if state is JobState.READY else in_state
         assert [(job.id, job.rev) for job in page.items] == [(job_id, model.jobs[job_id].rev) for job_id in ids]
-        groups = {group.key: group.size for group in self._store.run(list_dead_groups(queue)).items}
-        assert groups == {key: len(members) for key, (_, members) in model.picture().groups.items()}
+        groups = {group.key: group.size for group in self._store.run(list_error_groups(queue)).items}
+        assert groups == {key: len(members) for key, (_, members) in model.picture().groups.items() if members}
         return True
 
     def _purge(self, action: actions.Purge) -> None:

@@ -66,9 +66,9 @@ def _count_problems(picture: QueuePicture) -> Iterator[str]:
         yield f"{claimed} claims, {running} run, {ended} ended"
     if counts.get("retried", 0) > counts.get("failed", 0):
         yield f"{counts.get('retried')} retries of {counts.get('failed', 0)} failures"
-    for group, (_, members) in picture.groups.items():
-        if not members:
-            yield f"group {group} is empty"
+    for group, (total, members) in picture.groups.items():
+        if len(members) > total:
+            yield f"group {group} has more dead jobs than failures"
         for job_id in members:
             if job_id not in picture.jobs:
                 yield f"group {group} holds {job_id}, which has no record"

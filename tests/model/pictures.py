@@ -23,7 +23,7 @@ _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
     | {"unique_ttl", "size"}
 )
-_OWN = frozenset({*STATES, "meta", "counts", "types", "dead:groups", "outbox", "wake"})
+_OWN = frozenset({*STATES, "meta", "counts", "types", "errors", "outbox", "wake"})
 
 
 @dataclass(slots=True)
@@ -77,14 +77,14 @@ class JobPicture:
 
 @dataclass(slots=True)
 class QueuePicture:
-    """Everything a queue's keys hold. `groups` are {key: (title, {id: died})}; keys that end carry the time last."""
+    """Everything a queue's keys hold. `groups` are {key: (failures, {id: died})}; keys that end carry the time last."""
 
     jobs: dict[str, JobPicture] = field(default_factory=dict)
     sets: dict[str, dict[str, int]] = field(default_factory=lambda: {state: {} for state in STATES})
     meta: dict[str, str] = field(default_factory=dict)
     counts: dict[str, int] = field(default_factory=dict)
     types: dict[str, int] = field(default_factory=dict)
-    groups: dict[str, tuple[str, dict[str, int]]] = field(default_factory=dict)
+    groups: dict[str, tuple[int, dict[str, int]]] = field(default_factory=dict)
     unique: dict[str, tuple[str, int]] = field(default_factory=dict)
     idem: dict[str, tuple[str, int]] = field(default_factory=dict)
     claims: dict[str, tuple[int, tuple[tuple[str, str], ...], int]] = field(default_factory=dict)
@@ -151,6 +151,7 @@ class _Reader:
         index: dict[str, dict[str, int]] = {}
         others: dict[str, bytes] = {}
         members: dict[str, dict[str, int]] = {}
+        totals: dict[str, int] = {}
         picture = self._picture
         for name, value, ends in entries:
             kind, _, rest = name.partition(":")
@@ -162,6 +163,8 @@ class _Reader:
                 raw_sets[name] = {member: float(score) for member, score in _texts(value).items()}
             elif name in _OWN:
                 self._read_own(name, value)
+            elif kind == "error":
+                totals[rest] = int(_texts(value)["total"])
             elif kind == "stats":
                 self._read_bucket(rest, value)
             elif name.startswith("index:error:"):
@@ -178,10 +181,8 @@ class _Reader:
             picture.sets[state] = {
                 member: int(score) if state == "ready" else self._time(score) for member, score in places.items()
             }
-        titles = picture.groups
-        picture.groups = {
-            group: (titles.get(group, ("no title", {}))[0], members.get(group, {})) for group in {*titles, *members}
-        }
+        assert picture.groups.keys() == totals.keys() >= members.keys()
+        picture.groups = {group: (total, members.get(group, {})) for group, total in totals.items()}
         raw = Snapshot(
             records=records,
             parts=parts,
@@ -207,8 +208,8 @@ class _Reader:
                 picture.counts = {field: int(word) for field, word in _texts(value).items() if word != "0"}
             case "types":
                 picture.types = {field: self._time(word) for field, word in _texts(value).items()}
-            case "dead:groups":
-                picture.groups = {group: (title, {}) for group, title in _texts(value).items()}
+            case "errors":
+                picture.groups = {group: (0, {}) for group in _texts(value)}
             case "outbox":
                 picture.outbox = {job_id: tuple(_unpacked(packed)) for job_id, packed in _pairs(value)}
             case "wake":

@@ -49,7 +49,7 @@ class QueueState:
     wakes_later: bool = False
     counts: dict[str, int] = field(default_factory=dict)
     types: dict[str, int] = field(default_factory=dict)
-    titles: dict[str, str] = field(default_factory=dict)
+    error_totals: dict[str, int] = field(default_factory=dict)
     unique: dict[str, tuple[str, int]] = field(default_factory=dict)
     idem: dict[str, tuple[str, str, int]] = field(default_factory=dict)
     claims: dict[str, tuple[int, tuple[tuple[str, str], ...], int]] = field(default_factory=dict)
@@ -86,14 +86,14 @@ class QueueState:
     def picture(self) -> QueuePicture:
         """All of it, as the server's keys must have it."""
         sets: dict[str, dict[str, int]] = {state: {} for state in STATES}
-        groups: dict[str, tuple[str, dict[str, int]]] = {}
+        groups: dict[str, tuple[int, dict[str, int]]] = {key: (total, {}) for key, total in self.error_totals.items()}
         for job_id, job in self.jobs.items():
             if job.state == "ready":
                 sets["ready"][f"{job.seq:016d}{job_id}"] = -job.priority
             else:
                 sets[job.state][job_id] = self.places[job_id]
             if job.fp is not None and job.state == "dead":
-                groups.setdefault(job.fp, (self.titles[job.fp], {}))[1][job_id] = self.places[job_id]
+                groups[job.fp][1][job_id] = self.places[job_id]
         return QueuePicture(
             jobs=self.jobs,
             sets=sets,
@@ -142,10 +142,12 @@ class QueueState:
         self._free_unique(job_id, job)
         self._count(state)
 
-    def _bury(self, job_id: str, reason: str, group: str, title: str) -> None:
+    def _record_error(self, group: str) -> None:
+        self.error_totals[group] = self.error_totals.get(group, 0) + 1
+
+    def _bury(self, job_id: str, reason: str, group: str) -> None:
         job = self.jobs[job_id]
         job.reason, job.fp = reason, group
-        self.titles[group] = title
         self._end(job_id, "dead")
 
     def _forget(self, job_id: str) -> None:

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
 from leaseforge import Client
-from leaseforge.errors import JobNotFound, StoreError
+from leaseforge.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.store import keys
 from leaseforge.store.async_store import connect
 from leaseforge.store.scripts import ENGINE
@@ -164,7 +164,7 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             "watch": lambda: list(client.watch(job_id, timeout=0)),
             "jobs": lambda: client.jobs("mail", "ready"),
             "job_log": lambda: client.job_log(job_id),
-            "dead_groups": lambda: client.dead_groups(),
+            "error_groups": lambda: client.error_groups(),
             "run_now": lambda: client.run_now(client.enqueue("work", queue="mail", delay=60)),
             "set_limits": lambda: client.set_limits("mail", rate=5),
             "purge": lambda: client.purge("mail"),
@@ -178,9 +178,11 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             client.retry(job_id, action_id="3")
         with pytest.raises(JobNotFound):
             client.result(job_id)
+        with pytest.raises(ErrorGroupNotFound):
+            client.mark_error_known("mail", "missing")
 
     methods = {name for name in dir(Client) if not name.startswith("_")} - {"run", "close"}
-    assert methods == calls.keys() | {"retry", "result"}
+    assert methods == calls.keys() | {"retry", "result", "mark_error_known"}
     assert refusals(admin) == []
 
 

@@ -248,7 +248,7 @@ class _References:
         self.members: dict[str, set[str]] = {name[12:]: set() for name in names if name.startswith("index:error:")}
         buckets = [name for name in names if name.startswith("stats:10:")]
         pipeline = client.pipeline(transaction=False)
-        pipeline.hkeys(f"{prefix}dead:groups")
+        pipeline.hkeys(f"{prefix}errors")
         for name in self.holders:
             pipeline.get(f"{prefix}unique:{name}")
         for name in self.members:
@@ -281,8 +281,8 @@ def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:
 
 
 def _group_problems(found: _References, seen: Snapshot) -> Iterator[str]:
-    """Dead jobs stand in the group their record names, only they, and no group is empty or without a title."""
-    if found.titles != found.members.keys():
+    """Dead jobs stand in the group their record names, only they, and each such group is listed."""
+    if not found.titles >= found.members.keys():
         yield f"groups with a title: {sorted(found.titles)}, with members: {sorted(found.members)}"
     dead: dict[str, set[str]] = {}
     for job_id, record in seen.records.items():

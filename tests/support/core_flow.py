@@ -12,7 +12,7 @@ import msgspec
 
 from leaseforge.errors import LeaseforgeError, StoreError
 from leaseforge.jobs import JobState, NewJob
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queue
@@ -213,7 +213,7 @@ class _Flow:
             yield from self.refusal(f"job {self.names[job_id]}", get_job(job_id))
             lines = yield from get_job_log(self.queue, job_id)
             self.say("log", [(line.number, line.text) for line in lines])
-        self.say("groups", (yield from list_dead_groups(self.queue)).items)
+        self.say("groups", (yield from list_error_groups(self.queue)).items)
         self.say("queue", (yield from get_queue(self.queue)))
         throughput = yield from get_throughput(seconds=600, queue=self.queue)
         totals = {name: sum(getattr(point, name) for point in throughput.points) for name in SERIES}

@@ -247,7 +247,7 @@ def trim_call(
     dead_keep: int = limits.KEEP_DEAD,
 ) -> Call[tuple[int, bool]]:
     """Trim on its own, as tick runs it, with bounds a test can reach: how many went, and whether more may."""
-    keys = queue_keys(queue, "meta", "counts", "completed", "cancelled", "dead", "deleted", "groups")
+    keys = queue_keys(queue, "meta", "counts", "completed", "cancelled", "dead", "deleted")
     args = (
         ("trim_limit", limit),
         ("recent_ms", limits.KEEP_RECENT_MS),

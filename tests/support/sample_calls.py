@@ -28,7 +28,7 @@ from leaseforge.journal.changes import (
     restore_jobs,
     trim_changes,
 )
-from leaseforge.queries.dead_groups import dead_groups_call, list_dead_groups
+from leaseforge.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
@@ -55,6 +55,7 @@ from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_call, enqueue_job
 from leaseforge.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
+from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import (
     cancel_call,
     configure_call,
@@ -160,8 +161,9 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "remove_forwarded": remove_forwarded_call(queue, [(job_id, job_id, ""), (job_id, job_id, "refused")]),
         "read_outbox": _first(forward_follow_ups(queue)),
         "read_log": _first(get_job_log(queue, job_id)),
-        "read_dead_group_sizes": _first(list_dead_groups(queue)),
-        "read_dead_groups": dead_groups_call(queue, ["0123456789abcdef", "poison:work"]),
+        "read_error_group_sizes": _first(list_error_groups(queue)),
+        "mark_error_known": _first(mark_error_known(queue, "poison:work")),
+        "read_error_groups": error_groups_call(queue, ["0123456789abcdef", "poison:work"]),
         "read_leases": leases_call(queue, [job_id]),
         "read_lost": lost_call(queue, "w1"),
         "publish_search_fields": publish_search_fields({"work": ["order"]}),

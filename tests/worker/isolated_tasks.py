@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import json
 import os
 import re
 import signal
@@ -332,3 +333,8 @@ def snoozes(ctx: Context) -> None:
 def raises_unlisted(ctx: Context) -> None:
     """Raises an exception that `retry_on` does not list."""
     raise ValueError
+
+
+@task(isolate=True)
+def parses(ctx: Context, text: str) -> None:
+    json.loads(text)

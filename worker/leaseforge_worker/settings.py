@@ -1,5 +1,6 @@
 """Settings of a worker process, read from the environment."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -19,6 +20,12 @@ def process_address(address: tuple[str, int] | None, number: int) -> tuple[str, 
         return address
     host, port = address
     return PreferredAddress(host, port + number) if isinstance(address, PreferredAddress) else (host, port + number)
+
+
+def _release(text: str) -> str:
+    if not re.fullmatch(r"[!-~]{0,64}", text):
+        raise ValueError("must be at most 64 ASCII characters without spaces, such as 1.4.2 or a commit hash")
+    return text
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +77,9 @@ class WorkerSettings(ProcessSettings):
         default=600.0,
         parse=seconds(0.001, MAX_BACKOFF_MS / 1000),
         help="longest delay before a retry; tasks and jobs can override it",
+    )
+    release: str = setting(
+        "LEASEFORGE_RELEASE", default="", parse=_release, help="version of your code, shown with workers and errors"
     )
     log_tracebacks: bool = setting(
         "LEASEFORGE_LOG_TRACEBACKS", default=False, parse=boolean, help="log the traceback of each failed attempt"

@@ -254,6 +254,7 @@ class BaseWorker(BackgroundRunner):
             store=store,
             run_id=self.run_id,
             version=version("leaseforge"),
+            release=self._settings.release,
             types=self._tasks.names(),
             slots=self._settings.concurrency,
             period_s=self._settings.lease_s / 3,

@@ -9,7 +9,7 @@ from dataclasses import replace
 from leaseforge.bulk import actions as engine
 from leaseforge.bulk.model import BulkOperation, BulkPace, BulkRequest
 from leaseforge.observability import log_events
-from leaseforge.queries.dead_groups import get_dead_group
+from leaseforge.queries.error_groups import get_error_group
 from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
@@ -53,7 +53,7 @@ async def describe_error(store: Store, query: JobQuery) -> str:
     queues, groups = query.values("queue"), query.values("group")
     if len(queues) != 1 or len(groups) != 1:
         return ""
-    group = await store.run(get_dead_group(queues[0], groups[0]))
+    group = await store.run(get_error_group(queues[0], groups[0]))
     return f"{group.kind or 'unknown error'}: {group.message}"[:MAX_ABOUT] if group else ""
 
 

@@ -8,6 +8,7 @@ from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
 from leaseforge.queries.queues import QueueLimits, get_queue, list_queues
 from leaseforge.transitions import operator
+from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.queues.schemas import PurgeAnswer
 
@@ -24,6 +25,13 @@ async def resume_queue(context: ActionContext, name: str) -> bool:
     result = await context.store.run(operator.resume_queue(name))
     context.log(log_events.QUEUE_RESUMED, queue=name)
     return result is not ResultCode.ALREADY_DONE
+
+
+async def mark_error_group(context: ActionContext, queue: str, group: str, *, known: bool) -> None:
+    """Marks an error group as known, or removes the mark. Raises ErrorGroupNotFound."""
+    await context.store.run(mark_error_known(queue, group, known=known))
+    context.note(queue=queue, group=group, known=known)
+    context.log(log_events.ERROR_GROUP_MARKED, queue=queue, group=group, known=known)
 
 
 async def configure_queue(context: ActionContext, name: str, changes: Mapping[str, int | float | None]) -> None:

@@ -1,20 +1,23 @@
 """Routes for dead jobs: list, group, retry, delete, purge."""
 
+from typing import Annotated
+
 from litestar import Router, delete, get, post
 from litestar.di import NamedDependency, Provide
-from litestar.params import FromPath, JSONBody
+from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.limits import MAX_SEEN_WITHIN_S
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.filters import Filter
 from leaseforge.queries.queues import get_queue
 from leaseforge.queries.searching import search
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.actions.jobs import delete_job
-from leaseforge_api.actions.queues import purge_dead_jobs
-from leaseforge_api.dead.schemas import DeadGroupShown, PurgeDeadRequest, dead_group_shown
+from leaseforge_api.actions.queues import mark_error_group, purge_dead_jobs
+from leaseforge_api.dead.schemas import ErrorGroupShown, MarkKnownRequest, PurgeDeadRequest, error_group_shown
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import DeadPage, dead_filter, dead_page
@@ -26,6 +29,13 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
+SeenWithin = Annotated[
+    int,
+    QueryParameter(
+        ge=0, le=MAX_SEEN_WITHIN_S, description="Also groups without dead jobs that were seen within this many seconds."
+    ),
+]
+
 
 @get("/", summary="List dead jobs", dependencies={"wanted": Provide(dead_filter)}, **permission(Permission.DLQ_READ))
 async def index(
@@ -35,17 +45,30 @@ async def index(
     return dead_page(await store.run(search(wanted, place=page.place, limit=page.limit)), page)
 
 
-@get("/groups", summary="Group dead jobs by error", **permission(Permission.DLQ_READ))
+@get("/groups", summary="List error groups", **permission(Permission.DLQ_READ))
 async def groups(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
     queue: QueuePageRequest = None,
-) -> PageResponse[DeadGroupShown]:
-    """Dead jobs grouped by error, largest group first."""
+    seen_within: SeenWithin = 0,
+) -> PageResponse[ErrorGroupShown]:
+    """Failures grouped by error, the group with most dead jobs first."""
     if queue is not None:
         await store.run(get_queue(queue))
-    found = await store.run(list_dead_groups(queue, offset=page.offset, limit=page.limit))
-    return page.listed([dead_group_shown(group) for group in found.items], found.total)
+    found = await store.run(list_error_groups(queue, seen_within=seen_within, offset=page.offset, limit=page.limit))
+    return page.listed([error_group_shown(group) for group in found.items], found.total)
+
+
+@post(
+    "/groups/known",
+    summary="Mark an error group as known",
+    status_code=204,
+    dto=JsonBody[MarkKnownRequest],
+    **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"),
+)
+async def mark_known(context: NamedDependency[ActionContext], data: JSONBody[MarkKnownRequest]) -> None:
+    """A known group no longer counts as new. Its jobs do not change."""
+    await mark_error_group(context, data.queue, data.group, known=data.known)
 
 
 @post(
@@ -84,5 +107,5 @@ async def purge(
 
 
 dead_router = Router(
-    "/dlq", route_handlers=[index, groups, retry, remove, purge], dependencies=JOB_ACTION, tags=["dlq"]
+    "/dlq", route_handlers=[index, groups, mark_known, retry, remove, purge], dependencies=JOB_ACTION, tags=["dlq"]
 )

@@ -2,15 +2,16 @@
 
 from msgspec import UNSET, Struct, UnsetType
 
-from leaseforge.jobs import DeadGroup
+from leaseforge.jobs import ErrorGroup
 from leaseforge_api.field_types import Instant, Reason, instant
 from leaseforge_api.jobs.lists import Moment
 
 
-class DeadGroupShown(Struct, frozen=True):
-    """Dead jobs of one queue with the same type, error class and message. Numbers and names in messages may differ.
+class ErrorGroupShown(Struct, frozen=True):
+    """Failures in one queue with the same job type, error class and function, and a similar message.
 
-    `GET /api/dlq?queue=<queue>&group=<key>` lists them.
+    `size` counts its dead jobs, which `GET /api/dlq?queue=<queue>&group=<key>` lists. `total` counts all failures,
+    `hourly` those of each of the last 48 hours, oldest first.
     """
 
     queue: str
@@ -21,6 +22,21 @@ class DeadGroupShown(Struct, frozen=True):
     size: int
     first_at: Instant
     last_at: Instant
+    frame: str
+    total: int
+    hourly: tuple[int, ...]
+    releases: tuple[str, ...]
+    is_new: bool
+    is_mixed: bool
+
+
+class MarkKnownRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The error group to mark: `queue` and `key` of `GET /api/dlq/groups`. `known: false` removes the mark."""
+
+    queue: str
+    group: str
+    known: bool = True
+    reason: Reason | None = None
 
 
 class PurgeDeadRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -31,9 +47,9 @@ class PurgeDeadRequest(Struct, frozen=True, forbid_unknown_fields=True):
     reason: Reason | None = None
 
 
-def dead_group_shown(group: DeadGroup) -> DeadGroupShown:
-    """Builds the response for a group of dead jobs."""
-    return DeadGroupShown(
+def error_group_shown(group: ErrorGroup) -> ErrorGroupShown:
+    """Builds the response for an error group."""
+    return ErrorGroupShown(
         queue=group.queue,
         key=group.key,
         type=group.type,
@@ -42,4 +58,10 @@ def dead_group_shown(group: DeadGroup) -> DeadGroupShown:
         size=group.size,
         first_at=instant(group.first_at),
         last_at=instant(group.last_at),
+        frame=group.frame,
+        total=group.total,
+        hourly=group.hourly,
+        releases=group.releases,
+        is_new=group.is_new,
+        is_mixed=group.is_mixed,
     )

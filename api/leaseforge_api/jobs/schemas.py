@@ -37,6 +37,7 @@ class AttemptShown(Struct, frozen=True):
     ended_at: Instant
     error: Error | None
     traceback: str
+    release: str
 
 
 class DeletionShown(Struct, frozen=True):
@@ -219,6 +220,7 @@ def _attempt(attempt: Attempt) -> AttemptShown:
         ended_at=instant(attempt.ended_at),
         error=Error(attempt.error.kind, attempt.error.message) if attempt.error else None,
         traceback=attempt.traceback,
+        release=attempt.release,
     )
 
 

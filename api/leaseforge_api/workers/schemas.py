@@ -26,6 +26,7 @@ class Worker(Struct, frozen=True):
     host: str
     pid: int
     version: str
+    release: str
     queues: list[str]
     types: list[str]
     slots: int
@@ -45,6 +46,7 @@ def worker(info: WorkerInfo) -> Worker:
         host=info.host,
         pid=info.pid,
         version=info.version,
+        release=info.release,
         queues=list(info.queues),
         types=list(info.types),
         slots=info.slots,

@@ -40,8 +40,11 @@ GROUP_COLUMNS: Columns = {
     "queue": lambda group: group["queue"],
     "type": lambda group: group["type"],
     "jobs": lambda group: group["size"],
+    "failures": lambda group: group["total"],
+    "status": lambda group: "new" if group["is_new"] else "known",
+    "first": lambda group: ago(group["first_at"]),
     "last": lambda group: ago(group["last_at"]),
-    "error": lambda group: f"{group['kind']}: {group['message']}",
+    "error": lambda group: f"{group['kind']}: {group['message']}" + (" (and others)" if group["is_mixed"] else ""),
 }
 queue_option = click.option("--queue", help="only this queue")
 
@@ -65,13 +68,28 @@ def list_dead(limit: int, as_json: bool, **filters: str | None) -> None:
 
 @dlq.command()
 @queue_option
+@click.option("--all", "show_all", is_flag=True, help="also errors without dead jobs")
 @limit_option("groups")
 @json_option
-def groups(queue: str | None, limit: int, as_json: bool) -> None:
-    """List groups of dead jobs with the same type and error."""
+def groups(queue: str | None, show_all: bool, limit: int, as_json: bool) -> None:
+    """List error groups, those with most dead jobs first."""
     with api_client() as client:
-        page = client.get_list("dlq/groups", limit=limit, queue=queue)
+        page = client.get_list(
+            "dlq/groups", limit=limit, queue=queue, seen_within=limits.MAX_SEEN_WITHIN_S if show_all else None
+        )
     print_page(page, GROUP_COLUMNS, as_json=as_json, noun="groups")
+
+
+@dlq.command("mark-known")
+@click.argument("group")
+@click.option("--queue", required=True, help="the queue of the group")
+@click.option("--undo", is_flag=True, help="remove the mark")
+@reason_option
+def mark_known(group: str, queue: str, undo: bool, reason: str | None) -> None:
+    """Mark an error group as known."""
+    with api_client() as client:
+        client.post("dlq/groups/known", {"queue": queue, "group": group, "known": not undo, "reason": reason})
+    click.echo("mark removed" if undo else "marked as known")
 
 
 @dlq.command()

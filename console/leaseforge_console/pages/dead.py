@@ -8,14 +8,14 @@ from litestar.params import FromPath, FromQuery
 
 from leaseforge import limits
 from leaseforge.errors import QueueNotFound
-from leaseforge.jobs import DeadGroup, JobState
-from leaseforge.queries.dead_groups import get_dead_group, list_dead_groups
+from leaseforge.jobs import ErrorGroup, JobState
+from leaseforge.queries.error_groups import get_error_group, list_error_groups
 from leaseforge.queries.jobs import Page, get_job
 from leaseforge.queries.queues import get_queue, list_queues
 from leaseforge.queries.searching import Found
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.jobs import delete_job, retry_job
-from leaseforge_api.actions.queues import purge_dead_jobs
+from leaseforge_api.actions.queues import mark_error_group, purge_dead_jobs
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
@@ -36,17 +36,17 @@ from leaseforge_console.views.list_tools import ListTools
 from leaseforge_console.visit import Visit
 
 
-async def load_groups(store: Store, snapshot: Snapshot, queue: str, offset: int) -> Page[DeadGroup]:
+async def load_groups(store: Store, snapshot: Snapshot, queue: str, offset: int) -> Page[ErrorGroup]:
     """One page of the groups, the largest first."""
     if queue and all(info.name != queue for info in snapshot.queues):
         raise QueueNotFound(queue)
-    return await store.run(list_dead_groups(queue or None, offset=offset, limit=view.PAGE_SIZE))
+    return await store.run(list_error_groups(queue or None, offset=offset, limit=view.PAGE_SIZE))
 
 
-async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[Found, DeadGroup | None]:
+async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[Found, ErrorGroup | None]:
     """One page of the jobs, newest first, and the group they are of."""
     found = await found_jobs(store, snapshot, JobList.DEAD, asked)
-    return found, await store.run(get_dead_group(asked.queue, asked.group)) if asked.group else None
+    return found, await store.run(get_error_group(asked.queue, asked.group)) if asked.group else None
 
 
 def watched_groups(asked: Asked, offset: int, tools: ListTools | None = None) -> Watched:
@@ -86,6 +86,13 @@ async def show_jobs(visit: NamedDependency[Visit], asked: NamedDependency[Asked]
     """Dead jobs one by one: of a group, or of any kind."""
     tools = await list_tools(visit, JobList.DEAD, asked)
     return await visit.show("pages/dead/jobs.html", watched_jobs(asked, tools))
+
+
+@post("/dead/known", **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"))
+async def mark_known(visit: NamedDependency[Visit], data: FromForm[view.MarkKnownForm]) -> Response[Any]:
+    """Marks an error group as known."""
+    await mark_error_group(visit.context, data.queue, data.group, known=True)
+    return visit.go(visit.page_on_screen(), "Marked as known.")
 
 
 @post("/dead/{job_id:str}/retry", **permission(Permission.DLQ_WRITE, audit="dlq.retry"))

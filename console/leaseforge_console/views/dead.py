@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from leaseforge.bulk.model import BulkAction
-from leaseforge.jobs import DeadGroup, JobState
+from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.queries.jobs import Page
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.queries.searching import Found
@@ -37,6 +37,10 @@ class GroupRow:
     size: int
     first_at: datetime
     last_at: datetime
+    frame: str
+    releases: tuple[str, ...]
+    recent_failures: int
+    is_new: bool
     path: str
     choices: tuple[Choice, ...]
     fields: Mapping[str, str]
@@ -128,7 +132,15 @@ class PurgeSent:
         return FrozenDead(self.queue, self.count, self.before_ms)
 
 
-def groups(found: Page[DeadGroup], asked: Asked, snapshot: Snapshot, tools: ListTools | None = None) -> Groups:
+@dataclass(frozen=True, slots=True)
+class MarkKnownForm:
+    """The error group to mark as known."""
+
+    queue: str
+    group: str
+
+
+def groups(found: Page[ErrorGroup], asked: Asked, snapshot: Snapshot, tools: ListTools | None = None) -> Groups:
     """One page of the groups of a queue, or of all."""
     dead = snapshot.total(JobState.DEAD, asked.queue)
     return Groups(
@@ -146,12 +158,12 @@ def groups(found: Page[DeadGroup], asked: Asked, snapshot: Snapshot, tools: List
 
 
 def jobs(
-    found: Found, group: DeadGroup | None, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None
+    found: Found, group: ErrorGroup | None, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None
 ) -> Jobs:
     """One page of dead jobs."""
     dead = snapshot.total(JobState.DEAD, asked.queue)
     if asked.group:
-        summary = f"{plural(group.size, 'job')} that failed alike" if group else "The group is empty"
+        summary = f"{plural(group.size, 'job')} that failed alike" if group and group.size else "The group is empty"
     else:
         summary = plural(dead, "job") + (f" of {asked.queue}" if asked.queue else "")
     return Jobs(
@@ -170,7 +182,7 @@ def jobs(
     )
 
 
-def group_row(group: DeadGroup) -> GroupRow:
+def group_row(group: ErrorGroup) -> GroupRow:
     """A group with the way to its jobs."""
     asked = Asked(queue=group.queue, group=group.key)
     type_, kind = ("", "more than 1,000 kinds of error") if group.key == _REST else (group.type, group.kind)
@@ -179,7 +191,11 @@ def group_row(group: DeadGroup) -> GroupRow:
         queue=group.queue,
         type=type_,
         kind=kind,
-        message=group.message,
+        message=f"Different messages. Newest: {group.message}" if group.is_mixed else group.message,
+        frame=group.frame,
+        releases=group.releases,
+        recent_failures=sum(group.hourly[-24:]),
+        is_new=group.is_new,
         size=group.size,
         first_at=group.first_at,
         last_at=group.last_at,
@@ -219,7 +235,7 @@ def _tabs(queue: str, groups: int | None, jobs: int, *, on_jobs: bool) -> Tabs:
     return Tabs(groups, f"/dead{query}", jobs, f"/dead/jobs{query}", on_jobs)
 
 
-def _pages(found: Page[DeadGroup], asked: Asked) -> Pages:
+def _pages(found: Page[ErrorGroup], asked: Asked) -> Pages:
     def path(offset: int) -> str:
         query = Asked(queue=asked.queue).query()
         return f"/dead{query}" + (f"{'&' if query else '?'}offset={offset}" if offset else "")

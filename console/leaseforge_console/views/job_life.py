@@ -60,6 +60,7 @@ class AttemptRow:
     error_kind: str | None
     error_message: str
     traceback: str
+    release: str = ""
 
 
 def attempts(job: Job, now: datetime, workers: Collection[str]) -> tuple[AttemptRow, ...]:
@@ -109,6 +110,7 @@ def _attempt(attempt: Attempt, workers: Collection[str] = ()) -> AttemptRow:
         error_kind=attempt.error.kind if attempt.error else None,
         error_message=attempt.error.message if attempt.error else _NOT_CHARGED.get(outcome, ""),
         traceback=attempt.traceback,
+        release=attempt.release,
     )
 
 

@@ -72,6 +72,7 @@ class Worker:
     queues: tuple[str, ...]
     types: tuple[str, ...]
     version: str
+    release: str
     rss_bytes: int
     started_at: datetime
     seen_at: datetime
@@ -109,6 +110,7 @@ def build(
         queues=info.queues,
         types=info.types,
         version=info.version,
+        release=info.release,
         rss_bytes=info.rss_bytes,
         started_at=info.started_at,
         seen_at=info.last_seen_at,

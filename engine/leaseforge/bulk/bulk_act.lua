@@ -15,7 +15,7 @@
 -- KEYS[9] cancelled zset id -> finished
 -- KEYS[10] dead      zset id -> finished
 -- KEYS[11] deleted   zset id -> time of deletion
--- KEYS[12] groups    hash dead groups: key -> title
+-- KEYS[12] groups    hash error groups: key -> last seen
 -- KEYS[13] wake      list wake token
 -- KEYS[14] progress  hash progress in this queue, see bulk_progress.lua
 -- KEYS[15] chosen    list id and revision of the remaining jobs

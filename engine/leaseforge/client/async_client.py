@@ -9,12 +9,13 @@ from leaseforge.bulk.model import BulkAction, BulkOperation
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
-from leaseforge.jobs import ENDED, DeadGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
 from leaseforge.tasks import Task
+from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import pause_queue, resume_queue
 
 In = TypeVar("In")
@@ -124,10 +125,19 @@ class AsyncClient:
         """Returns the last 200 lines of a job's log, oldest first."""
         return await self.run(plans.read_log(job))
 
-    async def dead_groups(self, queue: str | None = None, /, *, offset: int = 0, limit: int = 100) -> list[DeadGroup]:
-        """Returns up to 100 groups of dead jobs with the same error, largest first, of one queue or of all."""
-        page = await self.run(list_dead_groups(queue, offset=offset, limit=limit))
+    async def error_groups(
+        self, queue: str | None = None, /, *, seen_within: Seconds = 0, offset: int = 0, limit: int = 100
+    ) -> list[ErrorGroup]:
+        """Returns up to 100 error groups of one queue or of all, those with most dead jobs first.
+
+        Groups without dead jobs are included if their error occurred within `seen_within`.
+        """
+        page = await self.run(list_error_groups(queue, seen_within=seen_within, offset=offset, limit=limit))
         return list(page.items)
+
+    async def mark_error_known(self, queue: str, group: str, /, *, known: bool = True) -> None:
+        """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
+        await self.run(mark_error_known(queue, group, known=known))
 
     # Changing jobs
 

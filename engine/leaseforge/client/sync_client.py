@@ -7,12 +7,13 @@ from leaseforge.bulk.model import BulkAction, BulkOperation
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
-from leaseforge.jobs import ENDED, DeadGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks import Task
+from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import pause_queue, resume_queue
 
 In = TypeVar("In")
@@ -122,10 +123,19 @@ class Client:
         """Returns the last 200 lines of a job's log, oldest first."""
         return self.run(plans.read_log(job))
 
-    def dead_groups(self, queue: str | None = None, /, *, offset: int = 0, limit: int = 100) -> list[DeadGroup]:
-        """Returns up to 100 groups of dead jobs with the same error, largest first, of one queue or of all."""
-        page = self.run(list_dead_groups(queue, offset=offset, limit=limit))
+    def error_groups(
+        self, queue: str | None = None, /, *, seen_within: Seconds = 0, offset: int = 0, limit: int = 100
+    ) -> list[ErrorGroup]:
+        """Returns up to 100 error groups of one queue or of all, those with most dead jobs first.
+
+        Groups without dead jobs are included if their error occurred within `seen_within`.
+        """
+        page = self.run(list_error_groups(queue, seen_within=seen_within, offset=offset, limit=limit))
         return list(page.items)
+
+    def mark_error_known(self, queue: str, group: str, /, *, known: bool = True) -> None:
+        """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
+        self.run(mark_error_known(queue, group, known=known))
 
     # Changing jobs
 

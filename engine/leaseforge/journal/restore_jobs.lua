@@ -18,7 +18,7 @@
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
 -- KEYS[10] deleted   zset id -> time of deletion
--- KEYS[11] groups    hash groups of dead jobs: key -> title
+-- KEYS[11] groups    hash error groups: key -> last seen
 -- KEYS[12] wake      list one token at most, wakes one idle worker
 -- ARGV[1...] id text | rev int | due_at int or empty | fields packed names and values | content packed payload and result, each absent or present
 -- returns per job: restored, exists, ended
@@ -49,7 +49,7 @@ local function remove_older(K, id, state, seq, group, unique_key)
     redis.call('ZREM', K[state], state == 'ready' and ready_member(seq, id) or id)
   end
   if state == 'dead' then
-    leave_group(K, id, group)
+    leave_group(id, group)
   end
   free_unique(id, unique_key)
   persist_job(id)
@@ -81,7 +81,7 @@ local function add_to_set(K, id, state, due, fields)
     redis.call('ZADD', K[state], fields.finished_at, id)
     if state == 'dead' then
       fields.fp = join_group(K, id, fields.fp or 'unknown',
-        (fields.type or 'unknown') .. '\n' .. (fields.error_kind or fields.reason or '') .. '\n' .. (fields.error or ''))
+        { type = fields.type, kind = fields.error_kind or fields.reason, message = fields.error }, fields.finished_at)
     end
   else
     redis.call('ZADD', K[state], text(due), id)

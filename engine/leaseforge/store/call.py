@@ -99,8 +99,8 @@ def queue_keys(queue: str, *names: str) -> tuple[tuple[str, str], ...]:
     return tuple((name, queue_key(queue, _KEY_NAMES.get(name, name))) for name in ("guard", *names))
 
 
-_KEY_NAMES = {"groups": "dead:groups"}
-"""Keys that have a shorter name in Lua."""
+_KEY_NAMES = {"groups": "errors"}
+"""Keys that have another name in Lua."""
 
 
 def read_result_code(raw: bytes) -> ResultCode:

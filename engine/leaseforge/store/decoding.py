@@ -187,6 +187,7 @@ def _attempt(entry: bytes) -> Attempt:
         ended_at=datetime_or_none(fields.get("e")) or epoch,
         error=JobError(kind, str(fields.get("m", ""))) if kind else None,
         traceback=str(fields.get("t", "")),
+        release=str(fields.get("r", "")),
     )
 
 

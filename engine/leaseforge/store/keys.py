@@ -15,7 +15,7 @@ QUEUE_KEYS = frozenset(
         "completed",
         "cancelled",
         "dead",
-        "dead:groups",
+        "errors",
         "deleted",
         "outbox",
         "types",

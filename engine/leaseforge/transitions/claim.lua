@@ -15,7 +15,7 @@
 -- KEYS[5] ready   zset claimable jobs
 -- KEYS[6] running zset id -> lease expiry
 -- KEYS[7] dead    zset id -> end time
--- KEYS[8] groups  hash groups of dead jobs: key -> title
+-- KEYS[8] groups  hash error groups: key -> last seen
 -- KEYS[9] wake    list one token at most, wakes one idle worker
 -- KEYS[10] claim   string this run's last claim: number, ids, tokens
 -- ARGV[1] run_id   text  the worker's run id

@@ -13,7 +13,6 @@
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
 -- KEYS[10] deleted   zset id -> time of deletion
--- KEYS[11] groups    hash groups of dead jobs: key -> title
 -- ARGV[1] id             text the job
 -- ARGV[2] allowed_states text allowed states, separated by spaces; empty: all states
 -- ARGV[3] action_id text id of the operator's action, stored as last_op
@@ -43,7 +42,7 @@ local function delete(K, A)
     redis.call('ZREM', K[state], entry)
   end
   if state == 'dead' then
-    leave_group(K, id, values[3])
+    leave_group(id, values[3])
   end
   free_unique(id, values[4])
   if discard(K, { id }, A[3], A[4], A[5]) == 1 and due then

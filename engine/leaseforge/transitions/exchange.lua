@@ -15,7 +15,7 @@
 -- KEYS[9] completed zset id -> end time
 -- KEYS[10] cancelled zset id -> end time
 -- KEYS[11] dead      zset id -> end time
--- KEYS[12] groups    hash groups of dead jobs: key -> title
+-- KEYS[12] groups    hash error groups: key -> last seen
 -- KEYS[13] wake      list one token at most, wakes one idle worker
 -- KEYS[14] outbox    hash follow-ups for other queues
 -- KEYS[15] claim     string this run's last claim: number, ids, tokens

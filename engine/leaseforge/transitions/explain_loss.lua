@@ -5,7 +5,7 @@
 -- crashed.
 --
 -- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] groups hash groups of dead jobs: key -> title
+-- KEYS[2] groups hash error groups: key -> last seen
 -- ARGV[1] kind    text held_gil or lease_lost
 -- ARGV[2] message text the cause, shown to operators
 -- ARGV[3...] id text | token text
@@ -20,8 +20,9 @@ local function correct_reason(K, id, kind, message)
   end
   local job_type = record[4] or 'unknown'
   changed(id)
-  leave_group(K, id, record[3])
-  local group = join_group(K, id, kind .. ':' .. job_type, job_type .. '\n' .. kind .. '\n' .. message)
+  leave_group(id, record[3])
+  local group = record_error(K, kind .. ':' .. job_type, { type = job_type, kind = kind, message = message })
+  join_group(K, id, group)
   redis.call('HSET', record_key(id), 'reason', kind, 'fp', group, 'error_kind', kind,
     'error', string.sub(message, 1, 60), 'rev', text(int_or_zero(record[5]) + 1))
 end

@@ -91,7 +91,7 @@ def purge_dead_call(queue: str, *, before_ms: int, options: DeleteOptions = _RES
     """
     return Call(
         ENGINE.load("purge_dead"),
-        queue_keys(queue, "counts", "dead", "deleted", "groups"),
+        queue_keys(queue, "counts", "dead", "deleted"),
         (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args()),
         lambda raw: (raw[0], raw[1], raw[2]),
     )
@@ -114,7 +114,7 @@ def retry_call(queue: str, job_id: str, *, action_id: str, payload: bytes | None
     """Dead to ready: ok, already_done, not_found or conflict."""
     return Call(
         ENGINE.load("retry"),
-        queue_keys(queue, "meta", "counts", "ready", "running", "dead", "groups", "wake"),
+        queue_keys(queue, "meta", "counts", "ready", "running", "dead", "wake"),
         (("id", job_id), ("action_id", action_id), ("replace", int(payload is not None)), ("payload", payload or b"")),
         _read_action,
     )
@@ -122,7 +122,7 @@ def retry_call(queue: str, job_id: str, *, action_id: str, payload: bytes | None
 
 def requeue_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
     """Completed, cancelled or dead to ready: ok, already_done, not_found or conflict."""
-    names = ("meta", "counts", "ready", "running", "completed", "cancelled", "dead", "groups", "wake")
+    names = ("meta", "counts", "ready", "running", "completed", "cancelled", "dead", "wake")
     return Call(
         ENGINE.load("requeue"), queue_keys(queue, *names), (("id", job_id), ("action_id", action_id)), _read_action
     )
@@ -155,7 +155,7 @@ def delete_call(
 ) -> Call[ActionResult]:
     """Deletes a job that has no lease: ok, not_found or conflict. Empty `allowed_states` means all states."""
     args = (("id", job_id), ("allowed_states", " ".join(allowed_states)), *options.args())
-    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES, "groups"), args, _read_action)
+    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES), args, _read_action)
 
 
 def restore_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:

@@ -10,7 +10,7 @@
 -- KEYS[6] scheduled zset id -> due time
 -- KEYS[7] retrying  zset id -> due time
 -- KEYS[8] dead      zset id -> end time
--- KEYS[9] groups    hash groups of dead jobs: key -> title
+-- KEYS[9] groups    hash error groups: key -> last seen
 -- KEYS[10] wake      list one token at most, wakes one idle worker
 -- ARGV[1] limit int maximum number of jobs, 1 to 200
 -- returns number of jobs promoted

@@ -7,7 +7,6 @@
 -- KEYS[2] counts hash totals of all transitions
 -- KEYS[3] dead   zset id -> end time
 -- KEYS[4] deleted   zset id -> time of deletion
--- KEYS[5] groups hash groups of dead jobs: key -> title
 -- ARGV[1] before_ms int Redis time
 -- ARGV[2] limit     int maximum number of jobs, 1 to 200
 -- ARGV[3] action_id text id of the operator's action, stored as last_op
@@ -27,7 +26,7 @@ local function purge_dead(K, A)
       count('dropped')
     else
       if values then
-        leave_group(K, id, values[2])
+        leave_group(id, values[2])
         free_unique(id, values[3])
       end
       ids[#ids + 1] = id

@@ -17,7 +17,7 @@
 -- KEYS[7] retrying  zset id -> due time
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
--- KEYS[10] groups    hash groups of dead jobs: key -> title
+-- KEYS[10] groups    hash error groups: key -> last seen
 -- KEYS[11] wake      list one token at most, wakes one idle worker
 -- ARGV[1] limit           int maximum number of jobs, 1 to 200
 -- ARGV[2] max_recoveries  int lost leases and crashes allowed; one more makes a job poison

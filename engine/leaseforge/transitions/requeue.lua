@@ -11,8 +11,7 @@
 -- KEYS[6] completed zset id -> end time
 -- KEYS[7] cancelled zset id -> end time
 -- KEYS[8] dead      zset id -> end time
--- KEYS[9] groups    hash groups of dead jobs: key -> title
--- KEYS[10] wake      list one token at most, wakes one idle worker
+-- KEYS[9] wake      list one token at most, wakes one idle worker
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- returns answer (ok, already_done, not_found, conflict), the job's state, holder of its unique key or empty; traced transitions, if any

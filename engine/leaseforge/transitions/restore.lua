@@ -13,7 +13,7 @@
 -- KEYS[8] cancelled zset id -> end time
 -- KEYS[9] dead      zset id -> end time
 -- KEYS[10] deleted   zset id -> time of deletion
--- KEYS[11] groups    hash groups of dead jobs: key -> title
+-- KEYS[11] groups    hash error groups: key -> last seen
 -- KEYS[12] wake      list one token at most, wakes one idle worker
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
@@ -25,10 +25,8 @@ local RESTORABLE = { ready = true, scheduled = true, retrying = true, completed 
 -- Puts a dead job back into its error group, which may have been removed meanwhile.
 local function rejoin_group(K, id, died_at)
   local values = read_record(id, 'fp', 'type', 'error_kind', 'reason', 'error')
-  local title = (values[3] or 'unknown') .. '\n' .. (values[4] or values[5] or '') .. '\n' .. (values[6] or '')
-  local group = join_group(K, id, values[2] or 'unknown', title)
-  redis.call('HSET', record_key(id), 'fp', group)
-  index_add('error:' .. group, id, died_at)
+  local cause = { type = values[3], kind = values[4] or values[5], message = values[6] }
+  redis.call('HSET', record_key(id), 'fp', join_group(K, id, values[2] or 'unknown', cause, died_at))
 end
 
 local function restore(K, A)

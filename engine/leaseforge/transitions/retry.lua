@@ -9,8 +9,7 @@
 -- KEYS[4] ready   zset claimable jobs
 -- KEYS[5] running zset id -> lease expiry
 -- KEYS[6] dead    zset id -> end time
--- KEYS[7] groups  hash groups of dead jobs: key -> title
--- KEYS[8] wake    list one token at most, wakes one idle worker
+-- KEYS[7] wake    list one token at most, wakes one idle worker
 -- ARGV[1] id        text  the job
 -- ARGV[2] action_id text  id of the operator's action; a repeated id returns already_done
 -- ARGV[3] replace   int   1: `payload` replaces the job's payload

@@ -24,7 +24,7 @@
 -- KEYS[9] completed zset id -> end time
 -- KEYS[10] cancelled zset id -> end time
 -- KEYS[11] dead      zset id -> end time
--- KEYS[12] groups    hash groups of dead jobs: key -> title
+-- KEYS[12] groups    hash error groups: key -> last seen
 -- KEYS[13] outbox    hash follow-ups for other queues
 -- KEYS[14] wake      list one token at most, wakes one idle worker
 -- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
@@ -39,13 +39,15 @@ local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', relea
 local function settle_unsuccessful(K, id, token, outcome, detail, set)
   local values = read_record(id, 'started_at', 'worker', 'attempts', 'failures', 'priority', 'seq', 'releases',
     'cancel_requested', 'type', 'recoveries')
-  local state
+  local state, group
   local failures = int_or_zero(values[5])
   if outcome == 'fail' then
     failures = failures + 1
     set('failures', text(failures))
     set('error_kind', detail.kind or '')
     set('error', detail.head or '')
+    group = record_error(K, detail.group or 'unknown',
+      { type = values[10], kind = detail.kind, message = detail.title, frame = detail.frame, release = detail.release })
     count('failed')
     count_type(K, 'failed', values[10])
   end
@@ -62,7 +64,7 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
     state = 'dead'
     set('reason', detail.permanent or 'attempts_exhausted')
     set('finished_at', text(NOW))
-    set('fp', join_group(K, id, detail.group or 'unknown', detail.title or 'unknown\n\n'))
+    set('fp', join_group(K, id, group))
     redis.call('ZADD', K.dead, NOW, id)
     count('dead')
     count_type(K, 'dead', values[10])
@@ -87,7 +89,7 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
   end
   add_to_history(id, { n = int_or_zero(values[4]), o = detail.outcome or ENDED_AS[outcome],
     w = values[3] or '', f = string.match(token, '^%d+'), s = tonumber(values[2]) or NOW, e = NOW,
-    k = detail.kind or '', m = detail.message or '', t = detail.traceback or '' })
+    k = detail.kind or '', m = detail.message or '', t = detail.traceback or '', r = detail.release })
   return state
 end
 

@@ -14,7 +14,6 @@
 -- KEYS[5] cancelled zset id -> end time
 -- KEYS[6] dead      zset id -> end time
 -- KEYS[7] deleted   zset id -> time of deletion
--- KEYS[8] groups    hash groups of dead jobs: key -> title
 -- ARGV[1] trim_limit  int maximum number of jobs to remove, 1 to 500
 -- ARGV[2] recent_ms   int jobs that ended less than this long ago are kept
 -- ARGV[3] age_ms      int maximum age of completed and cancelled jobs
@@ -73,7 +72,7 @@ local function trim(K, A)
             removed = removed + 1
           else
             ended[#ended + 1] = id
-            leave_group(K, id, values and values[2])
+            leave_group(id, values and values[2])
           end
         end
         redis.call('ZREM', K[state], unpack(ids))

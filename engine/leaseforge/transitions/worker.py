@@ -16,7 +16,7 @@ from leaseforge.store.decoding import TracedTransition, read_traced_transitions
 from leaseforge.store.keys import claim_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.claim import Claim, read_claim
-from leaseforge.transitions.fingerprints import fingerprint
+from leaseforge.transitions.fingerprints import fingerprint, first_line
 from leaseforge.transitions.follow_ups import pack_follow_ups
 from leaseforge.validation import truncate
 
@@ -63,8 +63,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     The job stays readable for at least `keep_result_ms`.
     Failure: the job is dead after `max_attempts` failures (0: no limit), or at once with the reason `permanent`.
     Crash: the job is dead after more than `max_recoveries` crashes and lost leases.
-    Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind` and `error_message`
-    decide in which group a dead job is listed.
+    Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind`, `error_message` and
+    `frame` decide the error group. `release` is the version of the application's code.
     Snooze: the job waits for `delay_ms`. The error is stored in its history only.
     """
 
@@ -83,6 +83,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     job_type: str = ""
     follow_ups: tuple[NewJob, ...] = ()
     keep_result_ms: int = 0
+    frame: str = ""
+    release: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,8 +264,12 @@ def _pack_error(settlement: Settlement) -> bytes:
         detail["permanent"] = settlement.permanent
     if settlement.timed_out:
         detail["outcome"] = "timeout"
-    kind = settlement.permanent or settlement.error_kind
-    detail["group"], detail["title"] = fingerprint(settlement.job_type, kind, message)
+    if settlement.release:
+        detail["release"] = settlement.release
+    if settlement.outcome is Outcome.FAIL:
+        detail["group"] = fingerprint(settlement.job_type, settlement.error_kind, message, settlement.frame)
+        detail["title"] = truncate(first_line(message), limits.GROUP_TEXT_BYTES)
+        detail["frame"] = truncate(settlement.frame, limits.GROUP_TEXT_BYTES)
     return _pack(detail)
 
 

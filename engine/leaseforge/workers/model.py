@@ -73,6 +73,7 @@ class WorkerReport(msgspec.Struct, frozen=True):
     running_count: int = 0
     running: tuple[ReportedJob, ...] = ()
     running_by_queue: dict[str, int] = {}
+    release: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +111,7 @@ class WorkerInfo:
     running: tuple[ReportedJob, ...] = ()
     wanted: Command | None = None
     running_by_queue: Mapping[str, int] = field(default_factory=dict)
+    release: str = ""
 
 
 def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[WorkerInfo]) -> list[QueueInfo]:

@@ -80,6 +80,7 @@ def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> Wo
         host=decoded.host,
         pid=decoded.pid,
         version=decoded.version,
+        release=decoded.release,
         queues=decoded.queues,
         types=decoded.types,
         slots=decoded.slots,

@@ -14,6 +14,17 @@ from tests.cli.conftest import Run, add, kill, state
 pytestmark = pytest.mark.usefixtures("api")
 
 
+def test_an_error_without_dead_jobs_is_listed_and_marked_as_known(run: Run, api_store: SyncStore) -> None:
+    queue = ("--queue", "cli.known")
+    run("dlq", "retry", kill(api_store, "cli.known"))
+    [group] = run("dlq", "groups", "--all", "--json", *queue).json()["items"]
+
+    for options, status in (((), "known"), (("--undo",), "new")):
+        assert run("dlq", "mark-known", group["key"], *queue, *options).code == ExitCode.OK
+        assert status in run("dlq", "groups", "--all", *queue).out.split()
+    assert run("dlq", "mark-known", "missing", *queue).code == ExitCode.NOT_FOUND
+
+
 def test_dead_jobs_are_listed_and_grouped(run: Run, api_store: SyncStore) -> None:
     first = kill(api_store, "cli.dlq", message="order 17 is lost")
     second = kill(api_store, "cli.dlq", message="order 18 is lost")

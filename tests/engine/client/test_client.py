@@ -113,7 +113,7 @@ async def test_jobs_are_listed_and_purged_by_state(client: Any, line: LiveQueue)
     await client.enqueue("work", queue=line.name, delay=3600)
 
     assert [job.id for job in await client.jobs(line.name, "ready", offset=1, limit=1)] == [ready[1]]
-    assert [group.size for group in await client.dead_groups()] == [1]
+    assert [group.size for group in await client.error_groups()] == [1]
     assert (await client.purge(line.name), await client.purge_dead(line.name)) == (3, 1)
     assert await client.jobs(line.name, JobState.DEAD) == []
     assert line.size(JobState.SCHEDULED) == 1

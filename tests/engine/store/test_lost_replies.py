@@ -5,10 +5,12 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from leaseforge.jobs import JobState, ResultCode
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
 from leaseforge.transitions.worker import Outcome, Settlement, exchange_call, renew_call, sweep_call
 from leaseforge.validation import new_job
@@ -90,6 +92,15 @@ async def tick(door: AnyStore, line: LiveQueue) -> None:
     assert (line.count("recovered"), line.count("promoted"), line.count("trimmed")) == (1, 1, 1)
 
 
+async def mark_known(door: AnyStore, line: LiveQueue) -> None:
+    line.kill(line.add())
+    [group] = line.run(list_error_groups(line.name)).items
+
+    await door.run(mark_error_known(line.name, group.key))
+
+    assert not line.run(list_error_groups(line.name)).items[0].is_new
+
+
 async def pause_and_resume(door: AnyStore, line: LiveQueue) -> None:
     line.add()
 
@@ -146,6 +157,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     exchange: {"exchange"},
     renew: {"renew"},
     tick: {"sweep"},
+    mark_known: {"mark_error_known"},
     pause_and_resume: {"pause", "resume"},
     purge: {"purge"},
     retry: {"retry"},

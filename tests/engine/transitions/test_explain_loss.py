@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.jobs import JobError, JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.transitions.claim import Claim
 from leaseforge.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss
 from tests.support.live_queue import LiveQueue
@@ -69,7 +69,7 @@ def test_a_job_that_died_of_a_held_gil_is_no_poison(line: LiveQueue, kind: str, 
 
     job = line.job(lost.id)
     assert (job.state, job.reason) == (JobState.DEAD, reason)
-    [group] = line.run(list_dead_groups(line.name)).items
+    [group] = line.run(list_error_groups(line.name)).items
     assert (group.key, group.size) == (f"{reason}:resize", 1)
     if kind == HELD_GIL:
         assert job.error == JobError(HELD_GIL, WHY)

@@ -5,7 +5,7 @@ import pytest
 from leaseforge import limits
 from leaseforge.errors import BadInput, QueueNotFound
 from leaseforge.jobs import JobState
-from leaseforge.queries.dead_groups import list_dead_groups
+from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.transitions.operator import purge_dead_jobs, retry_job
 from leaseforge.transitions.worker import Outcome
 from tests.support.live_queue import LiveQueue
@@ -37,7 +37,7 @@ def test_dead_jobs_are_deleted_and_no_others(line: LiveQueue) -> None:
     assert purge(line) == 4
 
     assert line.snapshot().sets["dead"] == {}
-    assert line.run(list_dead_groups(line.name)).items == ()
+    assert line.run(list_error_groups(line.name)).items == ()
     assert line.count("purged") == 4
     assert (line.state(completed), line.state(ready)) == (JobState.COMPLETED, JobState.READY)
     assert len(line.snapshot().job_ids("deleted")) == 4
@@ -55,7 +55,7 @@ def test_what_died_after_the_moment_stays(line: LiveQueue) -> None:
 
     assert set(line.snapshot().sets["dead"]) == {again, *later}
     assert line.snapshot().places(old) == ["deleted"]
-    assert [group.size for group in line.run(list_dead_groups(line.name)).items] == [2]
+    assert [group.size for group in line.run(list_error_groups(line.name)).items] == [2]
 
 
 def test_the_very_millisecond_of_the_moment_is_not_before_it(line: LiveQueue) -> None:
@@ -77,8 +77,8 @@ def test_a_missing_record_goes_and_a_live_job_among_the_dead_is_left_alone(line:
     [broken] = kill(line, 1)
     alive = line.add()
     line.raw.delete(line.record_key(broken))
-    line.raw.zrem(line.key(f"index:error:{line.run(list_dead_groups(line.name)).items[0].key}"), broken)
-    line.raw.delete(line.key("dead:groups"))
+    line.raw.zrem(line.key(f"index:error:{line.run(list_error_groups(line.name)).items[0].key}"), broken)
+    line.raw.delete(line.key("errors"))
     line.raw.zadd(line.key("dead"), {alive: 5})
 
     assert purge(line) == 1

@@ -60,6 +60,7 @@ class WorkerRegistration:
         redis_status: RedisStatus,
         meters: WorkerMetrics,
         payloads: Mapping[str, bytes],
+        release: str = "",
         clock: Clock = time.monotonic,
     ) -> None:
         self.consumers: dict[str, int] = {}
@@ -67,6 +68,7 @@ class WorkerRegistration:
         self._store = store
         self._run_id = run_id
         self._version = version
+        self._release = release
         self._types = tuple(types)
         self._slots = slots
         self._ttl_ms = round(max(3 * period_s, 3.0) * 1000)
@@ -120,6 +122,7 @@ class WorkerRegistration:
             host=self._host,
             pid=os.getpid(),
             version=self._version,
+            release=self._release,
             queues=tuple(self._queues()),
             types=self._types,
             slots=self._slots,

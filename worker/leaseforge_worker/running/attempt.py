@@ -56,6 +56,7 @@ class Attempts:
         meters: WorkerMetrics,
         state: object = NO_STATE,
         clock: Clock = time.monotonic,
+        release: str = "",
         verbose: bool = False,
         traces: "JobTraces | None" = None,
     ) -> None:
@@ -69,6 +70,7 @@ class Attempts:
         self._slots_exhausted = slots_exhausted
         self._meters = meters
         self._clock = clock
+        self._release = release
         self._verbose = verbose
         self._traces = traces
         self._loop = loop
@@ -241,11 +243,13 @@ class Attempts:
         self._fail(job, end.failure, has_crashed=has_crashed)
 
     def _complete(self, job: ClaimedJob, result: Any) -> None:
-        self._finish(job, outcomes.settlement_for(job, self._policy(job), result=result))
+        self._finish(job, outcomes.settlement_for(job, self._policy(job), result=result, release=self._release))
 
     def _fail(self, job: ClaimedJob, failure: outcomes.Failure, *, has_crashed: bool = False) -> None:
         policy = self._policy(job)
-        self._finish(job, outcomes.settlement_for(job, policy, failure=failure, has_crashed=has_crashed))
+        self._finish(
+            job, outcomes.settlement_for(job, policy, failure=failure, has_crashed=has_crashed, release=self._release)
+        )
 
     def _finish(self, job: ClaimedJob, settlement: Settlement | None) -> None:
         """Reports the end of an attempt, once. The end of an abandoned attempt changes only their number."""

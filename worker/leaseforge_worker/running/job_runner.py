@@ -68,6 +68,7 @@ class JobRunner:
             settings.policy,
             state=state,
             slots=settings.concurrency,
+            release=settings.release,
             ended=self._attempt_ended,
             slots_exhausted=slots_exhausted,
             meters=meters,

@@ -1,5 +1,6 @@
 """Decides what happens to a job when an attempt ends: see `settlement_for`."""
 
+import sys
 import traceback
 from collections.abc import Awaitable
 from typing import Any
@@ -28,7 +29,7 @@ _MAX_FRAMES = 30
 class Failure(msgspec.Struct, frozen=True):
     """Why an attempt failed. `permanent` is a reason that makes the job dead without a retry, or ''.
 
-    `delay_ms` and `counts` come from a `Retry` that the task raised.
+    `delay_ms` and `counts` come from a `Retry` that the task raised. For `frame` see `_own_frame`.
     """
 
     kind: str
@@ -37,6 +38,7 @@ class Failure(msgspec.Struct, frozen=True):
     permanent: str = ""
     delay_ms: int | None = None
     counts: bool = True
+    frame: str = ""
 
     def cut(self) -> "Failure":
         """Returns a copy that may be stored: secrets are masked and long texts are cut."""
@@ -59,6 +61,7 @@ def settlement_for(
     result: Any = None,
     failure: Failure | None = None,
     has_crashed: bool = False,
+    release: str = "",
 ) -> Settlement | None:
     """Decides what happens to the job when an attempt ends. None: another worker has the job, so nothing is reported.
 
@@ -87,10 +90,12 @@ def settlement_for(
         return released(job)
     elif job.stop is Stop.TIMEOUT:
         message = f"still running after {policy.timeout_ms} ms"
-        return _failed(job, policy, Failure(TIMEOUT, message, failure.trace), timed_out=True)
+        return _failed(
+            job, policy, Failure(TIMEOUT, message, failure.trace, frame=failure.frame), release, timed_out=True
+        )
     elif has_crashed:
-        return _crashed(job, policy, failure)
-    return _failed(job, policy, failure)
+        return _crashed(job, policy, failure, release)
+    return _failed(job, policy, failure, release)
 
 
 def released(job: ClaimedJob) -> Settlement:
@@ -98,7 +103,9 @@ def released(job: ClaimedJob) -> Settlement:
     return Settlement(job.claim.id, job.claim.token, Outcome.RELEASE)
 
 
-def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, *, timed_out: bool = False) -> Settlement:
+def _failed(
+    job: ClaimedJob, policy: RetryPolicy, failure: Failure, release: str, *, timed_out: bool = False
+) -> Settlement:
     claim = job.claim
     return Settlement(
         claim.id,
@@ -111,11 +118,13 @@ def _failed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, *, timed_out
         delay_ms=policy.retry_delay_ms(claim.failures + 1) if failure.delay_ms is None else failure.delay_ms,
         permanent=failure.permanent,
         timed_out=timed_out,
+        frame=failure.frame,
+        release=release,
         job_type=claim.type,
     )
 
 
-def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure) -> Settlement:
+def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, release: str) -> Settlement:
     claim = job.claim
     return Settlement(
         claim.id,
@@ -124,18 +133,20 @@ def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure) -> Settleme
         error_kind=failure.kind,
         error_message=failure.message,
         delay_ms=policy.retry_delay_ms(claim.recoveries + 1),
+        release=release,
         job_type=claim.type,
     )
 
 
 def failure_from(error: BaseException, task: AnyTask | None = None) -> Failure:
     """Describes the error that a handler raised. It is permanent if `retry_on` of the task does not list it."""
+    failure = Failure(type(error).__name__, _message(error), _traceback(error), frame=_own_frame(error, task))
     if isinstance(error, Retry):
         delay_ms = None if error.after is None else round(error.after * 1000)
-        return Failure(type(error).__name__, _message(error), _traceback(error), delay_ms=delay_ms, counts=error.counts)
+        return msgspec.structs.replace(failure, delay_ms=delay_ms, counts=error.counts)
     is_unlisted = task is not None and task.retry_on is not None and not isinstance(error, task.retry_on)
     permanent = PERMANENT if is_unlisted or isinstance(error, PermanentFailure) else ""
-    return Failure(type(error).__name__, _message(error), _traceback(error), permanent)
+    return msgspec.structs.replace(failure, permanent=permanent)
 
 
 def bad_payload(error: BadPayload) -> Failure:
@@ -175,6 +186,22 @@ def _message(error: BaseException) -> str:
         return str(error)
     except Exception as broken:
         return f"(its message cannot be read: {type(broken).__name__})"
+
+
+def _own_frame(error: BaseException, task: AnyTask | None) -> str:
+    """The innermost frame in the application's code as `module:function:line`, or ''.
+
+    The package of the task is the application's code even if it is installed in site-packages.
+    """
+    own_package = task.__module__.partition(".")[0] if task else ""
+    for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+        module, code = str(frame.f_globals.get("__name__", "")), frame.f_code
+        package = module.partition(".")[0]
+        is_installed = "site-packages" in code.co_filename or "dist-packages" in code.co_filename
+        is_library = is_installed or package in sys.stdlib_module_names or code.co_filename.startswith("<")
+        if module and package not in ("leaseforge", "leaseforge_worker") and (package == own_package or not is_library):
+            return f"{module}:{code.co_qualname}:{line}"
+    return ""
 
 
 def _traceback(error: BaseException) -> str:

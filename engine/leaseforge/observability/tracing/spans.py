@@ -4,6 +4,7 @@ All spans of a job are in the trace of its trace context. Attributes contain ids
 results or secrets.
 """
 
+import re
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -32,12 +33,16 @@ from leaseforge.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.observability.trace_context import TraceContext, is_traceparent
 from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.fingerprints import normalise
+from leaseforge.transitions.fingerprints import first_line
 from leaseforge.validation import truncate
 
 SCOPE: Final = "leaseforge"
 MAX_LINKS = 128
 """Links of one span. This is the default limit of OpenTelemetry."""
+_VALUES = re.compile(
+    r"[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}|0x[0-9a-fA-F]+|\b(?=[0-9a-fA-F]*[0-9])[0-9a-fA-F]{8,}\b"
+    r"""|\d+(?:[.,:]\d+)*|'[^']{0,200}'|"[^"]{0,200}\""""
+)
 _MAX_KIND_BYTES = 128
 _PROMOTIONS = {"scheduled": "schedule.promote", "retrying": "retry.promote"}
 _NOTHING = Context()
@@ -104,7 +109,8 @@ def failed(span: Span, kind: str, message: str) -> None:
     kind = truncate(kind, _MAX_KIND_BYTES)
     span.set_attribute("error.type", kind)
     if message:
-        kind = f"{kind}: {normalise(redact_and_cut(message, limits.MAX_MESSAGE_BYTES))}"
+        line = first_line(redact_and_cut(message, limits.MAX_MESSAGE_BYTES))
+        kind = f"{kind}: {truncate(_VALUES.sub('…', line), limits.GROUP_TEXT_BYTES)}"
     span.set_status(Status(StatusCode.ERROR, kind))
 
 

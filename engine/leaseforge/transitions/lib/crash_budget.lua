@@ -17,7 +17,7 @@ local function charge_crash(K, id, job, limit, pause, set)
     local job_type = job.type or 'unknown'
     set('reason', 'poison')
     set('finished_at', text(NOW))
-    set('fp', join_group(K, id, 'poison:' .. job_type, job_type .. '\npoison\n'))
+    set('fp', join_group(K, id, record_error(K, 'poison:' .. job_type, { type = job_type, kind = 'poison' })))
     redis.call('ZADD', K.dead, NOW, id)
     count('dead')
     count_type(K, 'dead', job_type)

@@ -260,26 +260,98 @@ local function take_unique(id, unique_key, ttl)
   redis.call('SET', PREFIX .. 'unique:' .. unique_key, id, 'PX', text(ms > 0 and ms or 86400000))
 end
 
--- Adds a dead job to the group of jobs that died of the same error. When there are 1,000 groups, it goes to `other`.
--- The title has three lines: job type, error kind, message.
-local function join_group(K, id, group, title)
-  if redis.call('HEXISTS', K.groups, group) == 0 then
-    if redis.call('HLEN', K.groups) >= 1000 then
-      group, title = 'other', 'other\n\n'
-    end
-    redis.call('HSETNX', K.groups, group, title)
+-- Returns whether one more error group whose key starts with `prefix` fits under `limit`. At the limit it removes the
+-- group that was not seen for longest, if that was a day or more and the group has no dead jobs.
+local full_prefixes = {}
+
+local function make_place_for_group(K, prefix, limit)
+  if full_prefixes[prefix] or redis.call('HLEN', K.groups) < limit then
+    return not full_prefixes[prefix]
   end
-  redis.call('ZADD', PREFIX .. 'index:error:' .. group, NOW, id)
+  local seen, found, oldest, oldest_at = redis.call('HGETALL', K.groups), 0, nil, NOW - 86400000
+  for i = 1, #seen, 2 do
+    if string.sub(seen[i], 1, #prefix) == prefix then
+      found = found + 1
+      local at = int_or_zero(seen[i + 1])
+      if at < oldest_at and redis.call('EXISTS', PREFIX .. 'index:error:' .. seen[i]) == 0 then
+        oldest, oldest_at = seen[i], at
+      end
+    end
+  end
+  if found >= limit and oldest then
+    redis.call('HDEL', K.groups, oldest)
+    redis.call('UNLINK', PREFIX .. 'error:' .. oldest)
+  end
+  full_prefixes[prefix] = found >= limit and not oldest
+  return not full_prefixes[prefix]
+end
+
+-- Returns the key under which an error is counted. One origin (see fingerprints.py) has 20 groups and a queue 1,000.
+-- Further errors go to `<origin>-other` and `other`.
+local function group_within_limits(K, group)
+  if ignore_damage(redis.pcall('HEXISTS', K.groups, group)) ~= 0 then
+    return group
+  end
+  local origin = string.match(group, '^%x+$') and string.sub(group, 1, 8)
+  if origin and not make_place_for_group(K, origin, 20) then
+    return group_within_limits(K, origin .. '-other')
+  end
+  return make_place_for_group(K, '', 1000) and group or 'other'
+end
+
+-- Adds a release to a list separated by spaces. The first release and the latest nine stay.
+local function with_release(releases, release)
+  local names = {}
+  for name in string.gmatch(releases, '%S+') do
+    if name == release then
+      return releases
+    end
+    names[#names + 1] = name
+  end
+  names[#names + 1] = release
+  if #names > 10 then
+    table.remove(names, 2)
+  end
+  return table.concat(names, ' ')
+end
+
+-- Counts one occurrence of an error and returns the key of its group. `cause` has `type` and `kind`, and may have
+-- `message`, `frame` and `release`. Damaged keys never make it raise.
+local function record_error(K, fingerprint, cause)
+  local group = group_within_limits(K, fingerprint)
+  local key, hour = PREFIX .. 'error:' .. group, math.floor(NOW / 3600000)
+  local hour_field = 'hour:' .. text(hour)
+  local before = ignore_damage(redis.pcall('HMGET', key, 'first', 'total', 'releases', hour_field))
+  if before.err then
+    redis.call('UNLINK', key)
+  elseif not before[4] then
+    for _, field in ipairs(redis.call('HKEYS', key)) do
+      if tonumber(string.match(field, '^hour:(%d+)$') or hour) <= hour - 48 then
+        redis.call('HDEL', key, field)
+      end
+    end
+  end
+  redis.call('HSET', key, 'first', before[1] or NOW_TEXT, 'total', text(int_or_zero(before[2]) + 1),
+    'releases', with_release(before[3] or '', cause.release), hour_field, text(int_or_zero(before[4]) + 1),
+    'type', cause.type or 'unknown', 'kind', cause.kind or '', 'message', cause.message or '', 'frame', cause.frame or '')
+  ignore_damage(redis.pcall('HSET', K.groups, group, NOW_TEXT))
   return group
 end
 
-local function leave_group(K, id, group)
+-- Adds a dead job to an error group and returns the group's key. For a restored job the group may be gone: then `cause`
+-- creates it again.
+local function join_group(K, id, group, cause, died_at)
+  if cause and ignore_damage(redis.pcall('HEXISTS', K.groups, group)) == 0 then
+    group = record_error(K, group, cause)
+  end
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'index:error:' .. group, died_at or NOW_TEXT, id))
+  return group
+end
+
+-- The group stays when its last job leaves, so that "first seen" survives a retry.
+local function leave_group(id, group)
   if group then
-    local key = PREFIX .. 'index:error:' .. group
-    redis.call('ZREM', key, id)
-    if redis.call('EXISTS', key) == 0 then
-      redis.call('HDEL', K.groups, group)
-    end
+    ignore_damage(redis.pcall('ZREM', PREFIX .. 'index:error:' .. group, id))
   end
 end
 
@@ -332,7 +404,7 @@ local function quarantine(K, id, reason)
   redis.call('HSETNX', key, 'created_at', text(NOW))
   local job_type = redis.call('HGET', key, 'type')
   count_state(job_type, redis.call('HGET', key, 'state'), 'dead')
-  local group = join_group(K, id, reason .. ':' .. job_type, job_type .. '\n' .. reason .. '\n')
+  local group = join_group(K, id, record_error(K, reason .. ':' .. job_type, { type = job_type, kind = reason }))
   free_unique(id, redis.call('HGET', key, 'unique_key'))
   redis.call('HSET', key, 'state', 'dead', 'reason', reason, 'fp', group, 'token', '', 'finished_at', text(NOW),
     'rev', text(int_or_zero(redis.call('HGET', key, 'rev')) + 1))

@@ -23,7 +23,7 @@ local function replay(K, id, action_id, may_replay, payload)
   persist_job(id)
   redis.call('ZREM', K[values[1]], id)
   if values[1] == 'dead' then
-    leave_group(K, id, values[7])
+    leave_group(id, values[7])
   end
   if values[8] then
     take_unique(id, values[8], values[9])

@@ -1,0 +1,18 @@
+-- read_error_group_sizes: counts the dead jobs of each error group that has some or was seen recently
+--
+-- KEYS[1] guard  none never exists, see lib/queue.lua
+-- KEYS[2] groups hash error groups: key -> last seen
+-- ARGV[1] seen_within_ms int groups without dead jobs count if they were seen within this time
+-- returns per group: key, size
+-- flags no-writes
+-- uses queue
+local function read_error_group_sizes(K, A)
+  local seen, within, rows = redis.call('HGETALL', K.groups), tonumber(A[1]), {}
+  for i = 1, #seen, 2 do
+    local size = redis.call('ZCARD', PREFIX .. 'index:error:' .. seen[i])
+    if size > 0 or math.max(0, NOW - int_or_zero(seen[i + 1])) < within then
+      rows[#rows + 1] = { seen[i], size }
+    end
+  end
+  return rows
+end

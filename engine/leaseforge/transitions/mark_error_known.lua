@@ -1,0 +1,16 @@
+-- mark_error_known: marks an error group as known, or removes the mark
+--
+-- KEYS[1] guard  none never exists, see lib/queue.lua
+-- KEYS[2] groups hash error groups: key -> last seen
+-- ARGV[1] group text its key
+-- ARGV[2] known int  1 sets the mark, 0 removes it
+-- returns ok or not_found
+-- flags allow-oom
+-- uses queue
+local function mark_error_known(K, A)
+  if redis.call('HEXISTS', K.groups, A[1]) == 0 then
+    return 'not_found'
+  end
+  redis.call('HSET', PREFIX .. 'error:' .. A[1], 'known', A[2])
+  return 'ok'
+end

@@ -29,6 +29,7 @@ from leaseforge_api.events.routes import events_router
 from leaseforge_api.events.stream import TokenValidity
 from leaseforge_api.jobs.action_routes import job_actions_router
 from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.family_routes import job_family_router
 from leaseforge_api.jobs.history_routes import job_history_router
 from leaseforge_api.jobs.list_routes import job_lists_router
 from leaseforge_api.jobs.reader import JobReader
@@ -155,6 +156,7 @@ def create_app(
                     events_router,
                     job_actions_router,
                     job_history_router,
+                    job_family_router,
                     job_lists_router,
                     jobs_router,
                     metrics_router,

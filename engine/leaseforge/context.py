@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Durability, JobOptions, JobRef, NewJob, Options
+from leaseforge.jobs import Durability, JobOptions, JobRef, NewJob, Options, Parent
 from leaseforge.observability import tracing
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.tasks import AnyTask, Payload, Result, Task, build_job
@@ -184,6 +184,8 @@ class Context(Generic[State]):
         traceparent, tracestate = job.traceparent, job.tracestate
         if traceparent is None:
             traceparent, tracestate = tracing.current_span() or (self._claimed.traceparent, self._claimed.tracestate)
+        claimed = self._claimed
+        job = replace(job, parent=Parent(claimed.id, claimed.queue, claimed.type), root=claimed.root or claimed.id)
         # Without the task, because a child process sends its jobs to the worker as data.
         self._run.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
         return JobRef(job.id, job.queue, created=True, task=job.task)

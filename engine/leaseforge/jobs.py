@@ -402,3 +402,5 @@ class Enqueued:
     id: str
     queue: str
     answer: ResultCode
+    search: tuple[str, ...] = ()
+    """The tags that the request got from search fields."""

@@ -78,6 +78,14 @@ def _custom_classes(annotation: Any) -> Iterator[Any]:
             pending += msgspec.structs.astuple(node)
 
 
+def field_names(annotation: Any) -> list[str] | None:
+    """Returns the names that the fields of a class have in JSON, or None if the annotation does not fix them."""
+    info = msgspec.inspect.type_info(annotation)
+    if isinstance(info, msgspec.inspect.DataclassType | msgspec.inspect.TypedDictType | msgspec.inspect.StructType):
+        return [field.encode_name for field in info.fields]
+    return list(annotation.model_fields) if _is_model(annotation) else None
+
+
 def result_decoder(annotation: Any) -> Callable[[bytes], Any]:
     """Like `decoder`, for results: a worker stores bytes unchanged, and None as an empty result."""
     if annotation is Any:

@@ -75,6 +75,10 @@ class Registry:
         """Returns the JSON Schema of the payload by job type, b"" for a task without one."""
         return {name: self._tasks[name].payload_schema for name in self.names()}
 
+    def search_fields(self) -> dict[str, tuple[str, ...]]:
+        """Returns the names of the search fields by job type."""
+        return {name: task.search for name, task in self._tasks.items()}
+
     def __contains__(self, name: object) -> bool:
         return name in self._tasks
 

@@ -17,6 +17,7 @@ from leaseforge.job_options import named_job
 from leaseforge.jobs import JobOptions, NewJob, Options, Out, Seconds, to_ms
 from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
+from leaseforge.search.fields import check_search_fields, search_tags
 from leaseforge.signatures import payload_parameter, resolve_annotation
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class Task(Generic[In, Out]):
         retry_on: tuple[type[Exception], ...] | None = None,
         middleware: Sequence[Middleware] = (),
         isolation: Isolation | None = None,
+        search: Sequence[str] = (),
     ) -> None:
         self.function: Final = function
         self.name: Final = name
@@ -67,9 +69,12 @@ class Task(Generic[In, Out]):
         self.is_async: Final = inspect.iscoroutinefunction(function)
         try:
             self._payload_parameter = payload_parameter(function)
-        except TypeError as error:
+            self.search: Final = check_search_fields(search)
+        except (TypeError, ValueError) as error:
             raise TaskError(f"task '{name}' {error}") from None
         self.takes_payload: Final = self._payload_parameter is not None
+        if self.search and not self.takes_payload:
+            raise TaskError(f"task '{name}' has search fields but takes no payload")
         self.__doc__ = function.__doc__
         self.__module__ = function.__module__
         self._decode: Callable[[bytes], Any] = _discard_payload
@@ -113,7 +118,7 @@ class Task(Generic[In, Out]):
             self.decode(job.payload)
         except BadPayload as error:
             raise BadInput([FieldProblem("payload", f"does not match task '{self.name}': {error.__cause__}")]) from None
-        return replace(job, task=self)
+        return replace(job, task=self, search=search_tags(job.payload, self.search))
 
     def prepare(self) -> None:
         """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.
@@ -134,6 +139,11 @@ class Task(Generic[In, Out]):
         except (TypeError, NameError) as error:
             raise TaskError(f"task '{self.name}': cannot decode JSON to its payload annotation: {error}") from error
         self._payload_schema = payloads.json_schema(annotation)
+        known = payloads.field_names(annotation) if self.search else None
+        if known is not None and (unknown := [field for field in self.search if field not in known]):
+            raise TaskError(
+                f"task '{self.name}': search field '{unknown[0]}' is not in its payload, which has {', '.join(known)}"
+            )
         self._is_prepared = True
 
     @property
@@ -230,6 +240,7 @@ def task(
     max_retry_delay: Seconds | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     keep_result: Seconds | None = None,
+    search: Sequence[str] = (),
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
@@ -248,6 +259,7 @@ def task(
     max_retry_delay: Seconds | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     keep_result: Seconds | None = None,
+    search: Sequence[str] = (),
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
@@ -263,6 +275,9 @@ def task(
     `priority` apply to jobs enqueued with the task object, not by name. `max_attempts=0` means no limit. The delay
     before a retry starts at `retry_delay` and doubles up to `max_retry_delay`. With `retry_on`, other exceptions fail
     the job without a retry. `middleware` runs inside the middleware of the worker, outermost first.
+
+    `search` names up to 8 fields of the payload. With `search=["order"]`, the query `order:4711` finds the job.
+    Everyone who may list jobs sees these values.
 
     `isolate=True` runs the task in a child process. Use it for code that can crash, leak memory or hold the GIL. The
     task must be at the top level of an importable module. `memory_mb` limits the memory that an attempt may add
@@ -297,6 +312,7 @@ def task(
             options=options,
             queue=queue,
             priority=priority,
+            search=search,
             retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),
             isolation=_parse_isolation(task_name, isolate=isolate, memory_mb=memory_mb, cpu_s=cpu_s),

@@ -1,5 +1,6 @@
 """What a handler may ask of its context, and what is refused at once."""
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -9,7 +10,7 @@ import pytest
 from leaseforge import JobOptions, NewJob, limits, named_job, task
 from leaseforge.context import Context
 from leaseforge.errors import AttemptEnded, BadInput, PayloadTooLarge, TooManyFollowUps
-from leaseforge.jobs import Options
+from leaseforge.jobs import Options, Parent
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge_worker.running import outcomes
 from leaseforge_worker.running.job import ClaimedJob
@@ -44,7 +45,8 @@ def test_a_follow_up_takes_the_options_of_a_job() -> None:
     ctx.enqueue("next", b"body", **options)
 
     assert job.follow_ups is not None
-    assert job.follow_ups.take() == (named_job("next", b"body", **options),)
+    parent = Parent(job.claim.id, job.claim.queue, job.claim.type)
+    assert job.follow_ups.take() == (replace(named_job("next", b"body", **options), parent=parent, root=parent.id),)
 
 
 def test_a_follow_up_by_task_goes_to_the_queue_of_the_task() -> None:

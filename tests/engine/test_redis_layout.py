@@ -1,11 +1,13 @@
 """docs/redis-layout.md, held to what a server really holds after everything has happened once."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leaseforge.bulk.actions import create_operation
+from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.search.fields import publish_search_fields
@@ -66,6 +68,12 @@ def lived(line: LiveQueue) -> LiveQueue:
         idempotency_key="once",
     )
     line.run(enqueue_job(full))
+    related = new_job("work", queue=line.name, delay_ms=60_000)
+    line.run(
+        enqueue_job(
+            replace(related, parent=Parent(full.id, line.name, "full"), root=full.id, batch=full.id, search=("t",))
+        )
+    )
     for switch in (turn_journal_on, disable_journal, turn_journal_on):
         line.run(switch())
     line.run(trim_changes(line.name, line.run(read_changes(line.name, "")).cursor))

@@ -43,6 +43,7 @@ class Order:
     max_attempts: int | None = None
     created_by: str | None = None
     tags: tuple[str, ...] = ()
+    root: str | None = None
 
 
 Whose = Literal["own", "zombie", "any"]
@@ -223,6 +224,7 @@ _ORDER = st.builds(
     idem=st.sampled_from([None, None, None, None, "i1", "i2"]),
     max_attempts=st.sampled_from([None, 0, 1, 2]),
     created_by=st.sampled_from([None, None, "ada"]),
+    root=st.sampled_from([None, "00000000-0000-4000-8000-000000000000"]),
     tags=st.sampled_from([(), ("vip",), ("vip", "order:1"), ('a "b", c',)]),
 )
 _ENDING = st.builds(

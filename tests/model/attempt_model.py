@@ -97,6 +97,7 @@ class AttemptModel(QueueState):
             content_type=None if job.content_type == "application/json" else job.content_type,
             options=job.options.encode() or None,
             created_by=job.created_by,
+            root=job.root,
             tags=json.dumps(job.tags, separators=(",", ":")) if job.tags else None,
         )
         self.jobs[job.id] = stored
@@ -258,6 +259,7 @@ class AttemptModel(QueueState):
             self._end(settlement.id, "completed")
             self._count_type("completed", job.type)
             job.result = settlement.result or job.result
+            job.follow_ups += len(settlement.follow_ups)
             for follow_up in settlement.follow_ups:
                 if follow_up.queue == self.name:
                     follow_ups.append((settlement.id, follow_up))

@@ -100,7 +100,7 @@ class ComparisonBase:
             created_by=order.created_by,
             tags=order.tags,
         )
-        job = replace(job, queue=queue)
+        job = replace(job, queue=queue, root=order.root)
         self._requests[job.id] = order, job
         return job
 

@@ -21,7 +21,7 @@ COARSE = (300, 3600)
 _TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due"})
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
-    | {"unique_ttl", "size"}
+    | {"unique_ttl", "size", "follow_ups"}
 )
 _OWN = frozenset({*STATES, "meta", "counts", "types", "errors", "outbox", "wake"})
 
@@ -68,6 +68,8 @@ class JobPicture:
     content_type: str | None = None
     options: str | None = None
     tags: str | None = None
+    root: str | None = None
+    follow_ups: int = 0
     traceparent: str | None = None
     created_by: str | None = None
     result: bytes | None = None

@@ -34,6 +34,7 @@ from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.queries.search_calls import heads_call, search_call, sizes_call
 from leaseforge.search import sets
+from leaseforge.search.composition import composition_call
 from leaseforge.search.counts import common_call, counters_call
 from leaseforge.search.fields import list_search_fields, publish_search_fields
 from leaseforge.search.find import matches_call
@@ -167,6 +168,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_leases": leases_call(queue, [job_id]),
         "read_lost": lost_call(queue, "w1"),
         "publish_search_fields": publish_search_fields({"work": ["order"]}),
+        "read_composition": composition_call(queue, JobState.READY),
         "read_search_fields": list_search_fields(),
         "publish_payload_schemas": publish_payload_schemas({"work": b"{}"}),
         "read_payload_schema": payload_schema_call("work"),

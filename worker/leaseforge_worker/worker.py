@@ -265,6 +265,7 @@ class BaseWorker(BackgroundRunner):
             redis_status=self.redis_status,
             meters=self.meters,
             payloads=self._tasks.forms(),
+            search_fields=self._tasks.search_fields(),
         )
 
     def _create_sweeper(

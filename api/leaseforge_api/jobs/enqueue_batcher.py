@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from contextvars import Context
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import structlog
 
@@ -107,6 +107,8 @@ class EnqueueBatcher:
         if is_journaled:
             await self._store.run(wait_for_postgres([job.queue]))
         if is_new:
+            if enqueued.search:
+                job = replace(job, search=enqueued.search)
             return Accepted(enqueued.id, enqueued.queue, True, job_as_created(job, as_of_ms))
         first = await self._store.run(job_call(enqueued.queue, enqueued.id))
         return Accepted(enqueued.id, enqueued.queue, False, first)

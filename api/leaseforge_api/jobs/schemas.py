@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from leaseforge.jobs import Attempt, Deletion, Job, LogLine, NewJob
+from leaseforge.jobs import Attempt, Deletion, Job, LogLine, NewJob, Parent
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge_api.field_types import Instant, instant, instant_or_none, seconds
 from leaseforge_api.server.offload import content_size, run_sized
@@ -101,6 +101,11 @@ class JobShown(Struct, frozen=True):
     cancel_requested: bool
     group: str | None
     tags: list[str]
+    search: list[str]
+    parent: Parent | None
+    root: str | None
+    batch: str | None
+    follow_ups: int
     worker: str | None
     lease: LeaseShown | None
     traceparent: str | None
@@ -146,6 +151,11 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         deletion=_deletion(job.deletion) if job.deletion else UNSET,
         group=job.group,
         tags=list(job.tags),
+        search=list(job.search),
+        parent=job.parent,
+        root=job.root,
+        batch=job.batch,
+        follow_ups=job.follow_ups,
         worker=job.worker,
         lease=LeaseShown(job.lease.fence, instant(job.lease.expires_at)) if job.lease else None,
         traceparent=job.traceparent,
@@ -256,6 +266,11 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
         cancel_requested=False,
         group=None,
         tags=list(asked.tags),
+        search=[],
+        parent=None,
+        root=None,
+        batch=None,
+        follow_ups=0,
         worker=None,
         lease=None,
         traceparent=asked.traceparent,

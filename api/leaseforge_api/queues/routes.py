@@ -10,6 +10,7 @@ from msgspec import UNSET
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.search.composition import Composition, get_composition
 from leaseforge.statistics.history import get_rates
 from leaseforge.store.async_store import Store
 from leaseforge.workers.model import separate_claimed_ahead
@@ -56,6 +57,14 @@ async def jobs(
     await store.run(get_queue(name))
     found = await store.run(list_jobs(name, in_state, offset=page.offset, limit=page.limit))
     return page.listed([job_shown(job, with_payload=False, in_list=True) for job in found.items], found.total)
+
+
+@get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
+async def composition(
+    name: FromPath[str], store: NamedDependency[Store], in_state: State = JobState.READY
+) -> Composition:
+    """The most frequent types of the queue's jobs in one state; tags, creators and priorities from a sample of 400."""
+    return await store.run(get_composition(name, in_state))
 
 
 @patch(
@@ -143,4 +152,6 @@ async def _shown(store: Store, name: str) -> Queue:
     return queue(info, rate)
 
 
-queues_router = Router("/queues", route_handlers=[index, show, jobs, configure, pause, resume, purge], tags=["queues"])
+queues_router = Router(
+    "/queues", route_handlers=[index, show, jobs, composition, configure, pause, resume, purge], tags=["queues"]
+)

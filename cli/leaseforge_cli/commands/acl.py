@@ -72,5 +72,5 @@ def _producer_keys() -> list[str]:
     families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
     names = [*families, *sorted(QUEUE_KEYS)]
     return [f"~{queue_key('*', name)}" for name in names] + [
-        f"~{system_key(name)}" for name in ("journal", "queues", "schema")
+        f"~{system_key(name)}" for name in ("journal", "queues", "schema", "search-fields")
     ]

@@ -75,11 +75,40 @@ def show(id: str, as_json: bool) -> None:
         return
     history = job.pop("history", [])
     job["error"] = error_text(job)
-    hidden_if_zero = ("failures", "recoveries", "replays", "releases", "cancel_requested", "payload_masked")
+    hidden_if_zero = (
+        "failures",
+        "recoveries",
+        "replays",
+        "releases",
+        "follow_ups",
+        "cancel_requested",
+        "payload_masked",
+    )
     print_fields({name: None if name in hidden_if_zero and not value else value for name, value in job.items()})
     if history:
         click.echo("")
         print_table(history, ATTEMPT_COLUMNS)
+
+
+@jobs.command()
+@click.argument("id")
+@json_option
+def family(id: str, as_json: bool) -> None:
+    """Show the ancestors and follow-ups of a job as a tree."""
+    with api_client() as client:
+        tree = client.get(f"jobs/{segment(id)}/family")
+    if as_json:
+        print_json(tree)
+        return
+    columns: Columns = {
+        "id": lambda member: member["id"],
+        "type": lambda member: "> " * min(member["depth"], 8) + member["type"],
+        "queue": lambda member: member["queue"],
+        "status": lambda member: member["job"]["status"] if member["job"] else "removed",
+    }
+    print_table(tree["members"], columns)
+    if tree["truncated"]:
+        click.echo(f"There are more: leaseforge jobs list family:{tree['root']}", err=True)
 
 
 ATTEMPT_COLUMNS: Columns = {

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from leaseforge.jobs import JobState
 from leaseforge.validation import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
 from leaseforge_cli.api_client.output import (
@@ -19,6 +20,7 @@ from leaseforge_cli.api_client.output import (
     print_fields,
     print_json,
     print_page,
+    print_table,
     reason_option,
     yes_option,
 )
@@ -75,6 +77,28 @@ def show(name: str, as_json: bool) -> None:
     """Show the limits of a queue and the number of jobs in each state."""
     with api_client() as client:
         _show(client.get(f"queues/{segment(name)}"), as_json=as_json)
+
+
+@queues.command()
+@name_argument
+@click.option("--state", type=click.Choice([state.value for state in JobState]), default="ready", help="default: ready")
+@json_option
+def composition(name: str, state: str, as_json: bool) -> None:
+    """Show the most frequent types, tags, creators and priorities in a queue."""
+    with api_client() as client:
+        reply = client.get(f"queues/{segment(name)}/composition", state=state)
+    if as_json:
+        print_json(reply)
+        return
+    kinds = {"type": "types", "tag": "tags", "creator": "creators", "priority": "priorities"}
+    about = "about " if reply["sampled"] < reply["total"] else ""
+    columns: Columns = {
+        "kind": lambda row: row["kind"],
+        "value": lambda row: row["value"],
+        "jobs": lambda row: f"{'' if row['kind'] == 'type' else about}{row['count']:,}",
+        "share": lambda row: f"{row['fraction']:.0%}",
+    }
+    print_table([share | {"kind": kind} for kind, field in kinds.items() for share in reply[field]], columns)
 
 
 @queues.command("limit")

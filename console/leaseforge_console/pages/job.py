@@ -9,6 +9,7 @@ from litestar.params import FromPath
 from leaseforge.errors import JobNotFound
 from leaseforge.jobs import Job, LogLine
 from leaseforge.queries.jobs import get_job, get_job_log
+from leaseforge.search.family import Family, get_family
 from leaseforge.store.async_store import Store
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.live.poller import Topic
@@ -22,24 +23,28 @@ from leaseforge_console.views import job as view
 from leaseforge_console.visit import Visit
 
 
-async def load(store: Store, _snapshot: Snapshot, job_id: str) -> tuple[Job, view.Contents, list[LogLine]]:
-    """The whole job, its payload and result as text, and what it logged."""
+async def load(
+    store: Store, _snapshot: Snapshot, job_id: str
+) -> tuple[Job, view.Contents, list[LogLine], Family | None]:
+    """The whole job, its payload and result as text, its log, and its family if it has one."""
     job = await store.run(get_job(job_id, with_deleted=True))
     contents = await run_sized(content_size(job), view.contents_of, job)
-    return job, contents, await store.run(get_job_log(job.queue, job_id))
+    family = await store.run(get_family(job)) if job.root or job.follow_ups or job.batch else None
+    return job, contents, await store.run(get_job_log(job.queue, job_id)), family
 
 
 def watched(visit: Visit, job_id: str) -> Watched:
     """The page's live side."""
 
     def build(snapshot: Snapshot, read: Any) -> view.JobPage:
-        job, contents, log = read
+        job, contents, log, family = read
         return view.build(
             job,
             snapshot.now,
             may_read_payload=visit.identity.can(Permission.PAYLOADS_READ),
             contents=contents,
             log=log,
+            family=family,
             workers={worker.id for worker in snapshot.workers},
         )
 

@@ -10,6 +10,7 @@ from leaseforge import limits
 from leaseforge.errors import QueueNotFound, WrongKeyType
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import list_jobs
+from leaseforge.search.composition import Composition, composition_call
 from leaseforge.statistics.history import get_rates, get_throughput
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.poller import Topic
@@ -39,11 +40,11 @@ async def load(store: Store, snapshot: Snapshot, name: str, state: str, offset: 
     return view.Reading(jobs, throughput, rate)
 
 
-def watched(name: str, state: JobState, offset: int) -> Watched:
+def watched(name: str, state: JobState, offset: int, composition: Composition | None = None) -> Watched:
     """The page's live side; the tab stays the one that is open, even when it runs empty."""
 
     def build(snapshot: Snapshot, reading: Any) -> view.Queue:
-        return view.build(name, state, reading, snapshot)
+        return view.build(name, state, reading, snapshot, composition)
 
     place = Place(name, "queues", f"/live/queues/{name}?state={state.value}&offset={offset}")
     return Watched(Topic(load, (name, state.value, offset)), "live/queue.html", place, build)
@@ -62,4 +63,6 @@ async def show_queue(
     if info is None:
         raise QueueNotFound(queue)
     state = in_state or view.first_state(queues.row(info, snapshot))
-    return await visit.show("pages/queues/show.html", watched(queue, state, offset), snapshot=snapshot)
+    # Read once and not live: a sample costs Redis milliseconds, and its numbers would flicker.
+    composition = None if info.error else await visit.store.run(composition_call(queue, state))
+    return await visit.show("pages/queues/show.html", watched(queue, state, offset, composition), snapshot=snapshot)

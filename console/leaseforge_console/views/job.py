@@ -6,6 +6,7 @@ from datetime import datetime
 
 from leaseforge.jobs import ENDED, Job, JobError, JobState, LogLine, Progress
 from leaseforge.observability.trace_context import TraceContext, is_traceparent
+from leaseforge.search.family import Family
 from leaseforge_console.filters import NOTHING, exact, span
 from leaseforge_console.payloads import Shown, show
 from leaseforge_console.views.asked import Asked
@@ -78,6 +79,7 @@ class JobPage:
     lease_s: float | None
     lease_exact: str
     tags: tuple[str, ...]
+    family: Family | None
     trace_id: str | None
     is_in_journal: bool
 
@@ -108,6 +110,7 @@ def build(
     may_read_payload: bool,
     contents: Contents = NO_CONTENTS,
     log: Sequence[LogLine] = (),
+    family: Family | None = None,
     workers: Collection[str] = (),
 ) -> JobPage:
     """From a whole job and its printed `contents`.
@@ -151,7 +154,8 @@ def build(
         fence=job.lease.fence if job.lease else None,
         lease_s=(job.lease.expires_at - now).total_seconds() if job.lease else None,
         lease_exact=exact(job.lease.expires_at) if job.lease else "",
-        tags=job.tags,
+        tags=tuple(dict.fromkeys(job.search + job.tags)),
+        family=family,
         trace_id=TraceContext(job.traceparent).trace_id if is_traceparent(job.traceparent) else None,
         is_in_journal=job.is_in_journal,
     )

@@ -1,11 +1,15 @@
 """One queue: its state, its throughput, and its jobs state by state."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
+from urllib.parse import urlencode
 
 from leaseforge.jobs import Job, JobState
 from leaseforge.queries.jobs import Page
 from leaseforge.queries.queues import QueueLimits
+from leaseforge.search.composition import Composition
+from leaseforge.search.query import Term
 from leaseforge.statistics.history import Rate, Throughput
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.charts import Chart
@@ -16,6 +20,7 @@ from leaseforge_console.views.queue_limits import in_short
 from leaseforge_console.views.tables import Pages, shown
 
 PAGE_SIZE = 50
+_SHARES_PER_KIND = 5
 TABS = (
     JobState.READY,
     JobState.RUNNING,
@@ -80,6 +85,17 @@ class Figure:
 
 
 @dataclass(frozen=True, slots=True)
+class ShareRow:
+    """A frequent type, tag, creator or priority. `path` lists its jobs."""
+
+    kind: str
+    value: str
+    count: str
+    share: str
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
 class Queue:
     """The page. `order` says how the jobs are sorted; `chart` is None until something has been counted.
 
@@ -98,6 +114,7 @@ class Queue:
     chart: Chart | None
     with_worker: bool
     with_error: bool
+    composition: tuple[ShareRow, ...]
 
 
 def first_state(row: queues.QueueRow) -> JobState:
@@ -108,7 +125,9 @@ def first_state(row: queues.QueueRow) -> JobState:
     return JobState.COMPLETED
 
 
-def build(name: str, state: JobState, reading: Reading, snapshot: Snapshot) -> Queue:
+def build(
+    name: str, state: JobState, reading: Reading, snapshot: Snapshot, composition: Composition | None = None
+) -> Queue:
     """One page of one state; `name` is in the snapshot."""
     info = next(queue for queue in snapshot.queues if queue.name == name)
     row = queues.row(info, snapshot)
@@ -127,9 +146,22 @@ def build(name: str, state: JobState, reading: Reading, snapshot: Snapshot) -> Q
         order=_ORDER.get(state, "newest first") + waiting_in_workers(state, info.claimed_ahead),
         pages=_pages(name, state, jobs),
         chart=throughput_chart(reading.throughput, snapshot),
+        composition=tuple(_share_rows(composition)) if composition else (),
         with_worker=state is JobState.RUNNING,
         with_error=state in (JobState.RETRYING, JobState.DEAD, JobState.CANCELLED),
     )
+
+
+def _share_rows(composition: Composition) -> Iterator[ShareRow]:
+    kinds = {"type": composition.types, "tag": composition.tags, "creator": composition.creators}
+    if len(composition.priorities) > 1:
+        kinds["priority"] = composition.priorities
+    for kind, shares in kinds.items():
+        about = "about " if kind != "type" and composition.sampled < composition.total else ""
+        for share in shares[:_SHARES_PER_KIND]:
+            query = {"queue": composition.queue, "state": composition.state, "q": Term(kind, share.value)}
+            path = f"/jobs?{urlencode(query)}"
+            yield ShareRow(kind, share.value, f"{about}{share.count:,}", f"{about}{share.fraction:.0%}", path)
 
 
 def waiting_in_workers(state: str, claimed_ahead: int) -> str:

@@ -12,6 +12,8 @@ from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.search.composition import Composition
+from leaseforge.search.family import Family
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
 from leaseforge.tasks import Task
@@ -139,6 +141,10 @@ class AsyncClient:
         """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
         await self.run(mark_error_known(queue, group, known=known))
 
+    async def family(self, job: JobRef[Any] | str, /) -> Family:
+        """Returns a job's ancestors and up to 200 of their follow-ups as a tree, without payloads."""
+        return await self.run(plans.read_family(job))
+
     # Changing jobs
 
     async def cancel(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
@@ -227,6 +233,10 @@ class AsyncClient:
     async def queues(self) -> list[QueueInfo]:
         """Returns all queues, sorted by name."""
         return await self.run(list_queues())
+
+    async def composition(self, queue: str, state: JobState | str = JobState.READY, /) -> Composition:
+        """Returns the most frequent types, tags, creators and priorities of a queue's jobs in one state."""
+        return await self.run(plans.read_composition(queue, state))
 
     async def pause(self, queue: str, /) -> None:
         """Stops workers from claiming jobs of a queue. Running jobs continue."""

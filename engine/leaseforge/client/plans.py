@@ -8,6 +8,8 @@ from leaseforge.errors import BadInput, FieldProblem, IdempotencyConflict, Inval
 from leaseforge.jobs import Enqueued, Job, JobOptions, JobRef, JobState, LogLine, NewJob, ResultCode, Seconds, to_ms
 from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary, list_jobs
 from leaseforge.queries.queues import get_queue
+from leaseforge.search.composition import Composition, get_composition
+from leaseforge.search.family import Family, get_family
 from leaseforge.store.call import Plan
 from leaseforge.tasks import AnyTask, build_job
 from leaseforge.transitions import operator
@@ -97,6 +99,20 @@ def read_log(job: JobRef | str) -> Plan[list[LogLine]]:
     job_id, queue = id_and_queue(job)
     summary = yield from get_job_summary(job_id, queue=queue)
     return (yield from get_job_log(summary.queue, job_id))
+
+
+def read_family(job: JobRef | str) -> Plan[Family]:
+    """Reads the family of a job. Raises JobNotFound."""
+    job_id, queue = id_and_queue(job)
+    found = yield from get_job(job_id, queue=queue, with_deleted=True)
+    return (yield from get_family(found))
+
+
+def read_composition(queue: str, state: str) -> Plan[Composition]:
+    """Reads the composition of a queue's jobs in one state."""
+    if state not in list(JobState):
+        raise BadInput([FieldProblem("state", f"must be one of {', '.join(JobState)}")])
+    return get_composition(queue, JobState(state))
 
 
 def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:

@@ -10,6 +10,8 @@ from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.search.composition import Composition
+from leaseforge.search.family import Family
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks import Task
@@ -137,6 +139,10 @@ class Client:
         """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
         self.run(mark_error_known(queue, group, known=known))
 
+    def family(self, job: JobRef[Any] | str, /) -> Family:
+        """Returns a job's ancestors and up to 200 of their follow-ups as a tree, without payloads."""
+        return self.run(plans.read_family(job))
+
     # Changing jobs
 
     def cancel(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
@@ -225,6 +231,10 @@ class Client:
     def queues(self) -> list[QueueInfo]:
         """Returns all queues, sorted by name."""
         return self.run(list_queues())
+
+    def composition(self, queue: str, state: JobState | str = JobState.READY, /) -> Composition:
+        """Returns the most frequent types, tags, creators and priorities of a queue's jobs in one state."""
+        return self.run(plans.read_composition(queue, state))
 
     def pause(self, queue: str, /) -> None:
         """Stops workers from claiming jobs of a queue. Running jobs continue."""

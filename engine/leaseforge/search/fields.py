@@ -4,6 +4,7 @@ A producer stores each value as a tag, such as `order:4711`. Workers publish the
 producers without the task's code derive the same tags.
 """
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -13,12 +14,16 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.jobs import NewJob
+from leaseforge.observability.redaction import is_secret
+from leaseforge.search.query import RESERVED_NAMES
 from leaseforge.store.call import Call
 from leaseforge.store.keys import system_key
 from leaseforge.store.scripts import ENGINE
 
 FieldsByType = Mapping[str, Sequence[str]]
 FIELDS_KEY = ("fields", system_key("search-fields"))
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,23}")
+"""Short enough that a name and a UUID fit into one tag."""
 _decode_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 
@@ -30,6 +35,20 @@ class SearchField:
     name: str
     type: str
     since: datetime
+
+
+def check_search_fields(names: object) -> tuple[str, ...]:
+    """Returns the option `search` of a task as a tuple. The text of a ValueError continues "task 'name' ..."."""
+    if not isinstance(names, list | tuple) or len(names) > limits.MAX_SEARCH_TAGS:
+        raise ValueError(f'needs a list of up to {limits.MAX_SEARCH_TAGS} search fields, such as search=["order"]')
+    for name in names:
+        if not isinstance(name, str) or not _NAME.fullmatch(name):
+            raise ValueError(f"cannot search by {name!r}: name a top-level field, with up to 24 of A-Z a-z 0-9 _ -")
+        if name in RESERVED_NAMES:
+            raise ValueError(f"cannot search by {name!r}: queries reserve this name. Rename the field or use a tag")
+        if is_secret(name, "value"):
+            raise ValueError(f"cannot search by {name!r}: it looks like a secret, and search fields are not masked")
+    return tuple(dict.fromkeys(names))
 
 
 def list_search_fields() -> Call[list[SearchField]]:

@@ -41,7 +41,7 @@ class Store:
         self.address = address
         self.retry_s = retry_s
         self.timeout_s = timeout_s
-        self._known_queues: dict[str, float] = {}
+        self._known_queues: dict[str, tuple[float, Any]] = {}
         self._max_connections = connections
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -204,13 +204,17 @@ class Store:
         return self._nodes[address]
 
     async def _call(self, call: Call[T]) -> T:
-        if call.registers and time.monotonic() < self._known_queues.get(call.registers, 0.0):
-            return call.read(b"ok")
+        result: T
+        if call.registers in self._known_queues:
+            expires_at, result = self._known_queues[call.registers]
+            if time.monotonic() < expires_at:
+                return result
         try:
             reply = await self._retry(lambda: self._send(call))
-            if call.registers and reply == b"ok":
-                self._known_queues[call.registers] = time.monotonic() + KNOWN_QUEUE_S
-            return call.read(reply)
+            result = call.read(reply)
+            if call.registers and result is not None:
+                self._known_queues[call.registers] = (time.monotonic() + KNOWN_QUEUE_S, result)
+            return result
         except ScriptFault as fault:
             if not is_wrong_type(fault):
                 raise

@@ -40,6 +40,7 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     tags: tuple[str, ...]
     traceparent: str | None
     tracestate: str | None = None
+    root: str | None = None
 
 
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:
@@ -112,4 +113,5 @@ def _read(queue: str, row: Sequence[Any]) -> Claim:
         tags=_decode_tags(labels) if labels else (),
         traceparent=traceparent.decode() if traceparent else None,
         tracestate=tracestate.decode() if tracestate else None,
+        root=optional.get(b"root", b"").decode(errors="replace") or None,
     )

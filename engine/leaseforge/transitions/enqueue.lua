@@ -18,7 +18,8 @@
 -- returns 1 if the queue had never had a job, then per job: answer (created, duplicate, refused), id; last the time in ms; or only journal_full
 -- uses queue
 
-local OPTIONAL = { 'content_type', 'options', 'tags', 'traceparent', 'tracestate', 'created_by' }
+local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
+  'parent', 'parent_queue', 'parent_type', 'batch' }
 local NO_FIELDS = {}
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,

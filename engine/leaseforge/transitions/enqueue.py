@@ -1,7 +1,7 @@
 """Stores new jobs: registers their queue, packs them for the script and reads its reply."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import Any
@@ -14,7 +14,8 @@ from leaseforge.jobs import Durability, Enqueued, Job, JobState, NewJob, ResultC
 from leaseforge.journal.changes import adopt_journal_setting
 from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
 from leaseforge.observability import tracing
-from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys, read_result_code
+from leaseforge.search.fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
+from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
 from leaseforge.store.keys import system_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import JSON, check_job
@@ -50,13 +51,17 @@ def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
 def store_jobs(queue: str, jobs: Sequence[NewJob], *, replicated: bool = False) -> Plan[EnqueueReply]:
     """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
     # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
-    yield from register_queue(queue)
+    fields = yield from register_queue(queue)
+    jobs = [with_search_tags(job, fields) for job in jobs]
     call = enqueue_call(queue, jobs)
     stored = yield from (Replicated(call) if replicated else call)
     if stored.first:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
         yield from register_queue(queue, anew=True)
-    return stored
+    if not any(job.search for job in jobs):
+        return stored
+    results = zip(stored.jobs, jobs, strict=True)
+    return replace(stored, jobs=[Enqueued(result.id, queue, result.answer, job.search) for result, job in results])
 
 
 def job_as_created(job: NewJob, as_of_ms: int) -> Job:
@@ -106,23 +111,25 @@ def enqueue_packed_call(queue: str, jobs: Sequence[PackedJob]) -> Call[EnqueueRe
     return _call(queue, jobs)
 
 
-def register_queue(queue: str, *, anew: bool = False) -> Plan[None]:
-    """Adds a queue to the list of all queues. Raises TooManyQueues.
+def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
+    """Adds a queue to the list of all queues, and returns the published search fields. Raises TooManyQueues.
 
     A store skips this for queues that it registered in the last 30 seconds, unless `anew`. With `anew` the queue also
     gets the setting of the journal: call it so after the first job of a queue.
     """
-    call: Call[ResultCode] = Call(
+    call: Call[FieldsByType | None] = Call(
         ENGINE.load("register_queue"),
-        (("queues", system_key("queues")),),
+        (("queues", system_key("queues")), FIELDS_KEY),
         (("limit", limits.MAX_QUEUES), ("name", queue)),
-        read_result_code,
+        lambda raw: None if raw == b"refused" else read_fields_by_type(raw),
         registers="" if anew else queue,
     )
-    if (yield from call) is ResultCode.REFUSED:
+    fields = yield from call
+    if fields is None:
         raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
     if anew:
         yield from adopt_journal_setting(queue)
+    return fields
 
 
 def _call(queue: str, jobs: Sequence[PackedJob]) -> Call[EnqueueReply]:

@@ -8,9 +8,12 @@ import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+import msgspec
+
 from leaseforge import limits
 from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreFull, StoreUnavailable, TooManyQueues
 from leaseforge.jobs import NewJob, ResultCode
+from leaseforge.search.fields import FieldsByType, search_tags
 from leaseforge.store.call import Arg, Call, Plan, queue_keys
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.enqueue import PackedJob, enqueue_packed_call, pack_job, register_queue
@@ -66,8 +69,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     for target, entries in by_queue.items():
         try:
             check_queue_name(target)
-            yield from register_queue(target)
-            stored = yield from enqueue_packed_call(target, [entry.job for entry in entries])
+            fields = yield from register_queue(target)
+            stored = yield from enqueue_packed_call(target, [_add_search_tags(entry.job, fields) for entry in entries])
             if stored.first:
                 yield from register_queue(target, anew=True)
         except (BadInput, TooManyQueues) as error:
@@ -83,6 +86,16 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     if done:
         yield from remove_forwarded_call(queue, done)
     return ForwardResult(len(done) - refused, refused, max(0, total - len(done)))
+
+
+def _add_search_tags(job: PackedJob, fields: FieldsByType) -> PackedJob:
+    """Completes a follow-up whose task the parent's worker does not have."""
+    _, job_type, payload, _, _, extra = job
+    tags = search_tags(payload, fields.get(job_type, ()))
+    if not tags:
+        return job
+    values = {"search": msgspec.json.encode(tags).decode()} | msgspec.msgpack.decode(extra)
+    return (*job[:5], msgspec.msgpack.encode(values))
 
 
 def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting]]]:

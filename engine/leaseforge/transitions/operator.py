@@ -13,12 +13,15 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from leaseforge import limits
 from leaseforge.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import tracing
-from leaseforge.queries.jobs import job_call
+from leaseforge.queries.jobs import get_job_summary, job_call
 from leaseforge.queries.queues import SIZES, get_queue, list_queue_names
+from leaseforge.search.fields import list_search_fields, search_tags
 from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
 from leaseforge.store.decoding import TracedTransition, read_traced_transitions
 from leaseforge.store.scripts import ENGINE
@@ -110,12 +113,20 @@ class ActionResult:
     moves: tuple[TracedTransition, ...] = ()
 
 
-def retry_call(queue: str, job_id: str, *, action_id: str, payload: bytes | None = None) -> Call[ActionResult]:
+def retry_call(
+    queue: str, job_id: str, *, action_id: str, payload: bytes | None = None, search: tuple[str, ...] = ()
+) -> Call[ActionResult]:
     """Dead to ready: ok, already_done, not_found or conflict."""
     return Call(
         ENGINE.load("retry"),
         queue_keys(queue, "meta", "counts", "ready", "running", "dead", "wake"),
-        (("id", job_id), ("action_id", action_id), ("replace", int(payload is not None)), ("payload", payload or b"")),
+        (
+            ("id", job_id),
+            ("action_id", action_id),
+            ("replace", int(payload is not None)),
+            ("payload", payload or b""),
+            ("search", msgspec.json.encode(search) if search else b""),
+        ),
         _read_action,
     )
 
@@ -227,7 +238,13 @@ def retry_job(
     Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
     """
     check_replay(action_id, payload)
-    act = partial(retry_call, action_id=action_id, payload=payload)
+    search: tuple[str, ...] = ()
+    if payload is not None:
+        job = yield from get_job_summary(job_id, queue=queue)
+        fields = yield from list_search_fields()
+        names = {field.name for field in fields if field.type == job.type}
+        search = search_tags(payload, sorted(names | {tag.partition(":")[0] for tag in job.search}))
+    act = partial(retry_call, action_id=action_id, payload=payload, search=search)
     return (yield from _act_on_job("retry", job_id, queue, act))
 
 

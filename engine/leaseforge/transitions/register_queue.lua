@@ -1,19 +1,22 @@
 -- register_queue: adds a queue to the list of all queues
 --
--- Lists, lookups by job id and workers that serve all queues read this list.
+-- Lists, lookups by job id and workers that serve all queues read this list. The reply has the published search fields,
+-- so that a producer needs no second call for them.
 --
 -- KEYS[1] queues zset names of all queues -> when first seen
+-- KEYS[2] fields zset field name, space, job type -> time of the first publication
 -- ARGV[1] limit int maximum number of queues
 -- ARGV[2] name  text the queue
--- returns ok, or refused if there are too many queues
+-- returns the members of `fields`, or refused if there are too many queues
 -- flags allow-oom
 local function register_queue(K, A)
-  if redis.call('ZSCORE', K.queues, A[2]) then
-    return 'ok'
+  if not redis.call('ZSCORE', K.queues, A[2]) then
+    if redis.call('ZCARD', K.queues) >= tonumber(A[1]) then
+      return 'refused'
+    end
+    redis.call('ZADD', K.queues, NOW, A[2])
   end
-  if redis.call('ZCARD', K.queues) >= tonumber(A[1]) then
-    return 'refused'
-  end
-  redis.call('ZADD', K.queues, NOW, A[2])
-  return 'ok'
+  -- A damaged list of fields must not stop new jobs.
+  local fields = redis.pcall('ZRANGE', K.fields, 0, -1)
+  return fields.err and {} or fields
 end

@@ -14,10 +14,11 @@
 -- ARGV[2] action_id text  id of the operator's action; a repeated id returns already_done
 -- ARGV[3] replace   int   1: `payload` replaces the job's payload
 -- ARGV[4] payload   bytes the new payload
+-- ARGV[5] search    text  JSON list of the search tags of the new payload, or empty
 -- returns answer (ok, already_done, not_found, conflict), the job's state, holder of its unique key or empty; traced transitions, if any
 -- flags allow-oom
 -- uses queue, replay
 local function retry(K, A)
   check_sets(K)
-  return replay(K, A[1], A[2], { dead = true }, A[3] == '1' and A[4] or nil)
+  return replay(K, A[1], A[2], { dead = true }, A[3] == '1' and A[4] or nil, A[5])
 end

@@ -95,9 +95,9 @@ end
 
 -- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the arguments of
 -- enqueue. Those for this queue go to `own` and their parent to `parents`; those for other queues go to `outgoing`, as
--- fields and values of the outbox.
+-- fields and values of the outbox. Returns their number.
 local function unpack_follow_ups(parent, packed, own, parents, outgoing)
-  local at, fields = 1, {}
+  local at, fields, number = 1, {}, 0
   while at <= #packed do
     fields[#fields + 1], at = struct.unpack('>I4c0', packed, at)
     if #fields == 7 then
@@ -114,15 +114,20 @@ local function unpack_follow_ups(parent, packed, own, parents, outgoing)
         outgoing[#outgoing + 1] = fields[2]
         outgoing[#outgoing + 1] = entry
       end
-      fields = {}
+      fields, number = {}, number + 1
     end
   end
+  return number
 end
 
 -- Ends one attempt that completed. `values` holds the record fields that `settle` has read.
 local function complete(key, values, token, result, detail)
   if detail and detail.keep then
     redis.call('HSET', key, 'keep_until', text(NOW + int_or_zero(detail.keep)))
+  end
+  if values.follow_ups then
+    -- Added up, because a job that is requeued keeps its earlier follow-ups.
+    ignore_damage(redis.pcall('HINCRBY', key, 'follow_ups', values.follow_ups))
   end
   if result ~= '' then
     redis.call('SET', key .. ':out', result)
@@ -170,7 +175,7 @@ local function settle(K, A)
         details[m] = cmsgpack.unpack(A[i + 4])
       end
       if A[i + 2] == 'complete' and A[i + 5] ~= '' then
-        unpack_follow_ups(id, A[i + 5], follow_ups, parents, outgoing)
+        values.follow_ups = unpack_follow_ups(id, A[i + 5], follow_ups, parents, outgoing)
       end
     end
   end

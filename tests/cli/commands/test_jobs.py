@@ -1,11 +1,14 @@
 """Jobs from the command line."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
-from leaseforge.jobs import JobState
+from leaseforge.jobs import JobState, Parent
 from leaseforge.store.sync_store import SyncStore
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
 
@@ -97,3 +100,13 @@ def test_line_breaks_of_an_error_are_kept_in_fields_and_are_spaces_in_tables(run
 
     assert re.search(r"^error +ValueError: 2 problems\n +name is missing$", fields, re.MULTILINE)
     assert table.endswith("ValueError: 2 problems name is missing\n")
+
+
+def test_family_prints_a_follow_up_below_its_parent(run: Run, api_store: SyncStore) -> None:
+    parent = Parent(new_job("charge").id, "payments", "charge")
+    job = replace(new_job("mail", queue="cli.family"), parent=parent, root=parent.id)
+    api_store.run(enqueue_jobs([job]))
+
+    rows = run("jobs", "family", job.id).out.splitlines()[1:]
+
+    assert [" ".join(row.split()[1:]) for row in rows] == ["charge payments removed", "> mail cli.family ready"]

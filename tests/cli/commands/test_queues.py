@@ -122,3 +122,11 @@ def test_invalid_limits_are_rejected(run: Run, options: str, code: ExitCode, mes
 
     assert failed.code == code
     assert message in failed.err
+
+
+def test_composition_marks_only_sampled_counts_as_estimates(run: Run, api_store: SyncStore) -> None:
+    fill(api_store, "cli.composition", 401)
+
+    rows = run("queues", "composition", "cli.composition").out.splitlines()[1:]
+
+    assert [" ".join(row.split()) for row in rows] == ["type echo 401 100%", "priority 0 about 401 100%"]

@@ -86,6 +86,7 @@ class IdleWorker:
             redis_status=self._redis_status,
             meters=self._meters,
             payloads={},
+            search_fields={},
         )
 
     async def pass_ten_minutes(self) -> dict[str, int]:

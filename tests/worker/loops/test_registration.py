@@ -34,6 +34,7 @@ class Desk:
             redis_status=self.redis_status,
             meters=WorkerMetrics(),
             payloads=payloads or {},
+            search_fields={},
             clock=Clock(),
         )
 

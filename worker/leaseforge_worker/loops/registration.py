@@ -16,6 +16,7 @@ import structlog
 
 from leaseforge.errors import StoreError
 from leaseforge.observability import log_events
+from leaseforge.search.fields import FieldsByType, publish_search_fields
 from leaseforge.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.workers.payload_schemas import publish_payload_schemas
 from leaseforge.workers.registration import deregister_worker, register_worker
@@ -40,7 +41,7 @@ class WorkerRegistration:
     """The entry of one worker in the registry.
 
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
-    counts as alive. `payloads` has a JSON Schema for each job type. It is published once, after the first report.
+    counts as alive. `payloads` (JSON Schemas) and `search_fields` are published once, after the first report.
     `command` is called with quiet, resume or stop when an operator sends this command.
     """
 
@@ -61,6 +62,7 @@ class WorkerRegistration:
         meters: WorkerMetrics,
         payloads: Mapping[str, bytes],
         release: str = "",
+        search_fields: FieldsByType,
         clock: Clock = time.monotonic,
     ) -> None:
         self.consumers: dict[str, int] = {}
@@ -79,7 +81,9 @@ class WorkerRegistration:
         self._redis_status = redis_status
         self._meters = meters
         self._clock = clock
-        self._unpublished = dict(payloads)
+        self._unpublished = [publish_search_fields(search_fields)] if search_fields else []
+        if payloads:
+            self._unpublished.append(publish_payload_schemas(payloads))
         self._last_command_id = ""
         self._started_ms = int(time.time() * 1000)
         self._host = socket.gethostname()
@@ -100,11 +104,10 @@ class WorkerRegistration:
         self._publish()
 
     def _publish(self) -> None:
-        if not self._unpublished:
-            return
         with suppress(StoreError):  # tries again after the next report
-            self._store.run(publish_payload_schemas(self._unpublished))
-            self._unpublished = {}
+            while self._unpublished:
+                self._store.run(self._unpublished[0])
+                del self._unpublished[0]
 
     def leave(self) -> None:
         """Removes this worker from the registry. If Redis does not answer, its entry expires."""

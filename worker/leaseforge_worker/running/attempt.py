@@ -62,6 +62,7 @@ class Attempts:
     ) -> None:
         loop = asyncio.get_running_loop()
         self._tasks = tasks
+        self._search_fields = tasks.search_fields()
         self._state = state
         self._defaults = defaults
         self._policies = {task.name: defaults.with_options(task.options) for task in tasks}
@@ -243,7 +244,10 @@ class Attempts:
         self._fail(job, end.failure, has_crashed=has_crashed)
 
     def _complete(self, job: ClaimedJob, result: Any) -> None:
-        self._finish(job, outcomes.settlement_for(job, self._policy(job), result=result, release=self._release))
+        settlement = outcomes.settlement_for(
+            job, self._policy(job), result=result, release=self._release, search_fields=self._search_fields
+        )
+        self._finish(job, settlement)
 
     def _fail(self, job: ClaimedJob, failure: outcomes.Failure, *, has_crashed: bool = False) -> None:
         policy = self._policy(job)

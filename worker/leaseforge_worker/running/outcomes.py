@@ -11,6 +11,7 @@ from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.payloads import encode_json
 from leaseforge.retry_policy import Retry, RetryPolicy
+from leaseforge.search.fields import FieldsByType, with_search_tags
 from leaseforge.tasks import AnyTask, BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.running.job import ClaimedJob, Stop
@@ -62,6 +63,7 @@ def settlement_for(
     failure: Failure | None = None,
     has_crashed: bool = False,
     release: str = "",
+    search_fields: FieldsByType | None = None,
 ) -> Settlement | None:
     """Decides what happens to the job when an attempt ends. None: another worker has the job, so nothing is reported.
 
@@ -75,6 +77,8 @@ def settlement_for(
         body = encode_result(result)
         if not isinstance(body, Failure):
             follow_ups = () if job.follow_ups is None else job.follow_ups.take()
+            if follow_ups and search_fields:
+                follow_ups = tuple(with_search_tags(follow_up, search_fields) for follow_up in follow_ups)
             return Settlement(
                 claim.id,
                 claim.token,

@@ -2,7 +2,7 @@
 --
 -- Returns ok, already_done (the same action was repeated), not_found, or conflict: the state does not allow it, the
 -- payload is missing, or another live job holds its unique key.
-local function replay(K, id, action_id, may_replay, payload)
+local function replay(K, id, action_id, may_replay, payload, search)
   local key = record_key(id)
   local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'unique_ttl',
     'traceparent', 'type')
@@ -36,6 +36,13 @@ local function replay(K, id, action_id, may_replay, payload)
     'rev', text(int_or_zero(values[6]) + 1))
   if payload then
     redis.call('SET', key .. ':in', payload)
+    unlist_job(id)
+    if search == '' then
+      redis.call('HDEL', key, 'search')
+    else
+      redis.call('HSET', key, 'search', search)
+    end
+    list_job(id)
     if #payload > 16384 then
       redis.call('HSET', key, 'size', #payload)
     else

@@ -17,8 +17,8 @@ import msgspec
 
 from leaseforge.jobs import Job
 from leaseforge.observability.masking import MaskedText, shown
-from leaseforge.queries.exporting import export_jobs
-from leaseforge.queries.filters import Filter
+from leaseforge.search.export import export_jobs
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_console.exports import SessionOver, while_standing
@@ -72,7 +72,7 @@ CONTENTS = ("content_type", "payload", "payload_base64", "payload_masked", "resu
 
 
 async def lines(
-    store: Store, wanted: Filter, *, form: Format, whole: bool, has_ended: Callable[[], Awaitable[bool]]
+    store: Store, wanted: JobQuery, *, form: Format, whole: bool, has_ended: Callable[[], Awaitable[bool]]
 ) -> AsyncIterator[bytes]:
     """The file, in pieces. Its last line says if it lacks jobs: for their number, or as the session it is for ended."""
     write = _csv_line if form is Format.CSV else _json_line

@@ -113,12 +113,12 @@ async def test_jobs_are_narrowed_by_queue_type_and_words_of_the_error(operator: 
     assert timeout in by_words
     assert address not in by_words
     assert other not in by_words
-    assert "1 found · searched 2 of 2 jobs" in words(by_words)
+    assert "<span>1 job</span>" in by_words
     assert (
         'hx-sse:connect="/console/live/still?section=dead"' in by_words
     )  # its figures stand, only its session is watched
     assert "No dead job matches" in words(by_type)
-    assert "0 found · searched 3 of 3 jobs" in words(by_type)
+    assert "<span>0 jobs</span>" in by_type
 
 
 async def test_a_dead_job_leads_to_those_that_failed_alike(operator: Visitor, store: Store) -> None:
@@ -148,8 +148,8 @@ async def test_long_lists_are_paged_from_place_to_place(operator: Visitor, store
     ("query", "status"),
     [
         ("jobs?place=nonsense", 400),
-        ("jobs?place=3:1_0:00", 400),
-        ("jobs?place=9:1:00", 400),
+        ("jobs?place=0:3:1_0:00", 400),
+        ("jobs?place=0:9:1:00", 400),
         ("jobs?within=-5", 400),
         ("jobs?within=17", 400),
         ("jobs?state=nonsense", 400),

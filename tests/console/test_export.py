@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 from leaseforge.jobs import JobState
 from leaseforge.observability import log_events
 from leaseforge.observability.redaction import redact
-from leaseforge.queries.exporting import export_jobs
+from leaseforge.search.export import export_jobs
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
@@ -61,7 +61,7 @@ async def test_everything_that_matches_is_in_the_file_and_nothing_else(operator:
     await enqueue(store, count=3)
     await enqueue(store, queue="other", tags=("vip",))
 
-    answer = await operator.get("/console/export/jobs.csv?queue=mail&tag=vip&place=0")
+    answer = await operator.get("/console/export/jobs.csv?queue=mail&tag=vip&place=0:3")
 
     assert answer.headers["content-type"] == "text/csv; charset=utf-8"
     assert answer.headers["content-disposition"].startswith('attachment; filename="jobs-')

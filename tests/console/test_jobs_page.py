@@ -7,7 +7,8 @@ import pytest
 from leaseforge.errors import BadInput
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import list_queue_names
-from leaseforge.queries.searching import Found
+from leaseforge.search.fields import publish_search_fields, with_search_tags
+from leaseforge.search.find import JobPage
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.validation import new_job
@@ -61,17 +62,19 @@ async def test_the_address_narrows_by_queue_state_type_and_tag(operator: Visitor
     assert await found("type=nothing") == [False, False, False]
 
 
-async def test_what_was_searched_is_told_and_the_page_stands_still(operator: Visitor, store: Store) -> None:
+async def test_a_search_is_counted_and_not_refreshed(operator: Visitor, store: Store) -> None:
     await enqueue(store, count=3)
 
     page = (await operator.get("/console/jobs?type=nothing")).text
 
-    assert "0 found · searched 3 of 3 jobs at " in words(page)
+    assert "0 jobs" in words(page)
     assert "No job matches" in words(page)
     assert 'hx-sse:connect="/console/live/still?section=jobs"' in page  # its figures stand, only its session is watched
 
 
-@pytest.mark.parametrize("path", ["jobs?type=x", "delayed?tag=x", "dead/jobs?text=x", "dead/jobs?within=900"])
+@pytest.mark.parametrize(
+    "path", ["jobs?q=x", "jobs?type=x", "delayed?tag=x", "dead/jobs?text=x", "dead/jobs?within=900"]
+)
 async def test_searches_are_not_watched(operator: Visitor, store: Store, path: str) -> None:
     await enqueue(store)
 
@@ -86,10 +89,32 @@ async def test_a_search_stops_after_five_thousand_jobs_and_goes_on_from_there(op
     following = first.partition('rel="next"')[0].rpartition('href="')[2].partition('"')[0].replace("&amp;", "&")
     second = (await operator.get(following)).text
 
-    assert "searched 5,000 of 5,101 jobs" in words(first)
+    assert "0 of 1 job" in words(first)
     assert "Nothing found yet" in words(first)
     assert "Search further" in words(first)
     assert shown(second, wanted) == [True]
+
+
+async def test_a_search_reaches_list_tabs_export_saved_view_and_palette(operator: Visitor, store: Store) -> None:
+    fields = {"charge": ["order"]}
+    await store.run(publish_search_fields(fields))
+    new = [with_search_tags(new_job("charge", {"order": 4711}, delay_ms=delay), fields) for delay in (0, 60_000)]
+    ready, delayed = [job.id for job in await store.run(enqueue_jobs(new))]
+    [other] = await enqueue(store, tags=("order:1",))
+
+    page = (await operator.get("/console/jobs?q=order:4711 state:waiting")).text
+    saved = await operator.post("/console/views", list="jobs", name="Order", q="order:4711")
+
+    assert shown(page, ready, delayed, other) == [True, False, False]
+    assert "All 2 Ready 1 Running 0" in words(page)
+    assert "/console/jobs?q=order%3A4711&amp;state=scheduled" in page
+    assert saved.headers["location"] == "/console/jobs?q=order%3A4711"
+    for path in ("export/jobs.csv", "palette"):
+        text = (await operator.get(f"/console/{path}?q=order:4711")).text
+        assert [job_id in text for job_id in (ready, delayed, other)] == [True, True, False], path
+    assert "2 jobs matching 4711" in words((await operator.get("/console/palette?q=4711")).text)
+    for unfinished in ("order:", "queue:ma", 'error:"time'):
+        assert (await operator.get(f"/console/palette?q={unfinished}")).status_code == 200
 
 
 async def test_lists_are_paged_and_small(operator: Visitor, store: Store) -> None:
@@ -111,9 +136,10 @@ async def test_lists_are_paged_and_small(operator: Visitor, store: Store) -> Non
     ("query", "status"),
     [
         ("state=nonsense", 400),
+        ("q=state:nonsense", 400),
         ("within=soon", 400),
-        ("place=0:1:zz", 400),
-        ("place=4", 400),
+        ("place=0:0:1:zz", 400),
+        ("place=0:4", 400),
         ("queue=never", 404),
         ("tag=" + "x" * 65, 400),
         ("text=%F0%9F%90%9D%00", 200),
@@ -150,10 +176,10 @@ async def test_many_queues_are_typed_not_chosen(operator: Visitor, store: Store)
 
 def test_tabs_keep_the_filters_and_count_only_what_is_known() -> None:
     snapshot = sample.snapshot(sample.queue("a", ready=5, dead=2), sample.queue("b", ready=7))
-    nothing = Found((), 0, 0, 0, None, 0)
+    nothing = JobPage((), 0, 0, 0, None, 0)
 
     plain = jobs.build(nothing, Asked(queue="a"), snapshot)
-    narrowed = jobs.build(nothing, Asked(queue="a", tag="x & y", place="1"), snapshot)
+    narrowed = jobs.build(nothing, Asked(queue="a", tag="x & y", place="0:1"), snapshot)
 
     assert {tab.state: tab.count for tab in plain.tabs}[""] == 7
     assert {tab.state: tab.count for tab in plain.tabs}["ready"] == 5
@@ -165,15 +191,15 @@ def test_the_foot_of_a_list_tells_what_it_knows() -> None:
     job = sample.job(JobState.READY)
 
     def foot(total: int | None, following: str | None, asked: Asked, count: int = 1) -> listing.Further:
-        return listing.further(Found((job,) * count, total, 5000, 9000, following, 0), "/jobs", asked, sample.NOW)
+        return listing.further(JobPage((job,) * count, total, 5000, 9000, following, 0), "/jobs", asked, sample.NOW)
 
     assert foot(1, None, Asked()).text == "1 job"
-    assert foot(120, "1:0:00", Asked()).text == "1 of 120 jobs"
-    stopped = foot(None, "1:0:00", Asked(type="x"))
+    assert foot(120, "0:1:0:00", Asked()).text == "1 of 120 jobs"
+    stopped = foot(None, "0:1:0:00", Asked(type="x"))
     assert stopped.text == "1 found on this page · searched 5,000 of 9,000 jobs at 04:00:00.000 UTC"
-    assert (stopped.word, stopped.following) == ("Search further", "/jobs?type=x&place=1%3A0%3A00")
-    assert foot(None, "1:0:00", Asked(type="x"), count=50).word == "Next"
-    assert foot(1, None, Asked(place="2")).first == "/jobs"
+    assert (stopped.word, stopped.following) == ("Search further", "/jobs?type=x&place=0%3A1%3A0%3A00")
+    assert foot(None, "0:1:0:00", Asked(type="x"), count=50).word == "Next"
+    assert foot(1, None, Asked(place="0:2")).first == "/jobs"
 
 
 def test_an_address_no_page_leads_to_is_refused_with_every_reason() -> None:

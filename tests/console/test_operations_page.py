@@ -173,7 +173,7 @@ async def test_all_that_match_a_search_are_counted_first(operator: Visitor, stor
 
     path = await asked(operator, hidden_fields(page, ASK) | {"all": "1", "action": "delete"})
 
-    assert "All that match" in words(page)
+    assert "All 2 jobs that match" in words(page)
     operation = await shown(store, path)
     assert (operation.counts.total, operation.order.query.values("type")) == (2, ("echo",))
 
@@ -548,3 +548,13 @@ async def test_forms_nobody_was_shown_are_refused(operator: Visitor, store: Stor
 
     assert answer.status_code == 400
     assert (await store.run(list_operations())).total == 0
+
+
+async def test_all_that_match_is_limited_to_the_search(operator: Visitor, store: Store) -> None:
+    wanted, _ = await dead(store, 2)
+    await operator.get("/console/dead/jobs")
+
+    path = await asked(operator, {**OF_DEAD, "q": f"id:{wanted}"})
+    await counted(store, path)
+
+    assert (await shown(store, path)).counts.total == 1

@@ -33,7 +33,7 @@ async def test_the_view_that_is_open_is_marked_and_not_offered_again() -> None:
         SavedView("3", "a list of tomorrow", "unknown", "x=y"),
     ]
 
-    here = list_tools.tools(JobList.JOBS, Asked(queue="mail", place="3"), saved)
+    here = list_tools.tools(JobList.JOBS, Asked(queue="mail", place="0:3"), saved)
     other = list_tools.tools(JobList.JOBS, Asked(queue="media", state="dead"), saved)
     nothing = list_tools.tools(JobList.JOBS, Asked(), saved)
 

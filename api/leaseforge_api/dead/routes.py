@@ -3,16 +3,15 @@
 from typing import Annotated
 
 from litestar import Router, delete, get, post
-from litestar.di import NamedDependency, Provide
+from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
 from leaseforge.jobs import JobState
 from leaseforge.limits import MAX_SEEN_WITHIN_S
 from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.queues import get_queue
-from leaseforge.queries.searching import search
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.actions.jobs import delete_job
@@ -20,7 +19,7 @@ from leaseforge_api.actions.queues import mark_error_group, purge_dead_jobs
 from leaseforge_api.dead.schemas import ErrorGroupShown, MarkKnownRequest, PurgeDeadRequest, error_group_shown
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
-from leaseforge_api.jobs.lists import DeadPage, dead_filter, dead_page
+from leaseforge_api.jobs.lists import JOB_QUERY, DeadPage, read_dead_page
 from leaseforge_api.jobs.requests import RetryRequest
 from leaseforge_api.jobs.schemas import JobShown
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
@@ -37,12 +36,12 @@ SeenWithin = Annotated[
 ]
 
 
-@get("/", summary="List dead jobs", dependencies={"wanted": Provide(dead_filter)}, **permission(Permission.DLQ_READ))
+@get("/", summary="List dead jobs", dependencies=JOB_QUERY, **permission(Permission.DLQ_READ))
 async def index(
-    store: NamedDependency[Store], wanted: NamedDependency[Filter], page: NamedDependency[PageRequest]
+    store: NamedDependency[Store], job_query: NamedDependency[JobQuery], page: NamedDependency[PageRequest]
 ) -> DeadPage:
     """Dead jobs of all queues, or of one, newest first, without payloads."""
-    return dead_page(await store.run(search(wanted, place=page.place, limit=page.limit)), page)
+    return await read_dead_page(store, job_query, page)
 
 
 @get("/groups", summary="List error groups", **permission(Permission.DLQ_READ))

@@ -1,14 +1,12 @@
-"""Looking for jobs over all queues and states."""
-
-from dataclasses import replace
+"""Searches jobs in all queues and states."""
 
 from litestar import Router, get
-from litestar.di import NamedDependency, Provide
+from litestar.di import NamedDependency
+from msgspec import UNSET, structs
 
-from leaseforge.queries.filters import Filter
-from leaseforge.queries.searching import search
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_api.jobs.lists import JobPage, job_filter, job_page
+from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.paging import PageRequest
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -19,21 +17,18 @@ from leaseforge_auth.access.route_access import permission
 async def index(
     store: NamedDependency[Store],
     identity: NamedDependency[Identity],
-    wanted: NamedDependency[Filter],
+    job_query: NamedDependency[JobQuery],
     page: NamedDependency[PageRequest],
 ) -> JobPage:
     """Jobs of all queues that match, without payloads. A producer sees its own jobs only.
 
-    Running ones by lease expiry, then ready ones in claim order, scheduled and retrying ones by due time, ended ones
-    newest first. What queue, state and error group do not decide is looked for in at most 5,000 jobs a request.
+    A request checks up to about 5,000 jobs. Follow `next` until it is null, even after an empty page.
     """
-    sees_all = identity.can(Permission.JOBS_READ)
-    if not sees_all:
-        if wanted.created_by not in (None, identity.username):
-            return JobPage([], None, None, 0, None)
-        wanted = replace(wanted, created_by=identity.username)
-    found = await store.run(search(wanted, place=page.place, limit=page.limit))
-    return job_page(found, page, hides_size=not sees_all)
+    if identity.can(Permission.JOBS_READ):
+        return await read_job_page(store, job_query, page)
+    own = await read_job_page(store, job_query.narrow(creator=identity.username), page)
+    # These numbers include the jobs of others: they would reveal whether `order:4711` exists.
+    return structs.replace(own, searched=UNSET, of=UNSET)
 
 
-job_lists_router = Router("/jobs", route_handlers=[index], dependencies={"wanted": Provide(job_filter)}, tags=["jobs"])
+job_lists_router = Router("/jobs", route_handlers=[index], dependencies=JOB_QUERY, tags=["jobs"])

@@ -1,32 +1,48 @@
 """Filters and pages for lists of jobs."""
 
+from collections import Counter
 from datetime import datetime
 from typing import Annotated
 
+from litestar.di import Provide
 from litestar.params import QueryParameter
 from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
 from leaseforge import limits
+from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobState
-from leaseforge.queries.filters import ALL_STATES, Filter
-from leaseforge.queries.searching import Found
+from leaseforge.search.counts import JobCounts, count_jobs
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobShown, job_shown
 from leaseforge_api.paging import PageRequest, QueuePageRequest
 
+MAX_QUERY_LENGTH = 4096
+MAX_TYPES = 100
+
+
+class MatchCounts(Struct, frozen=True):
+    """Exact numbers of matching jobs, by state and for the 100 most frequent types. Null means too many to count."""
+
+    by_state: dict[str, int] | None
+    by_type: dict[str, int] | None
+
 
 class JobPage(Struct, frozen=True):
-    """One page of jobs. `total` is exact if the filter has only queue, state and error group, else null.
+    """One page of jobs. Only the first page has `counts`. `total` is exact, or null if the jobs were not counted.
 
-    If it is null, the server searched `searched` of `of` jobs for this page. A page may then have few items although
-    `next` leads to more. `of` is null for callers who may only read their own jobs.
+    If it is null, the server searched `searched` of `of` jobs for this page. Callers who may only read their own jobs
+    get neither number. A page may have few items although `next` leads to more.
     """
 
     items: list[JobShown]
     total: int | None
     next: str | None
+    counts: MatchCounts | UnsetType = UNSET
     searched: int | UnsetType = UNSET
-    of: int | UnsetType | None = UNSET
+    of: int | UnsetType = UNSET
 
 
 class Moment(Struct, frozen=True, forbid_unknown_fields=True):
@@ -41,14 +57,19 @@ class DeadPage(JobPage, frozen=True, kw_only=True):
     frozen: Moment
 
 
+QueryText = Annotated[
+    str, QueryParameter(max_length=MAX_QUERY_LENGTH, description="A search, such as `order:4711 state:failed`.")
+]
 States = Annotated[
     list[JobState] | None,
-    QueryParameter(name="state", max_items=len(ALL_STATES), description="In one of these states."),
+    QueryParameter(name="state", max_items=len(JobState), description="In one of these states."),
 ]
 Group = Annotated[str | None, QueryParameter(description="Dead ones of this group (`key` in `GET /api/dlq/groups`).")]
 Type = Annotated[str | None, QueryParameter(description="Of this type.")]
 Tag = Annotated[str | None, QueryParameter(description="With this tag.")]
-CreatedBy = Annotated[str | None, QueryParameter(description="Enqueued by this account.")]
+CreatedBy = Annotated[
+    str | None, QueryParameter(min_length=1, max_length=limits.MAX_KEY_BYTES, description="Enqueued by this account.")
+]
 ErrorText = Annotated[
     str | None,
     QueryParameter(description="With this text in the last error or reason, whatever the case of A to Z."),
@@ -56,41 +77,21 @@ ErrorText = Annotated[
 LastOperation = Annotated[
     str | None, QueryParameter(description="Last acted on by this bulk operation, or by the action of this id.")
 ]
-PriorityFrom = Annotated[int | None, QueryParameter(ge=limits.MIN_PRIORITY, description="Of this priority or higher.")]
-PriorityTo = Annotated[int | None, QueryParameter(le=limits.MAX_PRIORITY, description="Of this priority or lower.")]
+PriorityFrom = Annotated[
+    int | None,
+    QueryParameter(ge=limits.MIN_PRIORITY, le=limits.MAX_PRIORITY, description="Of this priority or higher."),
+]
+PriorityTo = Annotated[
+    int | None, QueryParameter(ge=limits.MIN_PRIORITY, le=limits.MAX_PRIORITY, description="Of this priority or lower.")
+]
 CreatedSince = Annotated[datetime | None, QueryParameter(description="Created at or after this instant.")]
 CreatedUntil = Annotated[datetime | None, QueryParameter(description="Created before this instant.")]
 FinishedSince = Annotated[datetime | None, QueryParameter(description="Ended at or after this instant.")]
 FinishedUntil = Annotated[datetime | None, QueryParameter(description="Ended before this instant.")]
 
 
-async def waiting_filter(
-    queue: QueuePageRequest = None,
-    type: Type = None,
-    tag: Tag = None,
-    created_by: CreatedBy = None,
-    operation: LastOperation = None,
-    priority_from: PriorityFrom = None,
-    priority_to: PriorityTo = None,
-    created_since: CreatedSince = None,
-    created_until: CreatedUntil = None,
-) -> Filter:
-    """Jobs that wait for their time, and match."""
-    return Filter(
-        queue=queue,
-        states=(JobState.SCHEDULED, JobState.RETRYING),
-        type=type,
-        tag=tag,
-        created_by=created_by,
-        operation=operation,
-        priority_from=priority_from,
-        priority_to=priority_to,
-        created_from=unix_ms(created_since),
-        created_before=unix_ms(created_until),
-    )
-
-
-async def job_filter(
+async def read_query(
+    q: QueryText = "",
     queue: QueuePageRequest = None,
     in_states: States = None,
     group: Group = None,
@@ -105,62 +106,52 @@ async def job_filter(
     created_until: CreatedUntil = None,
     finished_since: FinishedSince = None,
     finished_until: FinishedUntil = None,
-) -> Filter:
-    """Jobs that match. A group leaves dead ones only, an end ended ones."""
-    otherwise = ALL_STATES if group is None else (JobState.DEAD,)
-    return Filter(
-        queue=queue,
-        states=tuple(dict.fromkeys(in_states)) if in_states else otherwise,
-        group=group,
-        type=type,
-        tag=tag,
-        created_by=created_by,
-        error=error,
-        operation=operation,
-        priority_from=priority_from,
-        priority_to=priority_to,
-        created_from=unix_ms(created_since),
-        created_before=unix_ms(created_until),
-        finished_from=unix_ms(finished_since),
-        finished_before=unix_ms(finished_until),
+) -> JobQuery:
+    """The dependency `job_query`: jobs that match `q` and all other parameters."""
+    if group is not None and in_states and set(in_states) != {JobState.DEAD}:
+        raise BadInput([FieldProblem("group", "has only dead jobs: leave out `state`")])
+    return (
+        parse_query(q)
+        .narrow(queue=queue, state=in_states or None, group=group, type=type, tag=tag)
+        .narrow(creator=created_by, error=error, operation=operation)
+        .narrow(priority=None if priority_from is None else f">={priority_from}")
+        .narrow(priority=None if priority_to is None else f"<={priority_to}")
+        .between("created", unix_ms(created_since), unix_ms(created_until))
+        .between("finished", unix_ms(finished_since), unix_ms(finished_until))
     )
 
 
-async def dead_filter(
-    queue: QueuePageRequest = None,
-    group: Group = None,
-    type: Type = None,
-    tag: Tag = None,
-    created_by: CreatedBy = None,
-    error: ErrorText = None,
-    operation: LastOperation = None,
-    finished_since: FinishedSince = None,
-    finished_until: FinishedUntil = None,
-) -> Filter:
-    """Dead jobs that match."""
-    return Filter(
-        queue=queue,
-        states=(JobState.DEAD,),
-        group=group,
-        type=type,
-        tag=tag,
-        created_by=created_by,
-        error=error,
-        operation=operation,
-        finished_from=unix_ms(finished_since),
-        finished_before=unix_ms(finished_until),
+JOB_QUERY = {"job_query": Provide(read_query)}
+
+
+async def read_job_page(store: Store, query: JobQuery, page: PageRequest) -> JobPage:
+    """Reads one page of matching jobs."""
+    return (await _read_page(store, query, page))[0]
+
+
+async def read_dead_page(store: Store, query: JobQuery, page: PageRequest) -> DeadPage:
+    """Reads one page of matching dead jobs."""
+    jobs, moment = await _read_page(store, query.narrow(state=JobState.DEAD), page)
+    return DeadPage(**structs.asdict(jobs), frozen=moment)
+
+
+async def _read_page(store: Store, query: JobQuery, page: PageRequest) -> tuple[JobPage, Moment]:
+    found = await store.run(find_jobs(query, cursor=page.place, limit=page.limit))
+    counts = await store.run(count_jobs(query)) if page.place is None else None
+    total = counts.total if counts and found.total is None else found.total
+    jobs = JobPage(
+        items=[job_shown(job, with_payload=False, in_list=True) for job in found.items],
+        total=total,
+        next=None if found.next is None else page.at(found.next),
+        counts=_show_counts(counts) if counts else UNSET,
+        searched=found.searched if total is None else UNSET,
+        of=found.candidates if total is None else UNSET,
     )
+    return jobs, Moment(found.as_of_ms)
 
 
-def job_page(found: Found, page: PageRequest, *, hides_size: bool = False) -> JobPage:
-    """Builds the response for a page of search results."""
-    items = [job_shown(job, with_payload=False, in_list=True) for job in found.items]
-    following = None if found.next is None else page.at(found.next)
-    if found.total is not None:
-        return JobPage(items, found.total, following)
-    return JobPage(items, None, following, found.searched, None if hides_size else found.of)
-
-
-def dead_page(found: Found, page: PageRequest) -> DeadPage:
-    """Builds the response for a page of dead jobs."""
-    return DeadPage(**structs.asdict(job_page(found, page)), frozen=Moment(found.as_of_ms))
+def _show_counts(counts: JobCounts) -> MatchCounts:
+    return MatchCounts(
+        by_state=None if counts.by_state is None else {str(state): count for state, count in counts.by_state.items()},
+        by_type=None if counts.by_type is None else dict(Counter(counts.by_type).most_common(MAX_TYPES)),
+    )

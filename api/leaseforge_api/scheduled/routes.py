@@ -3,16 +3,15 @@
 from functools import partial
 
 from litestar import Router, delete, get, post
-from litestar.di import NamedDependency, Provide
+from litestar.di import NamedDependency
 from litestar.params import JSONBody
 
 from leaseforge.jobs import JobState
-from leaseforge.queries.filters import Filter
-from leaseforge.queries.searching import search
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.jobs import cancel_job, promote_job
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
-from leaseforge_api.jobs.lists import JobPage, job_page, waiting_filter
+from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.schemas import JobShown
 from leaseforge_api.paging import PageRequest
@@ -26,14 +25,14 @@ DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 @get(
     "/",
     summary="List delayed jobs",
-    dependencies={"wanted": Provide(waiting_filter)},
+    dependencies=JOB_QUERY,
     **permission(Permission.DELAYED_READ),
 )
 async def index(
-    store: NamedDependency[Store], wanted: NamedDependency[Filter], page: NamedDependency[PageRequest]
+    store: NamedDependency[Store], job_query: NamedDependency[JobQuery], page: NamedDependency[PageRequest]
 ) -> JobPage:
     """Scheduled and retrying jobs by due time."""
-    return job_page(await store.run(search(wanted, place=page.place, limit=page.limit)), page)
+    return await read_job_page(store, job_query.narrow(state=DELAYED), page)
 
 
 @post(

@@ -12,9 +12,9 @@ from litestar.params import FromPath, JSONBody, QueryParameter
 
 from leaseforge.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.jobs import Job, JobState
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job, job_call
-from leaseforge.queries.searching import search
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
 from leaseforge.validation import is_job_id
@@ -112,7 +112,7 @@ async def retry(job: NamedDependency[JobAction]) -> TaskForgeJob:
 
 def _dead(limit: int) -> Plan[list[Job]]:
     """Reads dead jobs with their payloads. Skips jobs that were retried meanwhile."""
-    found = yield from search(Filter(states=(JobState.DEAD,)), limit=limit)
+    found = yield from find_jobs(parse_query("state:dead"), limit=limit)
     whole = yield from Batch([job_call(job.queue, job.id) for job in found.items])
     return [job for job in whole if job is not None and job.state is JobState.DEAD]
 

@@ -137,14 +137,17 @@ class ApiClient:
         """
         page: dict[str, Any] = {}
         items: list[Any] = []
+        first: dict[str, Any] = {}
         searched = 0
         for _ in range(MAX_PAGES):
             page = self.get(path, limit=min(PAGE_SIZE, limit - len(items)), cursor=page.get("next"), **query)
+            first = first or page
             items += page["items"]
             searched += page.get("searched") or 0
             if page.get("next") is None or len(items) >= limit:
                 break
-        return {**page, "items": items} | ({"searched": searched} if "searched" in page else {})
+        totals = {name: first[name] for name in ("total", "counts") if name in first}
+        return {**page, **totals, "items": items} | ({"searched": searched} if "searched" in page else {})
 
     def send(
         self,

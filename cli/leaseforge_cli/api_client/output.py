@@ -86,7 +86,8 @@ def print_page(page: Mapping[str, Any], columns: Columns, *, as_json: bool, noun
     if total is not None and total > len(items):
         click.echo(f"{len(items):,} of {total:,} {noun} shown; use --limit for more", err=True)
     elif total is None and page.get("next"):
-        click.echo(f"{len(items):,} {noun} found in the first {searched or 0:,}; use --limit for more", err=True)
+        extent = f"in the first {searched:,}" if searched else "so far"
+        click.echo(f"{len(items):,} {noun} found {extent}; use --limit for more", err=True)
 
 
 def print_fields(fields: Mapping[str, object]) -> None:

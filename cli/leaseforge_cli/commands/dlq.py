@@ -55,12 +55,13 @@ def dlq() -> None:
 
 
 @dlq.command("list")
+@click.argument("q", required=False, metavar="[QUERY]")
 @queue_option
 @search_options
 @limit_option("jobs")
 @json_option
 def list_dead(limit: int, as_json: bool, **filters: str | None) -> None:
-    """List dead jobs, newest first."""
+    """List dead jobs that match QUERY, such as 'order:4711', newest first."""
     with api_client() as client:
         page = client.get_list("dlq", limit=limit, **filters)
     print_page(page, COLUMNS, as_json=as_json, noun="dead jobs")

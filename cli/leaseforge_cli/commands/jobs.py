@@ -46,6 +46,7 @@ def jobs() -> None:
 
 
 @jobs.command("list")
+@click.argument("q", required=False, metavar="[QUERY]")
 @click.option("--queue", help="only this queue")
 @click.option(
     "--state",
@@ -57,7 +58,10 @@ def jobs() -> None:
 @limit_option("jobs")
 @json_option
 def list_jobs(limit: int, as_json: bool, **filters: Any) -> None:
-    """List jobs: running, then waiting in order of execution, then finished, newest first."""
+    """List jobs that match QUERY and the options.
+
+    Example: leaseforge jobs list 'order:4711 state:failed'. Put -- before a query that starts with a minus.
+    """
     with api_client() as client:
         page = client.get_list("jobs", limit=limit, **filters)
     print_page(page, COLUMNS, as_json=as_json, noun="jobs")

@@ -9,6 +9,7 @@ from leaseforge_console.views.asked import Asked
 
 
 async def asked_jobs(
+    q: FromQuery[str] = "",
     queue: FromQuery[str] = "",
     in_state: Annotated[str, QueryParameter(name="state")] = "",
     group: FromQuery[str] = "",
@@ -23,6 +24,7 @@ async def asked_jobs(
     if within and not (within.isascii() and within.isdigit() and len(within) < 10):
         raise BadInput([FieldProblem("within", "must be a number of seconds")])
     return Asked(
+        q=q.strip(),
         queue=queue.strip(),
         state=in_state,
         group=group,

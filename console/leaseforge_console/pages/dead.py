@@ -12,7 +12,7 @@ from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.queries.error_groups import get_error_group, list_error_groups
 from leaseforge.queries.jobs import Page, get_job
 from leaseforge.queries.queues import get_queue, list_queues
-from leaseforge.queries.searching import Found
+from leaseforge.search.find import JobPage
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.jobs import delete_job, retry_job
 from leaseforge_api.actions.queues import mark_error_group, purge_dead_jobs
@@ -43,7 +43,7 @@ async def load_groups(store: Store, snapshot: Snapshot, queue: str, offset: int)
     return await store.run(list_error_groups(queue or None, offset=offset, limit=view.PAGE_SIZE))
 
 
-async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[Found, ErrorGroup | None]:
+async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[JobPage, ErrorGroup | None]:
     """One page of the jobs, newest first, and the group they are of."""
     found = await found_jobs(store, snapshot, JobList.DEAD, asked)
     return found, await store.run(get_error_group(asked.queue, asked.group)) if asked.group else None

@@ -11,8 +11,8 @@ from litestar.params import FromQuery
 from litestar.response import Stream
 
 from leaseforge.observability import log_events
-from leaseforge.queries.filters import Filter, checked
 from leaseforge.queries.queues import get_queue
+from leaseforge.search.query import JobQuery
 from leaseforge_api.live.reservation import Reservation
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -86,9 +86,9 @@ async def _file(content: _Content) -> Stream:
     if whole and not visit.identity.can(Permission.PAYLOADS_READ):
         raise NotPermitted(Permission.PAYLOADS_READ)
     now = datetime.now(UTC)
-    jobs = checked(wanted(list_, asked.at(""), now))
-    if asked.queue:
-        await visit.store.run(get_queue(asked.queue))
+    jobs = wanted(list_, asked, now)
+    for queue in jobs.values("queue"):
+        await visit.store.run(get_queue(queue))
     seat = visit.console.exports.take(visit.user)
     form = Format(visit.request.scope["path"].rpartition(".")[2])
     filter_ = asked.at("").query().removeprefix("?")
@@ -100,7 +100,7 @@ async def _file(content: _Content) -> Stream:
     return Stream(pieces, media_type=MEDIA_TYPES[form], headers=headers)
 
 
-async def _pieces(content: _Content, jobs: Filter, form: Format, seat: Reservation) -> AsyncIterator[bytes]:
+async def _pieces(content: _Content, jobs: JobQuery, form: Format, seat: Reservation) -> AsyncIterator[bytes]:
     session: str = content.visit.request.auth
 
     async def has_ended() -> bool:

@@ -1,6 +1,9 @@
 """What the pages of lists of jobs share: how a page of one is read, and what stands above it."""
 
-from leaseforge.queries.searching import Found, search
+from dataclasses import replace
+
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.find import JobPage, find_jobs
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.accounts.saved_views import list_views
@@ -11,16 +14,11 @@ from leaseforge_console.views.list_tools import ListTools, tools, wanted
 from leaseforge_console.visit import Visit
 
 
-async def found_jobs(store: Store, snapshot: Snapshot, list_: JobList, asked: Asked) -> Found:
+async def found_jobs(store: Store, snapshot: Snapshot, list_: JobList, asked: Asked) -> JobPage:
     """One page of what is asked for, in the order of the list."""
-    return await store.run(
-        search(
-            wanted(list_, asked, snapshot.now),
-            place=asked.place or None,
-            limit=listing.PAGE_SIZE,
-            infos=snapshot.queues,
-        )
-    )
+    query = wanted(list_, asked, snapshot.now)
+    page = await store.run(find_jobs(query, cursor=asked.place or None, limit=listing.PAGE_SIZE))
+    return page if page.total is not None else replace(page, total=(await store.run(count_jobs(query))).total)
 
 
 def live_path(path: str, asked: Asked) -> str | None:

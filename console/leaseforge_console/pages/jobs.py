@@ -5,6 +5,9 @@ from typing import Any
 from litestar import Response, get
 from litestar.di import NamedDependency
 
+from leaseforge.search.counts import JobCounts, count_jobs
+from leaseforge.search.find import JobPage
+from leaseforge.store.async_store import Store
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
@@ -15,18 +18,27 @@ from leaseforge_console.stream import Watched
 from leaseforge_console.views import jobs as view
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.chosen import JobList
-from leaseforge_console.views.list_tools import ListTools
+from leaseforge_console.views.list_tools import ListTools, wanted
 from leaseforge_console.visit import Visit
+
+
+async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[JobPage, JobCounts | None]:
+    """Reads one page. For a search, also counts its matches in all states."""
+    page = await found_jobs(store, snapshot, JobList.JOBS, asked)
+    if not asked.looks:
+        return page, None
+    return page, await store.run(count_jobs(wanted(JobList.JOBS, asked, snapshot.now).without("state")))
 
 
 def watched(asked: Asked, tools: ListTools | None = None) -> Watched:
     """The page's live side, and the page itself with the tools above the list."""
 
-    def build(snapshot: Snapshot, found: Any) -> view.Jobs:
-        return view.build(found, asked, snapshot, tools)
+    def build(snapshot: Snapshot, data: Any) -> view.Jobs:
+        found, matches = data
+        return view.build(found, asked, snapshot, tools, matches)
 
     place = Place("Jobs", "jobs", live_path("/jobs", asked))
-    return Watched(Topic(found_jobs, (JobList.JOBS, asked)), "live/jobs.html", place, build)
+    return Watched(Topic(load_jobs, (asked,)), "live/jobs.html", place, build)
 
 
 @get("/jobs", **permission(Permission.JOBS_READ))

@@ -10,9 +10,9 @@ from litestar.params import FromQuery
 from leaseforge import limits
 from leaseforge.errors import BadInput, IdempotencyConflict, TooManyQueues
 from leaseforge.jobs import Job
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job
-from leaseforge.queries.searching import search
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge.workers.payload_schemas import payload_schema_call
 from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
@@ -132,7 +132,7 @@ async def _fields(store: Store, job_type: str) -> PayloadForm | None:
 async def _last_of(store: Store, job_type: str) -> Job | None:
     """A late job of the type, one that went well if there is one; looks at a bounded number of jobs."""
     for states in view.states_by_use():
-        found = await store.run(search(Filter(type=job_type, states=states), limit=1))
+        found = await store.run(find_jobs(JobQuery().narrow(type=job_type, state=states), limit=1))
         if found.items:
             return await store.run(get_job(found.items[0].id))
     return None

@@ -139,7 +139,7 @@ def _chosen_by(sent: Sent) -> Chosen:
     within = sent.text("within")
     if within and not (within.isascii() and within.isdigit() and len(within) < 10):
         raise BadInput([FieldProblem("within", "must be a number of seconds")])
-    names = ("queue", "state", "group", "type", "tag", "text", "operation")
+    names = ("q", "queue", "state", "group", "type", "tag", "text", "operation")
     asked = Asked(**{name: sent.text(name) for name in names}, within=int(within or 0))
     ids = () if sent.text("all") else sent.every("id", most=limits.MAX_OPERATION_IDS)
     groups = () if sent.text("all") else sent.every("group_of", most=limits.MAX_OPERATION_GROUPS)

@@ -8,7 +8,6 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.queries.filters import checked
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.saved_views import delete_view, list_views, rename_view, save_view
@@ -38,7 +37,7 @@ async def keep_view(visit: NamedDependency[Visit]) -> Response[Any]:
     """Keeps a list's filter under a name and shows the list with it."""
     sent = await visit.sent()
     list_, asked = _list_of(sent), await _asked_of(sent)
-    checked(view.wanted(list_, asked, datetime.now(UTC)))
+    view.wanted(list_, asked, datetime.now(UTC))  # Raises BadInput for an invalid search.
     query = asked.query()
     path = f"{HOME}{view.PATHS[list_]}{query}"
     try:
@@ -82,7 +81,7 @@ def _list_of(sent: Sent) -> JobList:
 
 async def _asked_of(sent: Sent) -> Asked:
     """The filter, checked as the list itself would."""
-    names = ("queue", "group", "type", "tag", "text", "operation", "within")
+    names = ("q", "queue", "group", "type", "tag", "text", "operation", "within")
     return await asked_jobs(in_state=sent.text("state"), **{name: sent.text(name) for name in names})
 
 

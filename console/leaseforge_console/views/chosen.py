@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from enum import StrEnum
 
 from leaseforge.bulk.model import BulkAction, BulkGroup, BulkRequest
@@ -72,11 +72,11 @@ class Chosen:
     def order(self, user: str, now: datetime) -> BulkRequest:
         """As the engine takes it. Raises BadInput where the list has no filter that says which jobs."""
         asked = self.asked
-        states: tuple[str, ...] | None = (asked.state,) if asked.state else None
+        states: tuple[str, ...] | None = (asked.only_state,) if asked.only_state else None
         if self.list is JobList.DEAD:
             states = (JobState.DEAD,)
         elif self.list is JobList.DELAYED:
-            states = states or DELAYED
+            states = (asked.state,) if asked.state else DELAYED
         query = JobQuery().narrow(queue=asked.queue or None, state=states)
         if self.ids:
             # The other filters of the list could only lose some of the selected jobs.
@@ -86,15 +86,7 @@ class Chosen:
                 queue=[group.queue for group in self.groups], group=[group.group for group in self.groups]
             )
             return BulkRequest(self.action, query, created_by=user, groups=self.groups)
-        query = query.narrow(
-            group=asked.group or None,
-            type=asked.type or None,
-            tag=asked.tag or None,
-            error=asked.text or None,
-            operation=asked.operation or None,
-        )
-        since = now - timedelta(seconds=asked.within) if asked.within else None
-        query = query.between("finished" if self.list is JobList.DEAD else "created", since, None)
+        query = asked.filter(states, now, by_end=self.list is JobList.DEAD).narrow(state=states)
         if not query.terms:
             raise BadInput([FieldProblem("all", "needs a queue, a state or another filter that says which jobs")])
         return BulkRequest(self.action, query, created_by=user)
@@ -102,7 +94,7 @@ class Chosen:
 
 def selection(list_: JobList, asked: Asked, total: int | None) -> Selection:
     """The bar of a list; `total` is how many jobs its filter finds, None if only a search could tell."""
-    kinds = _BY_STATE[JobState.DEAD if list_ is JobList.DEAD else asked.state]
+    kinds = _BY_STATE[JobState.DEAD if list_ is JobList.DEAD else asked.only_state]
     if list_ is JobList.DELAYED and not asked.state:
         kinds = _BY_STATE[JobState.SCHEDULED]
     may_all = list_ is not JobList.JOBS or asked.is_narrowed or bool(asked.state)

@@ -9,7 +9,7 @@ from leaseforge.bulk.model import BulkAction
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.queries.jobs import Page
 from leaseforge.queries.queues import QueueInfo
-from leaseforge.queries.searching import Found
+from leaseforge.search.find import JobPage
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
 from leaseforge_console.views import listing
@@ -158,7 +158,7 @@ def groups(found: Page[ErrorGroup], asked: Asked, snapshot: Snapshot, tools: Lis
 
 
 def jobs(
-    found: Found, group: ErrorGroup | None, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None
+    found: JobPage, group: ErrorGroup | None, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None
 ) -> Jobs:
     """One page of dead jobs."""
     dead = snapshot.total(JobState.DEAD, asked.queue)

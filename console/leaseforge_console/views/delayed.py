@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.jobs import Job, JobState
-from leaseforge.queries.searching import Found
+from leaseforge.search.find import JobPage
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
 from leaseforge_console.views import listing
@@ -54,7 +54,7 @@ class CancelSent:
     reason: str = ""
 
 
-def build(found: Found, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None) -> Delayed:
+def build(found: JobPage, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None) -> Delayed:
     """One page of what waits."""
     counts = {state.value: snapshot.total(state, asked.queue) for state in DELAYED}
     together = sum(counts.values())

@@ -3,7 +3,9 @@
 from dataclasses import dataclass, replace
 
 from leaseforge.jobs import JobState
-from leaseforge.queries.searching import Found
+from leaseforge.search.counts import JobCounts
+from leaseforge.search.find import JobPage
+from leaseforge.search.query import parse_query
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
 from leaseforge_console.views import listing
@@ -24,7 +26,7 @@ _ORDER = {
 
 @dataclass(frozen=True, slots=True)
 class StateTab:
-    """Jobs of one state, or of all (''). `count` is None where only a search could tell."""
+    """Jobs of one state, or of all (''). `count` is None if the matches of a search were not counted."""
 
     state: str
     label: str
@@ -50,7 +52,9 @@ class Jobs:
     tools: ListTools | None = None
 
 
-def build(found: Found, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None) -> Jobs:
+def build(
+    found: JobPage, asked: Asked, snapshot: Snapshot, tools: ListTools | None = None, matches: JobCounts | None = None
+) -> Jobs:
     """One page of what was found."""
     counts = {state.value: snapshot.total(state, asked.queue) for state in TABS}
     queues = [queue for queue in snapshot.queues if asked.queue in ("", queue.name)]
@@ -58,10 +62,10 @@ def build(found: Found, asked: Asked, snapshot: Snapshot, tools: ListTools | Non
     summary = f"{plural(kept, 'job')} kept" + (f" in {asked.queue}" if asked.queue else "")
     return Jobs(
         summary=summary,
-        title=asked.state.capitalize() or "All states",
-        order=_ORDER.get(asked.state, "newest first")
+        title=asked.only_state.capitalize() or "All states",
+        order=("search results" if asked.q or asked.tag else _ORDER.get(asked.state, "newest first"))
         + waiting_in_workers(asked.state, sum(queue.claimed_ahead for queue in queues)),
-        tabs=tabs("/jobs", asked, {"": kept, **counts}),
+        tabs=tabs("/jobs", asked, {"": kept, **counts}, matches),
         form=filter_form("/jobs", asked, snapshot, fields=_FIELDS),
         rows=listing.rows(found, snapshot.now),
         further=listing.further(found, "/jobs", asked, snapshot.now),
@@ -72,15 +76,22 @@ def build(found: Found, asked: Asked, snapshot: Snapshot, tools: ListTools | Non
     )
 
 
-def tabs(path: str, asked: Asked, counts: dict[str, int]) -> tuple[StateTab, ...]:
-    """A tab for each state; filters stay as they are. What is counted is known only without them."""
+def tabs(path: str, asked: Asked, counts: dict[str, int], matches: JobCounts | None = None) -> tuple[StateTab, ...]:
+    """A tab for each state in `counts`, with the other filters kept. For a search, the tabs show its `matches`."""
+    query = parse_query(asked.q)
     return tuple(
         StateTab(
             state=state,
             label=state.capitalize() or "All",
-            count=None if asked.looks else count,
-            path=path + replace(asked, state=state, place="").query(),
-            current=state == asked.state,
+            count=_count_matches(matches, state) if asked.looks else count,
+            path=path + replace(asked, q=str(query.without("state")), state=state, place="").query(),
+            current=state == asked.only_state,
         )
         for state, count in counts.items()
     )
+
+
+def _count_matches(matches: JobCounts | None, state: str) -> int | None:
+    if matches is None or matches.by_state is None:
+        return None
+    return matches.by_state.get(JobState(state), 0) if state else matches.total

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobState
-from leaseforge.queries.filters import ALL_STATES, Filter
+from leaseforge.search.query import JobQuery
 from leaseforge_auth.accounts.saved_views import MAX_NAME, MAX_VIEWS_PER_ACCOUNT, SavedView
 from leaseforge_console.filters import plural
 from leaseforge_console.views.asked import WITHIN, Asked
@@ -15,7 +15,7 @@ from leaseforge_console.views.bulk_words import DELAYED
 from leaseforge_console.views.chosen import JobList, fields
 
 PATHS: Mapping[str, str] = {JobList.JOBS: "/jobs", JobList.DELAYED: "/delayed", JobList.DEAD: "/dead/jobs"}
-_WORDS = {"text": "error contains"}
+_WORDS = {"q": "search", "text": "error contains"}
 NAMES: Mapping[str, str] = {JobList.JOBS: "Jobs", JobList.DELAYED: "Delayed", JobList.DEAD: "Dead jobs"}
 
 
@@ -68,11 +68,11 @@ class Views:
     max_name: int = MAX_NAME
 
 
-def wanted(list_: JobList, asked: Asked, now: datetime) -> Filter:
+def wanted(list_: JobList, asked: Asked, now: datetime) -> JobQuery:
     """The jobs a list shows, as the engine is asked for them. Raises BadInput for a state that is not of the list."""
     match list_:
         case JobList.JOBS:
-            return asked.filter((JobState.DEAD,) if asked.group else ALL_STATES, now)
+            return asked.filter(None, now)
         case JobList.DELAYED:
             if asked.group or (asked.state and asked.state not in DELAYED):
                 raise BadInput([FieldProblem("state", f"must be one of {', '.join(DELAYED)}")])

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.jobs import Job, JobState
-from leaseforge.queries.searching import Found
+from leaseforge.search.find import JobPage
 from leaseforge_console.filters import clock, exact, plural
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.queue import failures, told_when
@@ -43,22 +43,21 @@ class Further:
     word: str
 
 
-def rows(found: Found, now: datetime) -> tuple[ListedJob, ...]:
+def rows(found: JobPage, now: datetime) -> tuple[ListedJob, ...]:
     """The page's jobs in the order they were found."""
     return tuple(_row(job, now) for job in found.items)
 
 
-def further(found: Found, path: str, asked: Asked, now: datetime) -> Further:
+def further(found: JobPage, path: str, asked: Asked, now: datetime) -> Further:
     """What was found, told honestly: a search that stopped early says how far it came."""
     count = len(found.items)
     if found.total is not None:
         text = f"{count:,} of {plural(found.total, 'job')}" if count < found.total else plural(count, "job")
     else:
         on_page = " on this page" if found.next or asked.place else ""
-        text = (
-            f"{count:,} found{on_page} · searched {found.searched:,} of {plural(found.of, 'job')} at {clock(now)} UTC"
-        )
-    stopped = found.total is None and count < PAGE_SIZE
+        searched = f"searched {found.searched:,} of {plural(found.candidates, 'job')}"
+        text = f"{count:,} found{on_page} · {searched} at {clock(now)} UTC"
+    stopped = count < PAGE_SIZE
     return Further(
         text=text,
         first=path + asked.at("").query() if asked.place else None,

@@ -197,7 +197,10 @@ def told(job: NewJob, job_id: str, snapshot: Snapshot, *, is_new: bool) -> str:
 
 def states_by_use() -> Iterable[tuple[JobState, ...]]:
     """Where an example is looked for: among jobs that went well first."""
-    return ((JobState.COMPLETED,), tuple(state for state in JobState if state is not JobState.COMPLETED))
+    return (
+        (JobState.COMPLETED,),
+        tuple(state for state in JobState if state not in (JobState.COMPLETED, JobState.DELETED)),
+    )
 
 
 def _tags(text: str) -> Iterable[str]:

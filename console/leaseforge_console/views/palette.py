@@ -3,11 +3,14 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
+from urllib.parse import urlencode
 
 from leaseforge.jobs import Job
+from leaseforge.search.find import JobPage
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_console.filters import plural
 from leaseforge_console.views.frame import rail
 from leaseforge_console.views.workers import path_of
 
@@ -36,8 +39,13 @@ class Found:
     looks_like_id: bool = False
 
 
-def find(query: str, identity: Identity, snapshot: Snapshot | None, jobs: Iterable[Job] = ()) -> tuple[Hit, ...]:
-    """The best matches among what this user may see; `jobs` were found by their id. No query: the pages."""
+def find(
+    query: str, identity: Identity, snapshot: Snapshot | None, jobs: Iterable[Job] = (), matches: JobPage | None = None
+) -> tuple[Hit, ...]:
+    """The best hits that this user may see, or the pages for an empty query.
+
+    `jobs` were found by their id, `matches` by a search.
+    """
     words = query.lower().split()
     if not words:
         return tuple(_pages(identity, snapshot))[:MOST]
@@ -47,8 +55,19 @@ def find(query: str, identity: Identity, snapshot: Snapshot | None, jobs: Iterab
         reverse=True,
         key=lambda found: found[:3],
     )
-    found = [_job(job) for job in jobs] + [hit for *_, hit in ranked]
-    return tuple(found[:MOST])
+    # A page or queue of exactly this name stays ahead of jobs that have the name as a tag.
+    exact = [hit for score, *_, hit in ranked if score == _EXACT * 10]
+    found = [*map(_job, jobs), *exact, *_matches(query, matches), *(hit for *_, hit in ranked)]
+    return tuple(dict.fromkeys(found))[:MOST]
+
+
+def _matches(query: str, page: JobPage | None) -> Iterator[Hit]:
+    if page is None:
+        return
+    if len(page.items) > 1 or page.next:
+        label = "All jobs" if page.total is None else plural(page.total, "job")
+        yield Hit(f"{label} matching {query}", "search", f"/jobs?{urlencode({'q': query})}", "jobs")
+    yield from map(_job, page.items)
 
 
 def _pages(identity: Identity, snapshot: Snapshot | None) -> Iterator[Hit]:

@@ -13,7 +13,9 @@ from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.search.composition import Composition
+from leaseforge.search.counts import JobCounts, count_jobs
 from leaseforge.search.family import Family
+from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
 from leaseforge.tasks import Task
@@ -119,9 +121,22 @@ class AsyncClient:
         """Returns a job with its payload, result and history."""
         return await self.run(plans.read_job(job))
 
-    async def jobs(self, queue: str, state: JobState | str, /, *, offset: int = 0, limit: int = 100) -> list[Job]:
-        """Returns up to 100 jobs of a queue in one state, without payload, result and history."""
-        return await self.run(plans.read_jobs(queue, state, offset, limit))
+    async def jobs(self, query: str = "", /) -> AsyncIterator[Job]:
+        """Yields all jobs that match a search such as `order:4711 state:failed`, without payload, result and history.
+
+        Reads 100 jobs at a time. A job that changes its state meanwhile may appear twice or not at all.
+        """
+        cursor = None
+        while True:
+            page = await self.run(plans.find_page(query, cursor))
+            for job in page.items:
+                yield job
+            if (cursor := page.next) is None:
+                return
+
+    async def count_jobs(self, query: str = "", /) -> JobCounts:
+        """Counts the jobs that match a search. `total`, `by_state` and `by_type` are exact, or None for too many."""
+        return await self.run(count_jobs(parse_query(query)))
 
     async def job_log(self, job: JobRef[Any] | str, /) -> list[LogLine]:
         """Returns the last 200 lines of a job's log, oldest first."""

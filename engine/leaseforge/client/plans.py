@@ -6,10 +6,13 @@ from typing import Any, TypedDict, TypeVar
 
 from leaseforge.errors import BadInput, FieldProblem, IdempotencyConflict, InvalidTransition
 from leaseforge.jobs import Enqueued, Job, JobOptions, JobRef, JobState, LogLine, NewJob, ResultCode, Seconds, to_ms
-from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary, list_jobs
+from leaseforge.limits import MAX_PAGE
+from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.queries.queues import get_queue
 from leaseforge.search.composition import Composition, get_composition
 from leaseforge.search.family import Family, get_family
+from leaseforge.search.find import JobPage, find_jobs
+from leaseforge.search.query import parse_query
 from leaseforge.store.call import Plan
 from leaseforge.tasks import AnyTask, build_job
 from leaseforge.transitions import operator
@@ -84,14 +87,9 @@ def read_job(job: JobRef | str) -> Plan[Job]:
     return get_job(job_id, queue=queue)
 
 
-def read_jobs(queue: str, state: str, offset: int, limit: int) -> Plan[list[Job]]:
-    """Reads one page of a queue's jobs. A misspelled queue or state is an error, not an empty list."""
-    if state not in list(JobState):
-        raise BadInput([FieldProblem("state", f"must be one of {', '.join(JobState)}")])
-    page = yield from list_jobs(queue, JobState(state), offset=offset, limit=limit)
-    if not page.total:
-        yield from get_queue(queue)
-    return list(page.items)
+def find_page(query: str, cursor: str | None) -> Plan[JobPage]:
+    """Reads one page of a search. A misspelled queue or state is an error, not an empty page."""
+    return find_jobs(parse_query(query), cursor=cursor, limit=MAX_PAGE)
 
 
 def read_log(job: JobRef | str) -> Plan[list[LogLine]]:

@@ -63,14 +63,40 @@ async def test_states_and_queue_are_exact(client: Client, admin: dict[str, str],
     assert (await client.get("/api/jobs?queue=nowhere", headers=admin)).status_code == 404
 
 
-async def test_other_filters_say_how_far_they_looked(client: Client, admin: dict[str, str], store: Store) -> None:
-    await add(store, "mail", 250)
-    [wanted] = await add(store, "mail", 1, tags=("rare",), priority=-1)
+async def test_a_search_is_counted_and_stays_within_its_list(
+    client: Client, admin: dict[str, str], store: Store
+) -> None:
+    dead = await kill_job(store)
+    await add(store, "mail", tags=("order:1",))
+    ready = await add(store, "mail", 2, tags=("order:4711",))
+    delayed = await add(store, "reports", tags=("order:4711",), delay_ms=60_000)
 
-    page = (await client.get("/api/jobs?tag=rare", headers=admin)).json()
+    page = (await client.get("/api/jobs?q=order:4711 type:echo&limit=1", headers=admin)).json()
 
-    assert ([job["id"] for job in page["items"]], page["total"], page["next"]) == ([wanted], None, None)
-    assert (page["searched"], page["of"]) == (251, 251)
+    assert (page["total"], page["counts"]) == (3, {"by_state": {"ready": 2, "scheduled": 1}, "by_type": {"echo": 3}})
+    for path, expected in {
+        "jobs?q=order:4711": ready + delayed,
+        "jobs?q=order:4711&queue=mail": ready,
+        "jobs?q=state:failed": [dead],
+        "delayed?q=order:4711": delayed,
+        "delayed?q=state:waiting": [],
+        "dlq?q=state:waiting state:failed": [dead],
+        "dlq?state=ready": [],
+    }.items():
+        assert {job["id"] for job in await walk(client, f"/api/{path}&limit=1", admin)} == set(expected), path
+
+
+async def test_a_search_too_large_to_count_says_how_far_it_got(
+    client: Client, admin: dict[str, str], bearer: Bearer, store: Store
+) -> None:
+    await add(store, "mail", 5_100, created_by="producer")
+
+    page = (await client.get("/api/jobs?q=error:rare", headers=admin)).json()
+    own = (await client.get("/api/jobs?q=error:rare", headers=bearer(Role.PRODUCER))).json()
+
+    assert (page["items"], page["total"], page["of"]) == ([], None, 5_100)
+    assert 5_000 <= page["searched"] < 5_100
+    assert own.keys() == {"items", "total", "next", "counts"}
 
 
 async def test_filters_are_combined(client: Client, admin: dict[str, str], store: Store) -> None:
@@ -100,8 +126,11 @@ async def test_a_producer_finds_its_own_jobs_only(client: Client, bearer: Bearer
 
     page = (await client.get("/api/jobs?state=ready", headers=producer)).json()
 
-    assert [job["id"] for job in page["items"]] == own
-    assert (page["total"], page["of"]) == (None, None)
+    assert sorted(job["id"] for job in page["items"]) == sorted(own)
+    assert (page["total"], page["counts"]["by_state"]) == (2, {"ready": 2})
+    for query, total in {"creator:admin": 0, "creator:admin creator:producer": 2, "-creator:producer": 0}.items():
+        found = (await client.get("/api/jobs", params={"q": query}, headers=producer)).json()
+        assert (len(found["items"]), found["total"]) == (total, total), query
     assert (await client.get("/api/jobs?created_by=admin", headers=producer)).json()["items"] == []
     others = (await client.get("/api/jobs?created_by=admin", headers=bearer(Role.VIEWER))).json()
     assert len(others["items"]) == 5
@@ -112,6 +141,9 @@ async def test_a_producer_finds_its_own_jobs_only(client: Client, bearer: Bearer
 @pytest.mark.parametrize(
     "query",
     [
+        "q=state:asleep",
+        "q=error:%22open",
+        "created_by=",
         "state=asleep",
         "state=",
         "queue=no%20where",
@@ -177,7 +209,7 @@ async def test_dead_jobs_are_listed_newest_first_over_queues(
     assert page["frozen"]["as_of_ms"] > 1_700_000_000_000
     assert (await client.get("/api/dlq?queue=mail", headers=admin)).json()["total"] == 2
     assert (await client.get("/api/dlq?queue=nowhere", headers=admin)).status_code == 404
-    assert (await client.get("/api/dlq?error=no%20such", headers=admin)).json()["searched"] == 3
+    assert (await client.get("/api/dlq?error=no%20such", headers=admin)).json()["total"] == 3
 
 
 async def test_a_group_leads_to_its_jobs(client: Client, admin: dict[str, str], store: Store) -> None:

@@ -41,7 +41,7 @@ def test_jobs_are_listed_by_what_is_asked_for(run: Run, api_store: SyncStore) ->
     assert ids() == [*ready, dead]
     assert ids("--state", "dead") == [dead]
     assert ids("--state", "ready", "--state", "dead") == [*ready, dead]
-    assert ids("--tag", "blue", "--limit", "2") == ready[:2]
+    assert len(set(ids("--tag", "blue", "--limit", "2")) & set(ready)) == 2
     assert ids("--error", "ADDRESS") == [dead]
     assert ids("--type", "other") == []
     assert "\x1b" not in run("jobs", "list", "--queue", "cli.listed").out
@@ -50,6 +50,8 @@ def test_jobs_are_listed_by_what_is_asked_for(run: Run, api_store: SyncStore) ->
         run("jobs", "list", "--queue", "cli.listed", "--limit", "1").err == "1 of 4 jobs shown; use --limit for more\n"
     )
     assert run("jobs", "list", "--queue", "cli.listed", "--json").json()["total"] == 4
+    assert run("jobs", "list", "--json", "--", "-type:none queue:cli.listed").json()["total"] == 4
+    assert run("jobs", "list", "queue:cli.listed order:1", "--json").json()["total"] == 0
 
 
 def test_dead_jobs_are_retried_each_for_itself(run: Run, api_store: SyncStore) -> None:

@@ -25,6 +25,11 @@ class Either:
             async for change in self.client.watch(job, timeout=30):
                 yield change
 
+    async def jobs(self, query: str) -> list[Any]:
+        if isinstance(self.client, Client):
+            return list(self.client.jobs(query))
+        return [job async for job in self.client.jobs(query)]
+
     def __getattr__(self, name: str) -> Any:
         async def method(*args: Any, **kwargs: Any) -> Any:
             call = getattr(self.client, name)

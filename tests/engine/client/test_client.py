@@ -108,14 +108,15 @@ async def test_a_retry_keeps_or_replaces_the_payload(client: Any, line: LiveQueu
 
 
 async def test_jobs_are_listed_and_purged_by_state(client: Any, line: LiveQueue) -> None:
-    dead, *ready = line.add_many(4)
+    dead, *ready = line.add_many(102)
     line.kill(dead)
     await client.enqueue("work", queue=line.name, delay=3600)
 
-    assert [job.id for job in await client.jobs(line.name, "ready", offset=1, limit=1)] == [ready[1]]
+    assert [job.id for job in await client.jobs("state:waiting")] == ready
+    assert (await client.count_jobs("-state:scheduled")).by_state == {"ready": 101, "dead": 1}
     assert [group.size for group in await client.error_groups()] == [1]
-    assert (await client.purge(line.name), await client.purge_dead(line.name)) == (3, 1)
-    assert await client.jobs(line.name, JobState.DEAD) == []
+    assert (await client.purge(line.name), await client.purge_dead(line.name)) == (101, 1)
+    assert await client.jobs("state:dead") == []
     assert line.size(JobState.SCHEDULED) == 1
 
 
@@ -146,9 +147,9 @@ async def test_the_same_refusals(client: Any, line: LiveQueue) -> None:
         (lambda: client.job(uuid.UUID(job_id)), BadInput),
         (lambda: client.job_log(str(uuid.uuid4())), JobNotFound),
         (lambda: client.enqueue_many(["work"]), BadInput),
-        (lambda: client.jobs(line.name, "failed"), BadInput),
-        (lambda: client.jobs(line.name, "ready", limit=101), BadInput),
-        (lambda: client.jobs("nowhere", "ready"), QueueNotFound),
+        (lambda: client.jobs("state:asleep"), BadInput),
+        (lambda: client.count_jobs("order:"), BadInput),
+        (lambda: client.jobs("queue:nowhere"), QueueNotFound),
         (lambda: client.set_limits(line.name, keep_ms=60_000), BadInput),
         (lambda: client.wait(job_id, timeout=-1), BadInput),
         (lambda: client.result(job_id, 10, timeout=0), BadInput),

@@ -210,7 +210,7 @@ def _request_problems(order: BulkRequest) -> Iterator[FieldProblem]:
 
 
 def _pace_problems(order: BulkRequest) -> Iterator[FieldProblem]:
-    if not isinstance(order.rate_per_second, int) or not 1 <= order.rate_per_second <= limits.MAX_OPERATION_RATE:
+    if type(order.rate_per_second) is not int or not 1 <= order.rate_per_second <= limits.MAX_OPERATION_RATE:
         yield FieldProblem("rate_per_second", f"must be a whole number from 1 to {limits.MAX_OPERATION_RATE:,}")
     if order.stop_at_failure_rate is not None:
         if order.action not in REPLAY_ACTIONS:

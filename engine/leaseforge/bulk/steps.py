@@ -89,6 +89,9 @@ def collect_jobs(
         work.is_cut = True
         return FINISHED
     operation = work.operation
+    if operation.order.query.values("id"):
+        # Every call carries all ids, so smaller steps would only add load.
+        entries_per_step = limits.OPERATION_CHUNK
     matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms)
     reply = yield from collect_call(
         queue,

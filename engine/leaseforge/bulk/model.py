@@ -90,7 +90,9 @@ class BulkRequest:
     @property
     def states(self) -> tuple[JobState, ...]:
         """The states that match the query and that the action can change."""
-        matching = self.query.states
+        # A query leaves out deleted jobs by default, but restore and erase are meant for them.
+        is_for_deleted = ACTION_STATES[self.action] == (JobState.DELETED,)
+        matching = (self.query.narrow(state=JobState.DELETED) if is_for_deleted else self.query).states
         return tuple(state for state in ACTION_STATES[self.action] if state in matching)
 
     def query_in(self, queue: str) -> JobQuery:

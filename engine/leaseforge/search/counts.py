@@ -88,6 +88,8 @@ def _compare_sets(query: JobQuery, selection: Selection) -> Plan[dict[JobState, 
     if any(condition.name in ("id", WORD) or len(index_names(condition)) != 1 for condition in conditions):
         return None
     indexes = [name for condition in conditions for name in index_names(condition)]
+    if states == tuple(JobState):
+        selection = yield from choose_sets(query, source=0)  # Also reads the sizes of the states.
 
     # Members of `ready` start with a sequence, so Redis cannot compare them: they are all jobs minus the other states.
     subtracts = bool(indexes) and JobState.READY in states

@@ -2,19 +2,34 @@
 --
 -- KEYS[1] guard none never exists, see lib/queue.lua
 -- KEYS[2] meta  hash exists if the queue exists
--- ARGV[1...] set text a state, index:<name>, or job:<id> for one job | low text lowest score | high text highest score
+-- KEYS[3] type_counts hash number of jobs by <state>:<type>
+-- ARGV[1] types msgpack job types; if any are given, a state that has none of them counts as empty
+-- ARGV[2...] set text a state, index:<name>, or job:<id> for one job | low text lowest score | high text highest score
 -- returns now, then the size of each set; or empty if there is no such queue
 -- flags no-writes
 -- uses queue
+local function lacks_types(K, state, types)
+  for _, job_type in ipairs(types) do
+    if redis.pcall('HEXISTS', K.type_counts, state .. ':' .. job_type) ~= 0 then
+      return false
+    end
+  end
+  return #types > 0
+end
+
 local function read_set_sizes(K, A)
   if redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
-  local reply = { NOW }
-  for i = 1, #A, 3 do
-    local key = PREFIX .. A[i]
-    local is_job = string.sub(A[i], 1, 4) == 'job:'
-    reply[#reply + 1] = is_job and redis.call('EXISTS', key) or redis.call('ZCOUNT', key, A[i + 1], A[i + 2])
+  local reply, types = { NOW }, cmsgpack.unpack(A[1])
+  for i = 2, #A, 3 do
+    local kind, size = string.match(A[i], '^(%a+):'), 0
+    if kind == 'job' then
+      size = redis.call('EXISTS', PREFIX .. A[i])
+    elseif kind == 'index' or not lacks_types(K, A[i], types) then
+      size = redis.call('ZCOUNT', PREFIX .. A[i], A[i + 1], A[i + 2])
+    end
+    reply[#reply + 1] = size
   end
   return reply
 end

@@ -4,6 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 
+import msgspec
+
 from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import ENDED, JobState
 from leaseforge.queries.queues import list_queue_names, read_each
@@ -53,16 +55,18 @@ def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection
     conditions = [condition for condition in query.conditions if condition.name not in ("queue", "state")]
     fields = {field.name for field in (yield from list_search_fields())} if query.values(WORD) else set()
     indexed = [names for condition in conditions if (names := index_names(condition, sorted(fields)))]
-    sources = [tuple(state.value for state in query.states), *indexed]
+    sources = dict(enumerate([tuple(state.value for state in query.states), *indexed]))
+    if indexed and source != 0 and query.states == tuple(JobState) and not query.values("type"):
+        del sources[0]  # All states together are never smaller than an index.
     queues = yield from select_queues(query)
 
     now_ms = (yield from _read_sizes(queues, {}))[1] if query.values("finished") else 0
-    scores = {name: _score_range(conditions, name, now_ms) for names in sources for name in names}
-    sizes, as_of_ms = yield from _read_sizes(queues, scores)
-    if source is None or source >= len(sources):
-        totals = [sum(by_name[name] for by_name in sizes.values() for name in names) for names in sources]
+    scores = {name: _score_range(conditions, name, now_ms) for names in sources.values() for name in names}
+    sizes, as_of_ms = yield from _read_sizes(queues, scores, query.values("type"))
+    if source is None or source not in sources:
+        totals = {key: sum(row[name] for row in sizes.values() for name in names) for key, names in sources.items()}
         # An index wins a tie, so that the jobs of a tag are newest first even if there are no others.
-        source = min(reversed(range(len(sources))), key=totals.__getitem__)
+        source = min(reversed(totals), key=totals.__getitem__)
 
     sets = tuple(
         JobSet(queue, name, by_name[name], scores[name])
@@ -105,16 +109,17 @@ def index_names(condition: Condition, fields: Iterable[str] = ()) -> tuple[str, 
     return tuple(f"index:{kind}:{value}" for value in condition.values) if kind else ()
 
 
-def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]]) -> Call[list[int]]:
+def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()) -> Call[list[int]]:
     """Reads the Redis time, then the number of entries of each set within its scores. Empty for an unknown queue."""
     rest = [part for name, (low, high) in scores.items() for part in (name, str(low), str(high))]
-    return Call(ENGINE.load("read_set_sizes"), queue_keys(queue, "meta"), (), list, rest)
+    args = (("types", msgspec.msgpack.encode(types)),)
+    return Call(ENGINE.load("read_set_sizes"), queue_keys(queue, "meta", "type_counts"), args, list, rest)
 
 
 def _read_sizes(
-    queues: Sequence[str], scores: Mapping[str, tuple[float, float]]
+    queues: Sequence[str], scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()
 ) -> Plan[tuple[dict[str, dict[str, int]], int]]:
-    replies = yield from read_each(queues, lambda queue: sizes_call(queue, scores), lambda *_: [])
+    replies = yield from read_each(queues, lambda queue: sizes_call(queue, scores, types), lambda *_: [])
     found = {queue: reply for queue, reply in zip(queues, replies, strict=True) if reply}
     sizes = {queue: dict(zip(scores, reply[1:], strict=True)) for queue, reply in found.items()}
     return sizes, min((reply[0] for reply in found.values()), default=0)

@@ -196,13 +196,27 @@ def test_a_page_looks_at_a_bounded_number_of_jobs_and_leads_on(
     line.add_many(450)
     wanted = [line.add(type="rare"), other.add(type="rare", delay_ms=60_000)]
     other.add_many(330)
+    wanted.insert(0, other.add(type="rare"))
 
     seen = list(pages(line, JobQuery().narrow(type="rare"), limit=10))
 
     assert [job.id for page in seen for job in page.items] == wanted
     assert len(seen) > 2
     assert all(page.searched <= 300 + limits.CHUNK for page in seen)
-    assert {page.candidates for page in seen} == {782}
+    assert {page.candidates for page in seen} == {783}
+
+
+def test_a_search_by_type_skips_queues_and_states_without_it(line: LiveQueue, other: LiveQueue) -> None:
+    other.add_many(5)
+    line.add_many(5, delay_ms=60_000)
+    line.add()
+    wanted = line.add(type="rare")
+
+    [page] = pages(line, parse_query("type:none type:rare"))
+
+    assert ([job.id for job in page.items], page.searched) == ([wanted], 2)
+    with line.planted("type_counts", b"foreign"):
+        assert found(line, type="rare") == [wanted]
 
 
 def test_a_damaged_record_is_listed_but_matches_nothing(line: LiveQueue) -> None:

@@ -1,4 +1,4 @@
-"""Measures a large installation: `python -m bench.scale engine|api|console|retry`."""
+"""Measures a large installation: `python -m bench.scale engine|search|api|console|retry`."""
 
 import json
 import os
@@ -19,12 +19,13 @@ from bench.scale.bulk_retry import population as retry_population
 from bench.scale.engine import Scenario
 from bench.scale.population import Population, populate
 from bench.scale.requests import API, CONSOLE, measure
+from bench.scale.search import measure_searches
 from leaseforge.embedded.binary import BUNDLED, ON_PATH
 from leaseforge.store.sync_store import connect_sync
 from tests.support.leaseforge_processes import start_api_server
 
 RESULTS = Path(__file__).parents[1] / "results"
-DEFAULT_JOBS = {"engine": 1_000_000, "api": 1_000_000, "console": 1_000_000, "retry": 100_000}
+DEFAULT_JOBS = {"engine": 1_000_000, "search": 1_000_000, "api": 1_000_000, "console": 1_000_000, "retry": 100_000}
 
 
 @click.command()
@@ -41,7 +42,7 @@ def main(
     """Fill a Redis server with many jobs and measure it. Takes some minutes and 1 to 2 GiB of memory.
 
     engine: each Lua script on one queue. api: each list of the API. console: each page of the console. retry: a bulk
-    retry under load.
+    retry under load. search: typical searches and their counts.
     """
     jobs = jobs or DEFAULT_JOBS[what]
     with bench_server(server) as bench:
@@ -58,6 +59,8 @@ def main(
 def _measure_server(bench: Bench, what: str, jobs: int, population: Population, only: Sequence[str]) -> Sequence[Any]:
     with connect_sync(bench.url, retry_s=60) as store:
         populate(store, bench.raw, retry_population(jobs) if what == "retry" else population)
+        if what == "search":
+            return measure_searches(bench, store)
     with process_group(bench) as start:
         serve = partial(start_api_server, start, bench.url)
         if what == "retry":

@@ -12,10 +12,10 @@ from bench.harness.server import Bench
 from bench.scale.population import fill_queue, job_id, register_busy_worker
 from leaseforge.jobs import JobState
 from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job, get_job_log, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names, list_queues
-from leaseforge.queries.searching import search
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import parse_query
 from leaseforge.statistics.history import BucketSize, get_throughput, get_type_statistics, roll_up_call
 from leaseforge.store.call import Plan
 from leaseforge.store.keys import queue_key
@@ -184,10 +184,10 @@ class Scenario:
             f"ready, page {self.page:,}": lambda: list_jobs(QUEUE, JobState.READY, offset=far, limit=100),
             "dead, page 1": lambda: list_jobs(QUEUE, JobState.DEAD, limit=100),
             f"dead, page {self.page:,}": lambda: list_jobs(QUEUE, JobState.DEAD, offset=far, limit=100),
-            "search of everything, page 1": lambda: search(Filter(), limit=100),
-            "search that looks at 5,000 jobs in vain": lambda: search(Filter(type="none")),
+            "search of everything, page 1": lambda: find_jobs(parse_query(""), limit=100),
+            "search that looks at 5,000 jobs in vain": lambda: find_jobs(parse_query("error:none")),
             "dead groups (1,000), page 1": lambda: list_error_groups(QUEUE),
-            "a group, page 1": lambda: search(Filter(queue=QUEUE, group=group.key, states=(JobState.DEAD,)), limit=100),
+            "a group, page 1": lambda: find_jobs(parse_query(f"queue:{QUEUE} group:{group.key}"), limit=100),
             "one job by its id alone": lambda: get_job(some_id),
             "its log": lambda: get_job_log(QUEUE, some_id),
             f"workers ({self.workers:,}), page of 100": lambda: list_workers(limit=100),

@@ -36,11 +36,14 @@ for number = first, first + count - 1 do
   local id = string.format('%08x-%04x-4000-8000-%012x', codes[state], queue, number)
   local key = PREFIX .. 'job:' .. id
   local is_rare = number % rare == 7
+  local tag = is_rare and 'rare' or 'tenant-' .. number % 50
+  local creator = is_rare and 'rare' or 'service-' .. number % 4
   local priority = number % 5
   local ended = now - 72000000 + number * step + queue
-  local fields = { 'type', is_rare and 'rare' or 'type-' .. number % 40, 'created_at', text(ended - 60000),
-    'tags', is_rare and '["rare"]' or '["tenant-' .. number % 50 .. '"]', 'rev', '3', 'state', state,
-    'created_by', is_rare and 'rare' or 'service-' .. number % 4 }
+  local fields = { 'type', is_rare and 'rare' or 'type-' .. (number + queue) % 40,
+    'created_at', text(ended - 60000),
+    'tags', cjson.encode({ tag }), 'rev', '3', 'state', state,
+    'created_by', creator }
   local function set(...)
     for _, word in ipairs({ ... }) do
       fields[#fields + 1] = word
@@ -49,6 +52,12 @@ for number = first, first + count - 1 do
   if priority > 0 then
     set('priority', text(priority))
   end
+  local search = { 'order:' .. number * 200 + queue, number % 8 < 3 and 'customer:acme' or 'customer:' .. number % 100 }
+  set('search', cjson.encode(search))
+  for _, name in ipairs({ 'tag:' .. tag, 'tag:' .. search[1], 'tag:' .. search[2], 'creator:' .. creator }) do
+    redis.call('ZADD', PREFIX .. 'index:' .. name, text(ended - 60000), id)
+  end
+  redis.call('HINCRBY', PREFIX .. 'type_counts', state .. ':' .. fields[2], 1)
   local score = text(ended)
   if state == 'ready' then
     score = text(-priority)

@@ -53,3 +53,9 @@ def test_a_bulk_retry_under_load_and_with_its_server_killed_retries_each_job_onc
     rows = run("retry", tmp_path)
 
     assert [row["name"] for row in rows] == ["before", "counting", "retrying"]
+
+
+def test_searches_are_measured(tmp_path: Path) -> None:
+    jobs = {row["name"]: row["jobs"] for row in run("search", tmp_path)}
+
+    assert (jobs["find customer:acme"], jobs["count state:failed"]) == (50, 200)

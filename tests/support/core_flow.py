@@ -13,10 +13,11 @@ import msgspec
 from leaseforge.errors import LeaseforgeError, StoreError
 from leaseforge.jobs import JobState, NewJob
 from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queue
-from leaseforge.queries.searching import search
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import parse_query
 from leaseforge.statistics.history import SERIES, get_throughput
 from leaseforge.store.call import Plan
 from leaseforge.transitions.claim import Claim
@@ -242,10 +243,10 @@ class _Flow:
         self.say("workers", [worker.id for worker in (yield from list_workers()).items])
         self.say("worker", (yield from get_worker("w1")).id)
         self.say("deregister", (yield from deregister_worker("w1", [self.queue])))
-        dead = Filter(states=(JobState.DEAD,), error="BAD_")
-        for asked in (Filter(), Filter(type="stays"), dead):
-            found = yield from search(replace(asked, queue=self.queue), limit=100)
+        for text in ("", "type:stays", "state:dead error:BAD_"):
+            found = yield from find_jobs(parse_query(text).narrow(queue=self.queue), limit=100)
             self.say("search", (sorted(job.type for job in found.items), found.total, found.searched, found.next))
+            self.say("count", (yield from count_jobs(parse_query(text).narrow(queue=self.queue))).total)
         later = yield from self.add("later", delay_ms=60_000)
         self.say("promote", (yield from promote_job(later, action_id="op-5")))
         self.say("promote again", (yield from promote_job(later, action_id="op-5")))

@@ -29,10 +29,8 @@ from leaseforge.journal.changes import (
     trim_changes,
 )
 from leaseforge.queries.error_groups import error_groups_call, list_error_groups
-from leaseforge.queries.filters import Filter
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
-from leaseforge.queries.search_calls import heads_call, search_call, sizes_call
 from leaseforge.search import sets
 from leaseforge.search.composition import composition_call
 from leaseforge.search.counts import common_call, counters_call
@@ -51,7 +49,6 @@ from leaseforge.statistics.history import (
     roll_up_call,
 )
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
-from leaseforge.store.keys import queue_key
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_call, enqueue_job
@@ -135,7 +132,6 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "restore": restore_call(queue, job_id, action_id="undo"),
         "read_job": job_call(queue, job_id),
         "read_jobs": _first(list_jobs(queue, JobState.READY)),
-        "search_jobs": search_call(queue, queue_key(queue, "ready"), JobState.READY, Filter(type="work"), None, 5, 5),
         "read_set_sizes": sets.sizes_call(queue, {"ready": (0, 1)}),
         "scan_set": SetScanner(sets.JobSet(queue, "ready", 1), b"").next_call(5),
         "read_matches": matches_call(sets.JobSet(queue, "ready", 1), [b"x"], pack_matcher(JobQuery(), now_ms=0)),
@@ -143,8 +139,6 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "count_by_type": counters_call(queue),
         "read_queue": _first(get_queue(queue)),
         "read_queues": _first(list_queue_names()),
-        "read_heads": heads_call(queue, [JobState.READY, JobState.DEAD]),
-        "read_sizes": sizes_call(queue, ["ready", "index:error:some"]),
         "read_statistics": _first(get_throughput(queue=queue)),
         "read_type_statistics": _first(get_type_statistics(queue)),
         "elect_leader": _first(elect_leader("stats", holder="w1", ttl_ms=1000)),

@@ -8,8 +8,8 @@ from leaseforge.errors import BadInput, ErrorGroupNotFound
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.limits import MAX_GROUPS
 from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.filters import Filter
-from leaseforge.queries.searching import search
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery
 from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import delete_job, requeue_job, retry_job
 from leaseforge.transitions.worker import Outcome
@@ -35,7 +35,7 @@ def test_failures_that_are_alike_stand_together(line: LiveQueue) -> None:
 
     assert (largest.type, largest.kind, largest.message, largest.size) == ("work", "Broken", "user 2 not found", 3)
     assert sorted((group.type, group.size) for group in rest) == [("other", 1), ("work", 1)]
-    page = line.run(search(Filter(queue=line.name, group=largest.key, states=(JobState.DEAD,))))
+    page = line.run(find_jobs(JobQuery().narrow(queue=line.name, group=largest.key)))
     assert ({job.id for job in page.items}, page.total) == (ids, 3)
     audit_all(line.raw, line.name)
 

@@ -144,11 +144,11 @@ def test_forgequeues_whole_console_api(site: Site) -> None:
     for _ in range(2):
         post("/api/jobs", 201, type="fail", queue="reports", max_attempts=1)
     eventually_sync(lambda: site.ask("/api/dlq").json()["total"] == 2, within_s=60)
-    assert post("/api/dlq/purge") == {"removed": 2}
+    assert post("/api/dlq/purge")["removed"] == 2
 
     post("/api/queues/mail/pause")
     post("/api/jobs", 201, type="echo", queue="mail")
-    assert post("/api/queues/mail/purge") == {"removed": 1}
+    assert post("/api/queues/mail/purge")["removed"] == 1
     site.ask(f"/api/jobs/{echo}", method="DELETE", status=204)
     site.ask(f"/api/jobs/{echo}", status=404)
     points = site.ask("/api/metrics/throughput", params={"queue": "mail"}).json()["points"]

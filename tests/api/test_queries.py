@@ -19,7 +19,7 @@ async def test_a_misspelt_queue_purges_nothing(client: Client, admin: dict[str, 
         assert answer.json()["errors"][0]["field"] in query
 
     assert (await client.get("/api/dlq", headers=admin)).json()["total"] == 1
-    assert (await client.post("/api/dlq/purge?queue=mail", headers=admin)).json() == {"removed": 1}
+    assert (await client.post("/api/dlq/purge?queue=mail", headers=admin)).json()["removed"] == 1
 
 
 @pytest.mark.parametrize("path", ["/api/jobs?stat=dead", "/api/queues?x=1", "/api/audit?usr=ada", "/api/auth/me?x="])

@@ -177,7 +177,7 @@ async def test_deleting_shows_the_job_first_and_leads_to_its_queue(operator: Vis
     answer = await operator.post(f"/console/jobs/{job_id}/delete")
 
     assert answer.headers["location"] == "/console/queues/default?state=dead"
-    assert (await operator.get(f"/console/jobs/{job_id}")).status_code == 404
+    assert "deleted by" in (await operator.get(f"/console/jobs/{job_id}")).text
 
 
 async def test_a_running_job_is_not_deleted(operator: Visitor, store: Store) -> None:

@@ -1,15 +1,19 @@
 """What is done to one job from its page: done once, and told truly when the job has moved on."""
 
+import html
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
 
+from leaseforge.bulk.actions import list_operations
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import get_job
+from leaseforge.search.find import find_jobs
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, retry_job
+from leaseforge.transitions.operator import cancel_job, delete_job, retry_job
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
@@ -195,3 +199,36 @@ async def test_a_viewer_finds_no_button_and_is_refused_all_the_same(
     for verb in ("requeue", "cancel", "delete"):
         assert (await viewer.get(f"/console/jobs/{job_id}/{verb}")).status_code == 403
     assert await store.run(get_job(job_id)) == before
+
+
+@pytest.mark.parametrize(("verb", "status"), [("restore", 200), ("delete", 404)])
+async def test_a_deleted_job_is_listed_until_it_is_restored_or_erased(
+    operator: Visitor, store: Store, verb: str, status: int
+) -> None:
+    job_id = await dead(store)
+    path, tab = f"/console/jobs/{job_id}", "/console/queues/mail?state=deleted"
+    await operator.post(f"{path}/delete", await offered(operator, job_id, "delete"))
+    assert f'{path}/restore">Undo' in (await operator.get("/console/queues")).text
+    assert "deleted by" in words((await operator.get(path)).text)
+    assert job_id in (await operator.get(tab)).text
+
+    await operator.post(f"{path}/{verb}", await offered(operator, job_id, verb))
+
+    assert (await operator.get(path)).status_code == status
+    assert path not in (await operator.get(tab)).text
+
+
+async def test_undo_of_a_purge_selects_only_its_jobs(operator: Visitor, store: Store) -> None:
+    await store.run(delete_job(await ready(store)))
+    await ready(store)
+    purge = "/console/queues/mail/purge"
+    await operator.post(purge, hidden_fields((await operator.get(purge)).text, purge))
+    [undo] = re.findall(r'href="([^"]+)">Undo', (await operator.get("/console/queues")).text)
+
+    await operator.post(
+        "/console/operations", hidden_fields((await operator.get(html.unescape(undo))).text, "/console/operations")
+    )
+
+    [operation] = (await store.run(list_operations())).items
+    assert operation.order.action == "restore"
+    assert len((await store.run(find_jobs(operation.order.query))).items) == 1

@@ -162,7 +162,7 @@ async def test_ticked_jobs_alone_are_touched(operator: Visitor, store: Store) ->
     await operator.post(f"{path}/run", start(page, path))
 
     assert "Delete 2 ready jobs?" in words(page)
-    assert "cannot be brought back" in words(page)
+    assert "undo this for 24 hours" in words(page)
     assert (await over(store, path)).counts.done == 2
     assert (await store.run(get_queue("mail"))).counts[JobState.READY] == 3
 

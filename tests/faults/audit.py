@@ -66,7 +66,7 @@ class Evidence:
 
     def jobs(self) -> Iterator[tuple[str, Mapping[str, str]]]:
         """Jobs that were not damaged on purpose."""
-        for job_id, record in self.seen.records.items():
+        for job_id, record in self.seen.undeleted.items():
             if record.get("type", "unknown") != "unknown" and record.get("reason") not in _QUARANTINED:
                 yield job_id, record
 

@@ -161,7 +161,7 @@ def _check_totals(seen: Snapshot, done: dict[str, Counter[str]], purged: int, jo
 
 def _check_job(job_id: str, seen: Snapshot, done: dict[str, int]) -> None:
     """A job's end against all that operators were told of it."""
-    record = seen.records.get(job_id)
+    record = seen.undeleted.get(job_id)
     assert done["delete"] <= 1
     if record is None:
         return

@@ -69,7 +69,7 @@ def test_a_forwarded_job_that_ran_and_was_deleted_does_not_come_back(line: LiveQ
 
     def judge(run: Run) -> None:
         assert target.count("enqueued") == 1
-        assert not target.snapshot().records
+        assert not target.snapshot().undeleted
 
     flows = {"slow": forwarding, "swift": swift}
     Race(line, arrange, flows, compare="none", others=(target,)).check(judge, outcomes=1)

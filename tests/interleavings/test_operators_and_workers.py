@@ -60,7 +60,7 @@ def test_delete_and_a_worker(line: LiveQueue, outcome: Outcome) -> None:
         [deleted], ended = run.answers["operator"], run.answers["worker"]
         assert deleted in ("ok", "InvalidTransition")
         assert "fenced" not in ended
-        assert (JOB in line.snapshot().records) == (deleted != "ok")
+        assert (JOB in line.snapshot().undeleted) == (deleted != "ok")
 
     flows = {"worker": working(outcome), "operator": acting(lambda: delete_job(JOB))}
     Race(line, lambda: line.add(id=JOB), flows).check(judge)
@@ -250,7 +250,7 @@ def test_purge_and_a_worker_that_gives_a_job_back(line: LiveQueue) -> None:
         return purged.removed
 
     def judge(run: Run) -> None:
-        records = line.snapshot().records
+        records = line.snapshot().undeleted
         assert THIRD in records
         assert run.answers["operator"] == 3 - len(records)
         order = [name for _, name, _ in run.turns]
@@ -282,7 +282,7 @@ def test_requeue_and_a_sweep_that_trims(line: LiveQueue) -> None:
     def judge(run: Run) -> None:
         [answer] = run.answers["operator"]
         assert answer in ("ok", "JobNotFound")
-        assert (JOB in line.snapshot().records) == (answer == "ok")
+        assert (JOB in line.snapshot().undeleted) == (answer == "ok")
 
     flows = {"sweeper": sweeper, "operator": acting(lambda: requeue_job(JOB, action_id="op-1"))}
     Race(line, arrange, flows).check(judge)

@@ -29,9 +29,9 @@ def test_at_the_limit_of_memory_one_can_log_in_and_make_room(api_server: SharedS
             )
             assert page.status_code == 303
             purged = client.post("/api/queues/default/purge", json={"reason": "full"}, headers=again)
-            assert purged.json() == {"removed": 200}
+            assert purged.json()["removed"] == 200
             [entry] = client.get("/api/audit?action=queue.purge", headers=again).json()["items"]
-            assert (entry["result"], entry["reason"], entry["detail"]) == ("ok", "full", {"removed": 200})
+            assert (entry["result"], entry["reason"], entry["detail"]["removed"]) == ("ok", "full", 200)
         finally:
             raw.config_set("maxmemory", 0)
 

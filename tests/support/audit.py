@@ -29,6 +29,11 @@ class Snapshot:
     wake: int
     others: Mapping[str, bytes]
 
+    @property
+    def undeleted(self) -> dict[str, Mapping[str, str]]:
+        """The records of all jobs that are not deleted."""
+        return {job_id: record for job_id, record in self.records.items() if record.get("state") != "deleted"}
+
     def job_ids(self, state: str) -> list[str]:
         """The ids in a state's set, in the set's order."""
         return [_job_id(state, member) for member in self.sets[state]]

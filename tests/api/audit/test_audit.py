@@ -2,6 +2,7 @@
 
 import json
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 import redis
@@ -43,7 +44,7 @@ async def test_a_change_is_written_down_with_who_why_and_how_it_ended(
     )
     assert (entry["reason"], entry["result"], entry["status"]) == ("wrong campaign", "ok", 200)
     assert (entry["credential"], entry["address"]) == ("token", "127.0.0.1")
-    assert entry["detail"] == {"removed": 0}
+    assert entry["detail"] == {"removed": 0, "undo": ANY}
     assert entry["began_at"] <= entry["ended_at"]
     assert (await verify(store, Chain([SECRET]))).is_intact
 

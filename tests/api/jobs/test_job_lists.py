@@ -259,7 +259,7 @@ async def test_a_purge_takes_what_was_shown_and_nothing_that_died_later(
 
     answer = await client.post("/api/dlq/purge", json={"frozen": frozen, "reason": "old"}, headers=admin)
 
-    assert (answer.status_code, answer.json()) == (200, {"removed": 2})
+    assert (answer.status_code, answer.json()["removed"]) == (200, 2)
     assert [job["id"] for job in (await client.get("/api/dlq", headers=admin)).json()["items"]] == [later]
     [entry, *_] = (await client.get("/api/audit?action=dlq.purge", headers=admin)).json()["items"]
     assert (entry["detail"]["removed"], entry["reason"]) == (2, "old")
@@ -269,12 +269,12 @@ async def test_a_purge_of_one_queue_leaves_the_others(client: Client, admin: dic
     for queue in ("mail", "mail", "reports"):
         await kill_job(store, queue)
 
-    assert (await client.post("/api/dlq/purge?queue=mail", headers=admin)).json() == {"removed": 2}
+    assert (await client.post("/api/dlq/purge?queue=mail", headers=admin)).json()["removed"] == 2
     assert (await client.post("/api/dlq/purge?queue=nowhere", headers=admin)).status_code == 404
     assert (await client.post("/api/dlq/purge", json={"frozen": {}}, headers=admin)).status_code == 400
     assert (await client.get("/api/dlq", headers=admin)).json()["total"] == 1
     future = {"frozen": {"as_of_ms": 2**53}}
-    assert (await client.post("/api/dlq/purge", json=future, headers=admin)).json() == {"removed": 1}
+    assert (await client.post("/api/dlq/purge", json=future, headers=admin)).json()["removed"] == 1
 
 
 # delayed jobs

@@ -39,6 +39,7 @@ async def test_a_queue_shows_how_many_jobs_are_in_each_state(
         "retrying": 0,
         "completed": 1,
         "cancelled": 0,
+        "deleted": 0,
         "dead": 1,
     }
     assert (queue["name"], queue["paused"], queue["rate"]) == ("mail", False, {"enqueued": 0.0, "completed": 0.0})
@@ -119,7 +120,7 @@ async def test_a_purge_removes_what_was_shown_and_nothing_that_came_later(
 
     answer = await client.post("/api/queues/mail/purge", json={"frozen": shown["frozen"]}, headers=admin)
 
-    assert answer.json() == {"removed": 3}
+    assert answer.json()["removed"] == 3
     left = (await client.get("/api/queues/mail/jobs", headers=admin)).json()
     assert [job["id"] for job in left["items"]] == later
 
@@ -131,7 +132,7 @@ async def test_a_purge_without_a_moment_removes_what_is_ready_now(
     await enqueue(client, admin, 2)
     await enqueue(client, admin, 1, delay_seconds=60)
 
-    assert (await client.post("/api/queues/mail/purge", headers=admin)).json() == {"removed": 2}
+    assert (await client.post("/api/queues/mail/purge", headers=admin)).json()["removed"] == 2
 
     counts = (await client.get("/api/queues/mail", headers=admin)).json()["counts"]
     assert (counts["ready"], counts["running"], counts["scheduled"]) == (0, 1, 1)

@@ -200,5 +200,5 @@ async def test_a_full_redis_refuses_new_jobs_and_lets_operators_work(
 
     assert (refused.status_code, refused.json()["type"]) == (503, "urn:leaseforge:problem:store-full")
     assert refused.headers["retry-after"]
-    assert (purged.status_code, purged.json()) == (200, {"removed": 1})
+    assert (purged.status_code, purged.json()["removed"]) == (200, 1)
     assert logged_out.status_code == 204

@@ -60,7 +60,7 @@ def test_a_purge_counts_first_and_keeps_to_its_queue(run: Run, api_store: SyncSt
     refused = run("dlq", "purge", "--queue", "cli.dlq.purge")
 
     assert refused.code == ExitCode.USAGE
-    assert "Delete 2 dead jobs of cli.dlq.purge permanently?" in refused.err
+    assert "Delete 2 dead jobs of cli.dlq.purge?" in refused.err
     assert run("dlq", "purge", "--queue", "cli.dlq.purge", "--yes", "--reason", "test").out == "deleted 2 jobs\n"
     assert state(api_store, kept) is JobState.DEAD
     assert run("dlq", "purge", "--queue", "nowhere", "--yes").code == ExitCode.NOT_FOUND

@@ -77,6 +77,21 @@ def test_jobs_are_cancelled_requeued_and_deleted(run: Run, api_store: SyncStore)
     assert state(api_store, job_id) is JobState.READY
     assert run("jobs", "delete", job_id, "--yes", "--reason", "test").out == f"{job_id} deleted\n"
     assert run("jobs", "show", job_id).code == ExitCode.NOT_FOUND
+    assert run("jobs", "restore", job_id).code == ExitCode.OK
+    assert state(api_store, job_id) is JobState.READY
+    assert run("jobs", "delete", job_id, "--yes", "--erase").code == ExitCode.OK
+    assert run("jobs", "restore", job_id).code == ExitCode.NOT_FOUND
+
+
+def test_the_command_that_a_purge_prints_restores_only_its_jobs(run: Run, api_store: SyncStore) -> None:
+    earlier, purged = add(api_store, "cli.undo"), add(api_store, "cli.undo")
+    run("jobs", "delete", earlier, "--yes")
+    command = run("queues", "purge", "cli.undo", "--yes").err.partition("leaseforge ")[2]
+
+    assert run(*command.split(), "--yes").code == ExitCode.OK
+
+    assert state(api_store, purged) is JobState.READY
+    assert run("jobs", "show", earlier).code == ExitCode.NOT_FOUND
 
 
 def test_a_job_that_cannot_be_requeued_is_a_conflict(run: Run, api_store: SyncStore) -> None:

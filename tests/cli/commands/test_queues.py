@@ -62,7 +62,7 @@ def test_a_purge_is_not_done_where_nobody_can_be_asked(run: Run, api_store: Sync
     refused = run("queues", "purge", "cli.ask")
 
     assert refused.code == ExitCode.USAGE
-    assert "Delete 1,200 ready jobs of cli.ask permanently?" in refused.err
+    assert "Delete 1,200 ready jobs of cli.ask?" in refused.err
     assert run("queues", "show", "cli.ask", "--json").json()["counts"]["ready"] == 1200
 
 
@@ -70,7 +70,7 @@ def test_a_purge_removes_what_was_counted(run: Run, api_store: SyncStore) -> Non
     fill(api_store, "cli.purge", 3)
 
     assert run("queues", "purge", "cli.purge", "--yes").out == "deleted 3 jobs\n"
-    assert run("queues", "purge", "cli.purge", "--yes", "--json").json() == {"removed": 0}
+    assert run("queues", "purge", "cli.purge", "--yes", "--json").json()["removed"] == 0
 
 
 @pytest.mark.parametrize("verb", ["show", "pause", "purge"])
@@ -97,7 +97,7 @@ def test_questions_are_asked_on_a_terminal(run: Run, api_store: SyncStore, monke
 
     assert declined.code == ExitCode.FAILED
     assert declined.err == "leaseforge: cancelled, nothing was changed\n"
-    assert asked == ["Delete 1 ready job of cli.terminal permanently?"]
+    assert asked == ["Delete 1 ready job of cli.terminal?"]
 
 
 def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:

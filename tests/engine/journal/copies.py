@@ -27,7 +27,8 @@ def audit_restored(line: LiveQueue) -> None:
     """Checks the queue, but not its totals: Redis loses them with its data, and they are not restored."""
     seen = line.snapshot()
     gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed"))
-    line.foreign = sum(len(jobs) for jobs in seen.sets.values()) + gone - seen.counts.get("enqueued", 0)
+    held = sum(len(jobs) for state, jobs in seen.sets.items() if state != "deleted")
+    line.foreign = held + gone - seen.counts.get("restored", 0) - seen.counts.get("enqueued", 0)
     line.audit()
     audit_index(line.raw, line.name)
 

@@ -33,7 +33,7 @@ async def test_postgres_has_each_job_in_the_state_in_which_it_ended(
     cancelled, deleted, ready = line.add_many(3)
     line.run(cancel_job(cancelled, action_id="1"))
     line.run(delete_job(deleted))
-    expected |= {cancelled: "cancelled", ready: "ready"}
+    expected |= {cancelled: "cancelled", deleted: "removed", ready: "ready"}
 
     await copy_all(store, journal_dsn)
 

@@ -11,7 +11,7 @@ from leaseforge.journal.postgres import Connection
 from leaseforge.journal.reconcile import reconcile
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, delete_job, retry_job
+from leaseforge.transitions.operator import cancel_job, delete_job, restore_job, retry_job
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge.validation import new_job
 from tests.engine.journal.copies import Backup, copy_all
@@ -230,3 +230,21 @@ async def test_no_job_comes_back_that_ends_or_is_deleted_during_a_reconcile(
 
     assert restored == 0
     assert run_all(line) == Counter()
+
+
+async def test_a_job_whose_deletion_was_undone_survives_the_loss_of_redis(
+    journal_dsn: str, store: Store, line: LiveQueue
+) -> None:
+    restored, deleted = line.add_many(2)
+    payload = line.job(restored).payload
+    for job_id in (restored, deleted):
+        line.run(delete_job(job_id))
+    await copy_all(store, journal_dsn)
+    line.run(restore_job(restored, action_id="undo"))
+    await copy_all(store, journal_dsn)
+    line.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    assert line.ready() == [restored]
+    assert line.job(restored).payload == payload

@@ -4,7 +4,7 @@ import pytest
 
 from leaseforge.journal.changes import JobRecord, read_changes, read_records, restore_jobs
 from leaseforge.transitions.enqueue import register_queue
-from leaseforge.transitions.operator import cancel_job, delete_job
+from leaseforge.transitions.operator import DeleteOptions, cancel_job, delete_job
 from leaseforge.transitions.worker import Outcome
 from tests.support.live_queue import LiveQueue
 
@@ -123,7 +123,7 @@ def test_a_job_that_runs_again_keeps_its_lease(line: LiveQueue) -> None:
 def test_a_restored_job_is_copied_again(journal: LiveQueue) -> None:
     job_id = journal.add()
     copies = copy(journal, job_id)
-    journal.run(delete_job(job_id))
+    journal.run(delete_job(job_id, options=DeleteOptions(erase=True)))
     cursor = journal.run(read_changes(journal.name, "")).cursor
     journal.foreign = 1
 

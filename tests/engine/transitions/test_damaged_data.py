@@ -7,7 +7,7 @@ import pytest
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import get_queue
-from leaseforge.transitions.operator import delete_job, purge_queue, retry_job
+from leaseforge.transitions.operator import DeleteOptions, delete_job, purge_queue, retry_job
 from tests.support.live_queue import LiveQueue
 
 Damage = Callable[[LiveQueue, str], None]
@@ -91,14 +91,14 @@ def test_a_promotion_quarantines_what_it_cannot_read_and_goes_on(line: LiveQueue
     assert line.state(ids[1]) is JobState.DEAD
 
 
-def test_a_record_of_a_wrong_type_is_kept_as_evidence_until_the_job_is_deleted(line: LiveQueue) -> None:
+def test_a_record_of_a_wrong_type_is_kept_as_evidence_until_the_job_is_erased(line: LiveQueue) -> None:
     job_id = line.add()
     record_of_wrong_type(line, job_id)
     line.claim(1)
 
     assert line.raw.get(line.record_key(job_id, ":corrupt")) == b"evidence"
 
-    line.run(delete_job(job_id))
+    line.run(delete_job(job_id, options=DeleteOptions(erase=True)))
     assert line.raw.keys(line.record_key(job_id, "*")) == []
 
 

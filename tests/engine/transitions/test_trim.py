@@ -5,7 +5,7 @@ import pytest
 from leaseforge import limits
 from leaseforge.errors import JobNotFound
 from leaseforge.queries.queues import get_queue
-from leaseforge.transitions.operator import delete_job, requeue_job
+from leaseforge.transitions.operator import DeleteOptions, delete_job, requeue_job, restore_job
 from leaseforge.transitions.worker import Outcome, Settlement
 from tests.support.live_queue import LiveQueue, trim_call
 
@@ -151,12 +151,28 @@ def test_trim_deletes_a_job_whose_keep_result_has_passed(line: LiveQueue) -> Non
     assert line.raw.keys(line.record_key(job_id, "*")) == []
 
 
-def test_deleting_a_trimmed_job_deletes_its_kept_result(line: LiveQueue) -> None:
+def test_a_kept_result_does_not_expire_while_deleted_and_is_restored(line: LiveQueue) -> None:
+    job_id = complete_with_kept_result(line)
+    line.sweep()
+    line.foreign = 1  # counted as trimmed twice
+    result = line.job(job_id).result
+
+    line.run(delete_job(job_id))
+    assert line.raw.pttl(line.record_key(job_id, ":out")) == -1
+    line.run(restore_job(job_id, action_id="undo"))
+    line.age("completed", [job_id], 2 * 86_400_000)
+    line.sweep()
+
+    assert line.job(job_id).result == result
+    assert line.raw.pttl(line.record_key(job_id, ":out")) > 0
+
+
+def test_erasing_a_trimmed_job_deletes_its_kept_result(line: LiveQueue) -> None:
     job_id = complete_with_kept_result(line)
     line.sweep()
     line.foreign = 1  # counted as trimmed and as deleted
 
-    line.run(delete_job(job_id))
+    line.run(delete_job(job_id, options=DeleteOptions(erase=True)))
 
     assert line.raw.keys(line.record_key(job_id, "*")) == []
 

@@ -64,5 +64,7 @@ async def show_queue(
         raise QueueNotFound(queue)
     state = in_state or view.first_state(queues.row(info, snapshot))
     # Read once and not live: a sample costs Redis milliseconds, and its numbers would flicker.
-    composition = None if info.error else await visit.store.run(composition_call(queue, state))
+    composition = None
+    if not info.error:
+        composition = await visit.store.run(composition_call(queue, state))
     return await visit.show("pages/queues/show.html", watched(queue, state, offset, composition), snapshot=snapshot)

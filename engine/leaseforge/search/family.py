@@ -1,7 +1,7 @@
 """Reads the relatives of a job as a tree: its ancestors, their follow-ups, and the members of its batch."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from leaseforge import limits
 from leaseforge.jobs import Job, Parent
@@ -47,6 +47,7 @@ class Family:
 
 def get_family(job: Job) -> Plan[Family]:
     """The family of a job, without payloads. A truncated tree still has this job, its parent and the root."""
+    job = replace(job, payload=None, result=None, history=())
     root = job.root or job.id
     follow_ups, has_more_follow_ups = yield from _find(JobQuery().narrow(family=root))
     # A batch has the id of the job that waits for it.

@@ -11,6 +11,7 @@ from leaseforge.search.fields import publish_search_fields, with_search_tags
 from leaseforge.search.find import JobPage
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.transitions.operator import delete_job
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.views import jobs, listing
@@ -115,6 +116,16 @@ async def test_a_search_reaches_list_tabs_export_saved_view_and_palette(operator
     assert "2 jobs matching 4711" in words((await operator.get("/console/palette?q=4711")).text)
     for unfinished in ("order:", "queue:ma", 'error:"time'):
         assert (await operator.get(f"/console/palette?q={unfinished}")).status_code == 200
+
+
+async def test_deleted_matches_count_only_on_their_tab(operator: Visitor, store: Store) -> None:
+    deleted, *_ = await enqueue(store, count=3)
+    await store.run(delete_job(deleted))
+
+    page = words((await operator.get("/console/jobs?q=type:send_email")).text)
+
+    assert "All 2 Ready 2" in page
+    assert "Deleted 1" in page
 
 
 async def test_lists_are_paged_and_small(operator: Visitor, store: Store) -> None:

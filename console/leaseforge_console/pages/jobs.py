@@ -1,10 +1,12 @@
 """All jobs, narrowed by queue, state, type, tag, words of the error and time, as the address says."""
 
+from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get
 from litestar.di import NamedDependency
 
+from leaseforge.jobs import JobState
 from leaseforge.search.counts import JobCounts, count_jobs
 from leaseforge.search.find import JobPage
 from leaseforge.store.async_store import Store
@@ -27,7 +29,12 @@ async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[Job
     page = await found_jobs(store, snapshot, JobList.JOBS, asked)
     if not asked.looks:
         return page, None
-    return page, await store.run(count_jobs(wanted(JobList.JOBS, asked, snapshot.now).without("state")))
+    query = wanted(JobList.JOBS, asked, snapshot.now).without("state")
+    counts = await store.run(count_jobs(query.narrow(state=JobState)))
+    if counts.by_state is None:
+        return page, None
+    # Deleted jobs have a tab, but the tab "All" leaves them out for most searches.
+    return page, replace(counts, total=sum(counts.by_state.get(state, 0) for state in query.states))
 
 
 def watched(asked: Asked, tools: ListTools | None = None) -> Watched:

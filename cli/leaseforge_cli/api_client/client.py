@@ -146,7 +146,7 @@ class ApiClient:
             searched += page.get("searched") or 0
             if page.get("next") is None or len(items) >= limit:
                 break
-        totals = {name: first[name] for name in ("total", "counts") if name in first}
+        totals: dict[str, Any] = {name: first[name] for name in ("total", "counts") if name in first}
         return {**page, **totals, "items": items} | ({"searched": searched} if "searched" in page else {})
 
     def send(

@@ -1,7 +1,12 @@
 """A cluster answers as one server does, through either store; keys of two queues stand on different nodes."""
 
+from dataclasses import replace
+
 import pytest
 
+from leaseforge import Client, named_job
+from leaseforge.jobs import Parent
+from leaseforge.search.fields import publish_search_fields
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.cluster.redis_cluster import OwnCluster
@@ -51,3 +56,14 @@ async def test_waiting_for_a_queue_and_looking_at_the_cluster(cluster: OwnCluste
         assert await store.wait(["flow", "flow.next"], timeout_s=0.4) == "flow.next"
         await store.ping()
         assert (await store.info())["role"] == "master"
+
+
+def test_a_family_and_its_search_fields_span_nodes(cluster: OwnCluster) -> None:
+    with Client(cluster.url) as client:
+        client.run(publish_search_fields({"mail": ["order"]}))
+        root = client.enqueue("charge", queue="flow")
+        job = named_job("mail", {"order": 7}, queue="flow.next")
+        client.enqueue(replace(job, parent=Parent(root.id, "flow", "charge"), root=root.id))
+
+        assert [member.id for member in client.family(root).members] == [root.id, job.id]
+        assert [share.value for share in client.composition("flow.next").tags] == ["order:7"]

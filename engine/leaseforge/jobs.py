@@ -223,6 +223,7 @@ class NewJob(Generic[Out]):
     parent: Parent | None = None
     root: str | None = None
     batch: str | None = None
+    batch_queue: str | None = None
     task: Any = field(default=None, compare=False, repr=False)
     """The `Task` that created the job, or None. It decodes the result and is not stored."""
 
@@ -325,6 +326,21 @@ class Lease:
 
 
 @dataclass(frozen=True, slots=True)
+class Members:
+    """The members of a batch, counted by outcome.
+
+    `open` counts those that have not ended, and one for each producer that is still adding members. `removed` counts
+    those that were deleted before they ended.
+    """
+
+    open: int = 0
+    completed: int = 0
+    dead: int = 0
+    cancelled: int = 0
+    removed: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Deletion:
     """When a job was deleted, by which user and operation. Restoring it returns it to `previous_state`."""
 
@@ -381,6 +397,12 @@ class Job:
     root: str | None = None
     """For a follow-up: the id of the first job of its family."""
     batch: str | None = None
+    batch_queue: str | None = None
+    """For a member of a batch: the queue of the job that waits for it."""
+    members: Members | None = None
+    """For the `then` job of a batch: the counts of its members."""
+    waits_for: Literal["batch", "key"] | None = None
+    """Why a scheduled job waits: for the members of its batch, or for a free slot of its key."""
     follow_ups: int = 0
     """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None

@@ -21,7 +21,7 @@ COARSE = (300, 3600)
 _TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due"})
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
-    | {"unique_ttl", "size", "follow_ups"}
+    | {"unique_ttl", "holds", "size", "follow_ups"}
 )
 _OWN = frozenset({*STATES, "meta", "counts", "types", "errors", "outbox", "wake"})
 

@@ -44,14 +44,14 @@ local function read_fields(packed)
 end
 
 -- Removes an older record from its place.
-local function remove_older(K, id, state, seq, group, unique_key)
+local function remove_older(K, id, state, seq, group)
   if K[state] then
     redis.call('ZREM', K[state], state == 'ready' and ready_member(seq, id) or id)
   end
   if state == 'dead' then
     leave_group(id, group)
   end
-  free_unique(id, unique_key)
+  release_holds(id, state, 'moved')
   persist_job(id)
   unlist_job(id)
   redis.call('UNLINK', record_key(id), record_key(id) .. ':out')
@@ -125,7 +125,7 @@ local function restore_jobs(K, A)
   for i = 1, #A, 5 do
     local id, rev, due, fields = A[i], tonumber(A[i + 1]), int_or_zero(A[i + 2]), read_fields(A[i + 3])
     local content = unpack_strings(A[i + 4])
-    local record, fault = read_record(id, 'rev', 'seq', 'fp', 'unique_key')
+    local record, fault = read_record(id, 'rev', 'seq', 'fp')
     local state = record and record[1]
     local reply = 'restored'
     if fault == 'record_of_wrong_type' then
@@ -140,7 +140,7 @@ local function restore_jobs(K, A)
       reply = 'exists'
     else
       if state then
-        remove_older(K, id, state, record[3], record[4], record[5])
+        remove_older(K, id, state, record[3], record[4])
       end
       store(K, id, rev, due, fields, content)
     end

@@ -3,14 +3,27 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from leaseforge.jobs import Attempt, Deletion, Job, JobError, JobState, Lease, LogLine, Options, Parent, Progress
+from leaseforge.jobs import (
+    Attempt,
+    Deletion,
+    Job,
+    JobError,
+    JobState,
+    Lease,
+    LogLine,
+    Members,
+    Options,
+    Parent,
+    Progress,
+)
 
 Fields = dict[str, str]
 _EXACT = 2**53
+_WAITS: dict[str | None, Literal["batch", "key"]] = {"batch": "batch", "key": "key"}
 
 
 def read_fields(flat: Sequence[bytes]) -> Fields:
@@ -48,6 +61,11 @@ def read_tags(text: str | bytes | None) -> tuple[str, ...]:
     with suppress(msgspec.MsgspecError, UnicodeDecodeError):
         return msgspec.json.decode(text, type=tuple[str, ...]) if text else ()
     return ()
+
+
+def read_members(text: str | bytes | None) -> Members | None:
+    """Converts the members field; None if the job is not the `then` of a batch."""
+    return Members(*map(int_or_zero, text.split()[:5])) if text else None
 
 
 def read_job(
@@ -97,6 +115,9 @@ def read_job(
         parent=_parent(fields),
         root=fields.get("root"),
         batch=fields.get("batch"),
+        batch_queue=fields.get("batch_queue"),
+        members=read_members(fields.get("members")),
+        waits_for=_WAITS.get(fields.get("waits")) if state is JobState.SCHEDULED else None,
         follow_ups=int_or_zero(fields.get("follow_ups")),
         traceparent=fields.get("traceparent"),
         created_by=fields.get("created_by"),

@@ -32,7 +32,7 @@ PAYLOAD_SCHEMAS = "forms"
 """JSON Schemas of payloads, by job type."""
 PAYLOAD_SCHEMAS_PUBLISHED = "forms-published"
 
-LAYOUT_VERSION = 4
+LAYOUT_VERSION = 5
 """Version of the stored data. Raise it when programs of the old and the new version cannot share a store."""
 
 

@@ -18,7 +18,7 @@
 local function cancel(K, A)
   check_sets(K)
   local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'seq', 'rev', 'unique_key', 'cancel_requested', 'type')
+  local values = read_record(id, 'last_op', 'seq', 'rev', 'holds', 'cancel_requested', 'type')
   if not values then
     return { 'not_found', '' }
   end
@@ -44,7 +44,9 @@ local function cancel(K, A)
   redis.call('ZREM', K[state], state == 'ready' and ready_member(values[3], id) or id)
   redis.call('HSET', key, 'state', 'cancelled', 'finished_at', text(NOW), 'last_op', action_id, 'rev', rev)
   redis.call('ZADD', K.cancelled, NOW, id)
-  free_unique(id, values[5])
+  if values[5] then
+    release_holds(id, state, 'cancelled')
+  end
   count_state(values[7], state, 'cancelled')
   count('cancelled')
   return { 'ok', 'cancelled' }

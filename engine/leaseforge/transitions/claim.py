@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.jobs import Options
-from leaseforge.store.decoding import int_or_zero, read_tags
+from leaseforge.jobs import Members, Options
+from leaseforge.store.decoding import int_or_zero, read_members, read_tags
 
 _NUMBERS = frozenset({b"failures", b"recoveries", b"replays", b"priority"})
 _NO_OPTIONS = Options.decode(None)
@@ -41,6 +41,9 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     traceparent: str | None
     tracestate: str | None = None
     root: str | None = None
+    batch: str | None = None
+    batch_queue: str | None = None
+    members: Members | None = None
 
 
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:
@@ -113,5 +116,8 @@ def _read(queue: str, row: Sequence[Any]) -> Claim:
         tags=_decode_tags(labels) if labels else (),
         traceparent=traceparent.decode() if traceparent else None,
         tracestate=tracestate.decode() if tracestate else None,
+        batch=optional.get(b"batch", b"").decode(errors="replace") or None,
+        batch_queue=optional.get(b"batch_queue", b"").decode(errors="replace") or None,
+        members=read_members(optional.get(b"members")),
         root=optional.get(b"root", b"").decode(errors="replace") or None,
     )

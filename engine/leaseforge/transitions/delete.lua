@@ -24,7 +24,7 @@
 local function delete(K, A)
   check_sets(K)
   local id = A[1]
-  local values = read_record(id, 'seq', 'fp', 'unique_key')
+  local values = read_record(id, 'seq', 'fp', 'holds')
   if not values or (values[1] == 'deleted' and A[5] ~= '1') then
     return { 'not_found', '' }
   end
@@ -44,7 +44,9 @@ local function delete(K, A)
   if state == 'dead' then
     leave_group(id, values[3])
   end
-  free_unique(id, values[4])
+  if values[4] then
+    release_holds(id, state, 'deleted')
+  end
   if discard(K, { id }, A[3], A[4], A[5]) == 1 and due then
     redis.call('HSET', record_key(id), 'due', due)
   end

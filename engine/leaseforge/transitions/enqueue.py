@@ -171,6 +171,8 @@ def _extra(job: NewJob) -> bytes:
         extra["root"] = job.root
     if job.batch:
         extra["batch"] = job.batch
+        if job.batch_queue:
+            extra["batch_queue"] = job.batch_queue
     if job.traceparent:
         extra["traceparent"] = job.traceparent
         if job.tracestate:

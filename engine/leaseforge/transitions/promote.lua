@@ -36,7 +36,7 @@ local function promote(K, A)
   local moving, corrupt, leaving = {}, {}, { scheduled = {}, retrying = {} }
   for i = 1, math.min(limit, #due) do
     local job = due[i]
-    local values, fault = read_record(job.id, 'priority', 'rev', 'traceparent', 'attempts', 'type')
+    local values, fault = read_record(job.id, 'priority', 'rev', 'traceparent', 'attempts', 'type', 'waits')
     table.insert(leaving[job.state], job.id)
     if not values then
       corrupt[#corrupt + 1] = { job.id, fault }
@@ -55,6 +55,9 @@ local function promote(K, A)
     entries[#entries + 1] = ready_member(seq + i, job.id)
     redis.call('HSET', record_key(job.id), 'state', 'ready', 'seq', text(seq + i), 'ready_at', text(NOW),
       'rev', text(int_or_zero(job.values[3]) + 1))
+    if job.values[7] then
+      redis.call('HDEL', record_key(job.id), 'waits')
+    end
     count_state(job.values[6], job.state, 'ready')
     trace_transition(job.state, job.id, job.values[4], job.values[5])
   end

@@ -34,6 +34,7 @@ local function promote_job(K, A)
   redis.call('HSET', record_key(id), 'state', 'ready', 'seq', text(seq), 'ready_at', text(NOW), 'last_op', action_id,
     'rev', text(int_or_zero(values[4]) + 1))
   redis.call('ZADD', K.ready, ready_score(values[3]), ready_member(seq, id))
+  redis.call('HDEL', record_key(id), 'waits')
   changed(id)
   count_state(values[7], state, 'ready')
   trace_transition(state, id, values[5], values[6])

@@ -31,14 +31,16 @@ local function purge(K, A)
       next_score = '(' .. score
       break
     end
-    local values = read_record(id, 'ready_at', 'seq', 'unique_key')
+    local values = read_record(id, 'ready_at', 'seq', 'holds')
     local is_its_place = not values or (values[1] == 'ready' and ready_member(values[3], id) == entry)
     if values and is_its_place and int_or_zero(values[2]) > as_of then
       kept[score] = (kept[score] or 0) + 1
     else
       entries[#entries + 1] = entry
       if is_its_place then
-        free_unique(id, values and values[4])
+        if values and values[4] then
+          release_holds(id, 'ready', 'deleted')
+        end
         ids[#ids + 1] = id
         changed(id)
       else

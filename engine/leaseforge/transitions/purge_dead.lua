@@ -20,14 +20,16 @@ local function purge_dead(K, A)
   local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', 0, tonumber(A[2]))
   local ids, restorable = {}, 0
   for _, id in ipairs(entries) do
-    local values = read_record(id, 'fp', 'unique_key')
+    local values = read_record(id, 'fp', 'holds')
     if values and values[1] ~= 'dead' then
       -- The job is in another state, so only this wrong entry is removed, never the job.
       count('dropped')
     else
       if values then
         leave_group(id, values[2])
-        free_unique(id, values[3])
+        if values[3] then
+          release_holds(id, 'dead', 'deleted')
+        end
       end
       ids[#ids + 1] = id
       changed(id)

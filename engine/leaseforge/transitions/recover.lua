@@ -72,7 +72,7 @@ local function recover(K, A)
   local lost, corrupt = {}, {}
   for _, id in ipairs(expired) do
     local values, fault = read_record(id, 'token', 'started_at', 'worker', 'attempts', 'recoveries', 'rev',
-      'priority', 'seq', 'cancel_requested', 'type', 'unique_key', 'traceparent')
+      'priority', 'seq', 'cancel_requested', 'type', 'holds', 'traceparent')
     if not values then
       corrupt[#corrupt + 1] = { id, fault }
     elseif values[1] ~= 'running' then
@@ -100,8 +100,8 @@ local function recover(K, A)
     if values[10] then
       redis.call('HDEL', record_key(id), 'cancel_requested')
     end
-    if ENDED[state] then
-      free_unique(id, values[12])
+    if values[12] then
+      release_holds(id, 'running', state)
     end
     if state == 'dead' then
       dead = dead + 1

@@ -33,23 +33,23 @@ local function restore(K, A)
   check_sets(K)
   local id, action_id = A[1], A[2]
   local values = read_record(id, 'was', 'last_op', 'type', 'rev', 'priority', 'seq', 'due', 'finished_at', 'unique_key',
-    'unique_ttl')
+    'holds')
   if not values then
     return { 'not_found', '', '' }
   end
-  local state, was, last_op, job_type, rev, priority, seq, due, finished_at, unique_key, unique_ttl = unpack(values)
+  local state, was, last_op, job_type, rev, priority, seq, due, finished_at, unique_key, holds = unpack(values)
   if state ~= 'deleted' then
     return { last_op == action_id and 'already_done' or 'conflict', state, '' }
   end
   if not RESTORABLE[was] then
     return { 'conflict', state, '' }
   end
-  if unique_key and not ENDED[was] then
-    local holder = unique_holder(id, unique_key)
+  if holds and not ENDED[was] then
+    local holder = unique_key and unique_holder(id, unique_key)
     if holder then
       return { 'conflict', state, holder }
     end
-    take_unique(id, unique_key, unique_ttl)
+    retake_holds(id, 'deleted')
   end
   local score = was == 'ready' and ready_score(priority) or text(int_or_zero(due or finished_at))
   if was == 'dead' then

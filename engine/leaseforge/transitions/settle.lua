@@ -157,7 +157,7 @@ local function settle(K, A)
   local follow_ups, parents, outgoing = {}, {}, {}
   for i = 1, #A, 6 do
     local id, token = A[i], A[i + 1]
-    local values = read_record(id, 'token', 'started_at', 'rev', 'type', 'cancel_requested', 'unique_key')
+    local values = read_record(id, 'token', 'started_at', 'rev', 'type', 'cancel_requested', 'holds')
     local n = #replies + 1
     if seen[id] or not values or values[1] ~= 'running' or values[2] ~= token then
       if seen[id] == token or (values and redis.call('HGET', record_key(id), 'settled') == token) then
@@ -204,8 +204,8 @@ local function settle(K, A)
       replies[slots[m]] = state
     end
     count_state(values[5], 'running', state)
-    if ENDED[state] then
-      free_unique(id, values[7])
+    if values[7] then
+      release_holds(id, 'running', state)
     end
     if values[6] then
       redis.call('HDEL', key, 'cancel_requested')

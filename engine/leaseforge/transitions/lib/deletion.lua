@@ -16,7 +16,7 @@ local function is_memory_high()
 end
 
 -- Moves jobs to `deleted`, or erases them. Returns how many can be restored. The caller removes them from their set and
--- their error group, and frees their unique keys.
+-- their error group, and calls `release_holds`.
 local function discard(K, ids, action_id, user, erase)
   if erase == '1' or is_memory_high() then
     delete_jobs(ids)

@@ -230,16 +230,6 @@ local function add_to_history(id, entry)
   redis.call('LTRIM', key, -20, -1)
 end
 
--- Releases a unique key if this job holds it.
-local function free_unique(id, unique_key)
-  if unique_key then
-    local key = PREFIX .. 'unique:' .. unique_key
-    if redis.call('GET', key) == id then
-      redis.call('DEL', key)
-    end
-  end
-end
-
 -- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
 local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
 
@@ -258,6 +248,31 @@ end
 local function take_unique(id, unique_key, ttl)
   local ms = int_or_zero(ttl)
   redis.call('SET', PREFIX .. 'unique:' .. unique_key, id, 'PX', text(ms > 0 and ms or 86400000))
+end
+
+-- A record has the flag `holds` if the job occupies something until it ends, such as a unique key. Scripts call the next
+-- two functions only for these jobs, so other jobs cost nothing.
+
+-- Call it when a job ends, is deleted, is `moved` to another queue or leaves `running`, while its record still exists.
+local function release_holds(id, from, to)
+  local unique_key, waits = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits'))
+  if not ENDED[to] and to ~= 'moved' then
+    return
+  end
+  if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
+    redis.call('DEL', PREFIX .. 'unique:' .. unique_key)
+  end
+  if waits and to ~= 'deleted' then
+    redis.call('HDEL', record_key(id), 'waits')
+  end
+end
+
+-- Call it when an ended or deleted job is to run again. The caller checks `unique_holder` first.
+local function retake_holds(id, from)
+  local unique_key, unique_ttl = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl'))
+  if unique_key then
+    take_unique(id, unique_key, unique_ttl)
+  end
 end
 
 -- Returns whether one more error group whose key starts with `prefix` fits under `limit`. At the limit it removes the
@@ -405,7 +420,7 @@ local function quarantine(K, id, reason)
   local job_type = redis.call('HGET', key, 'type')
   count_state(job_type, redis.call('HGET', key, 'state'), 'dead')
   local group = join_group(K, id, record_error(K, reason .. ':' .. job_type, { type = job_type, kind = reason }))
-  free_unique(id, redis.call('HGET', key, 'unique_key'))
+  release_holds(id, redis.call('HGET', key, 'state'), 'dead')
   redis.call('HSET', key, 'state', 'dead', 'reason', reason, 'fp', group, 'token', '', 'finished_at', text(NOW),
     'rev', text(int_or_zero(redis.call('HGET', key, 'rev')) + 1))
   redis.call('ZADD', K.dead, NOW, id)

@@ -4,7 +4,7 @@
 -- payload is missing, or another live job holds its unique key.
 local function replay(K, id, action_id, may_replay, payload, search)
   local key = record_key(id)
-  local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'unique_ttl',
+  local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'holds',
     'traceparent', 'type')
   if not values then
     return { 'not_found', '', '' }
@@ -25,8 +25,8 @@ local function replay(K, id, action_id, may_replay, payload, search)
   if values[1] == 'dead' then
     leave_group(id, values[7])
   end
-  if values[8] then
-    take_unique(id, values[8], values[9])
+  if values[9] then
+    retake_holds(id, values[1])
   end
   redis.call('HDEL', key, 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
     'cancel_requested')

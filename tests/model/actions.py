@@ -43,6 +43,7 @@ class Order:
     max_attempts: int | None = None
     created_by: str | None = None
     tags: tuple[str, ...] = ()
+    search: tuple[str, ...] = ()
     root: str | None = None
 
 
@@ -224,6 +225,7 @@ _ORDER = st.builds(
     idem=st.sampled_from([None, None, None, None, "i1", "i2"]),
     max_attempts=st.sampled_from([None, 0, 1, 2]),
     created_by=st.sampled_from([None, None, "ada"]),
+    search=st.sampled_from([(), ("order:1",), ("order:2", "customer:acme")]),
     root=st.sampled_from([None, "00000000-0000-4000-8000-000000000000"]),
     tags=st.sampled_from([(), ("vip",), ("vip", "order:1"), ('a "b", c',)]),
 )

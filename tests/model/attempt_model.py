@@ -98,6 +98,7 @@ class AttemptModel(QueueState):
             options=job.options.encode() or None,
             created_by=job.created_by,
             root=job.root,
+            search=json.dumps(job.search, separators=(",", ":")) if job.search else None,
             tags=json.dumps(job.tags, separators=(",", ":")) if job.tags else None,
         )
         self.jobs[job.id] = stored

@@ -100,7 +100,7 @@ class ComparisonBase:
             created_by=order.created_by,
             tags=order.tags,
         )
-        job = replace(job, queue=queue, root=order.root)
+        job = replace(job, queue=queue, root=order.root, search=order.search)
         self._requests[job.id] = order, job
         return job
 

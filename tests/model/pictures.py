@@ -68,6 +68,7 @@ class JobPicture:
     content_type: str | None = None
     options: str | None = None
     tags: str | None = None
+    search: str | None = None
     root: str | None = None
     follow_ups: int = 0
     traceparent: str | None = None

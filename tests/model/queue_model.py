@@ -211,7 +211,7 @@ class QueueModel(AttemptModel):
         job.rev += 1
         job.last_op = operation
         if payload is not None:
-            job.payload = payload
+            job.payload, job.search = payload, None
             job.size = len(payload) if len(payload) > 16_384 else 0
         self._make_ready(job)
         if job.unique_key is not None:

@@ -21,6 +21,7 @@ from leaseforge.bulk.calls import (
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkCounts, BulkOperation, BulkRequest, BulkSample, sum_progress
 from leaseforge.observability import tracing
 from leaseforge.queries.queues import list_queue_names
+from leaseforge.search.fields import read_declared_fields
 from leaseforge.search.matcher import pack_matcher
 from leaseforge.search.query import WORD
 from leaseforge.search.sets import index_names
@@ -39,6 +40,7 @@ class BulkProgress:
     queues: tuple[str, ...]
     by_queue: dict[str, QueueProgress] = field(default_factory=dict)
     is_cut: bool = False
+    declared_fields: tuple[str, ...] = ()
 
     @property
     def found(self) -> int:
@@ -67,7 +69,8 @@ def load_progress(operation: BulkOperation) -> Plan[BulkProgress]:
         queues = [name for name in names if query.allows("queue", name)]
     replies = yield from Batch([read_progress_call(queue, operation.id) for queue in queues])
     progress_by_queue = {queue: progress for queue, (progress, _) in zip(queues, replies, strict=True)}
-    return BulkProgress(operation, tuple(queues), progress_by_queue)
+    declared = yield from read_declared_fields(operation.order.query)
+    return BulkProgress(operation, tuple(queues), progress_by_queue, declared_fields=declared)
 
 
 FINISHED = "over"
@@ -92,7 +95,7 @@ def collect_jobs(
     if operation.order.query.values("id"):
         # Every call carries all ids, so smaller steps would only add load.
         entries_per_step = limits.OPERATION_CHUNK
-    matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms)
+    matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms, work.declared_fields)
     reply = yield from collect_call(
         queue,
         operation.id,
@@ -169,10 +172,12 @@ def drop_progress(work: BulkProgress) -> Plan[None]:
 
 
 @lru_cache(maxsize=limits.MAX_OPERATIONS_ALIVE)
-def _plan_search(request: BulkRequest, queue: str, as_of_ms: int) -> tuple[bytes, list[Sequence[str]]]:
-    """Returns the matcher and the sources for bulk_collect.lua. They must be the same at every step."""
+def _plan_search(
+    request: BulkRequest, queue: str, as_of_ms: int, declared: tuple[str, ...]
+) -> tuple[bytes, list[Sequence[str]]]:
+    """Returns the matcher and the sources for bulk_collect.lua. The sources must be the same at every step."""
     query = request.query_in(queue)
     # The sets of a word depend on the declared fields, which can change between two steps.
     conditions = [condition for condition in query.conditions if condition.name != WORD]
     indexes = [names for condition in conditions if (names := index_names(condition))]
-    return pack_matcher(query, now_ms=as_of_ms, states=request.states), [request.states, *indexes]
+    return pack_matcher(query, now_ms=as_of_ms, declared=declared, states=request.states), [request.states, *indexes]

@@ -8,7 +8,6 @@ from typing import Any
 from leaseforge import limits
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import read_each
-from leaseforge.search.matcher import pack_matcher
 from leaseforge.search.query import WORD, JobQuery
 from leaseforge.search.scanner import SetScanner
 from leaseforge.search.sets import Selection, choose_sets, index_names, select_queues
@@ -55,8 +54,7 @@ def _read_counters(query: JobQuery) -> Plan[JobCounts | None]:
 
 def _check_each_job(query: JobQuery, selection: Selection) -> Plan[JobCounts | None]:
     """Reads all records. Returns None if the sets grow too fast to reach their end."""
-    matcher = pack_matcher(query, now_ms=selection.as_of_ms)
-    scanners = [SetScanner(job_set, matcher) for job_set in selection.sets]
+    scanners = [SetScanner(job_set, selection.matcher) for job_set in selection.sets]
     while unfinished := [scanner for scanner in scanners if scanner.has_more]:
         if sum(scanner.searched for scanner in scanners) > 2 * limits.MAX_SEARCHED:
             return None

@@ -15,8 +15,8 @@ import msgspec
 from leaseforge import limits
 from leaseforge.jobs import NewJob
 from leaseforge.observability.redaction import is_secret
-from leaseforge.search.query import RESERVED_NAMES
-from leaseforge.store.call import Call
+from leaseforge.search.query import RESERVED_NAMES, WORD, JobQuery
+from leaseforge.store.call import Call, Plan
 from leaseforge.store.keys import system_key
 from leaseforge.store.scripts import ENGINE
 
@@ -59,6 +59,13 @@ def list_search_fields() -> Call[list[SearchField]]:
         return [SearchField(name, job_type, datetime.fromtimestamp(ms / 1000, UTC)) for name, job_type, ms in entries]
 
     return Call(ENGINE.load("read_search_fields"), (FIELDS_KEY,), (), read)
+
+
+def read_declared_fields(query: JobQuery) -> Plan[tuple[str, ...]]:
+    """The names of the published fields. Only a query with a word needs them; any other gets none."""
+    if all(term.name != WORD for term in query.terms):
+        return ()
+    return tuple(dict.fromkeys(field.name for field in (yield from list_search_fields())))
 
 
 def publish_search_fields(fields: FieldsByType) -> Call[int]:

@@ -9,7 +9,6 @@ from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import Job, JobState
 from leaseforge.queries.jobs import check_page
-from leaseforge.search.matcher import pack_matcher
 from leaseforge.search.query import JobQuery
 from leaseforge.search.scanner import Match, Position, SetScanner, set_keys
 from leaseforge.search.sets import JobSet, choose_sets
@@ -52,8 +51,7 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
     selection = yield from choose_sets(query, source=source)
     if source not in (None, selection.source):
         raise _bad_cursor()
-    matcher = pack_matcher(query, now_ms=selection.as_of_ms)
-    scan_matcher = b"" if selection.is_exact else matcher
+    scan_matcher = b"" if selection.is_exact else selection.matcher
 
     matches: list[Match] = []
     searched, next_cursor = 0, None
@@ -72,7 +70,7 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
             next_cursor = f"{selection.source}:{section}:{stop.score!r}:{stop.member.hex()}"
             break
 
-    jobs = yield from _read_jobs(matches, matcher)
+    jobs = yield from _read_jobs(matches, selection.matcher)
     is_only_page = cursor is None and next_cursor is None
     total = len(jobs) if is_only_page else selection.size if selection.is_exact else None
     return JobPage(jobs, total, searched, selection.size, next_cursor, selection.as_of_ms)

@@ -73,9 +73,9 @@ class JobQuery:
         return " ".join(map(str, self.terms))
 
     def narrow(self, **values: str | int | Iterable[str] | None) -> "JobQuery":
-        """Returns a query for the jobs that also have these values. It never matches a job that this query excludes.
+        """Returns a query for the jobs that also have these values.
 
-        Several values mean "one of". None is ignored. Raises BadInput.
+        Several values mean "one of". None is ignored. See `states` for names that add deleted jobs. Raises BadInput.
         """
         query = self
         for name, value in values.items():
@@ -160,6 +160,11 @@ def parse_query(text: str) -> JobQuery:
         terms.append(term)
         start = match.end()
     return JobQuery(tuple(terms))
+
+
+def word_tags(word: str, declared: Iterable[str]) -> tuple[str, ...]:
+    """The tags that a value without a name stands for: itself, and this value in each declared field."""
+    return (word, *(f"{field}:{word}" for field in declared))
 
 
 def _canonical(name: str, value: str) -> str:

@@ -9,8 +9,9 @@ import msgspec
 from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import ENDED, JobState
 from leaseforge.queries.queues import list_queue_names, read_each
-from leaseforge.search.fields import list_search_fields
-from leaseforge.search.query import WORD, Condition, JobQuery
+from leaseforge.search.fields import read_declared_fields
+from leaseforge.search.matcher import pack_matcher
+from leaseforge.search.query import WORD, Condition, JobQuery, word_tags
 from leaseforge.search.ranges import parse_range
 from leaseforge.store.call import Call, Plan, queue_keys
 from leaseforge.store.scripts import ENGINE
@@ -43,6 +44,7 @@ class Selection:
     is_exact: bool
     sizes: Mapping[str, Mapping[str, int]]
     as_of_ms: int
+    matcher: bytes
 
     @property
     def size(self) -> int:
@@ -53,8 +55,8 @@ class Selection:
 def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection]:
     """Chooses the smallest source, or `source` if it exists. Leaves out damaged queues. Raises QueueNotFound."""
     conditions = [condition for condition in query.conditions if condition.name not in ("queue", "state")]
-    fields = {field.name for field in (yield from list_search_fields())} if query.values(WORD) else set()
-    indexed = [names for condition in conditions if (names := index_names(condition, sorted(fields)))]
+    declared = yield from read_declared_fields(query)
+    indexed = [names for condition in conditions if (names := index_names(condition, declared))]
     sources = dict(enumerate([tuple(state.value for state in query.states), *indexed]))
     if indexed and source != 0 and query.states == tuple(JobState) and not query.values("type"):
         del sources[0]  # All states together are never smaller than an index.
@@ -79,7 +81,8 @@ def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection
         is_exact = JobState.DEAD in query.states
     elif source and len(conditions) == 1:
         is_exact = query.states == tuple(JobState) and len({job_set.name for job_set in sets}) <= 1
-    return Selection(sets, source, is_exact, sizes, now_ms or as_of_ms)
+    now_ms = now_ms or as_of_ms
+    return Selection(sets, source, is_exact, sizes, now_ms, pack_matcher(query, now_ms=now_ms, declared=declared))
 
 
 def select_queues(query: JobQuery) -> Plan[list[str]]:
@@ -103,7 +106,7 @@ def index_names(condition: Condition, fields: Iterable[str] = ()) -> tuple[str, 
         return tuple(f"job:{value}" for value in condition.values)
     if condition.name == WORD:
         [word] = condition.values
-        tags = (f"index:tag:{word}", *(f"index:tag:{field}:{word}" for field in fields))
+        tags = tuple(f"index:tag:{tag}" for tag in word_tags(word, fields))
         return (*tags, f"job:{word}") if is_job_id(word) else tags
     kind = _INDEX_KINDS.get(condition.name)
     return tuple(f"index:{kind}:{value}" for value in condition.values) if kind else ()

@@ -1,6 +1,7 @@
 """Which jobs a bulk operation writes down: what matched and was there when it was asked for, each once."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -9,9 +10,15 @@ import pytest
 from leaseforge.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
 from leaseforge.bulk.steps import FINISHED, collect_jobs, drop_progress
 from leaseforge.jobs import JobState
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.fields import publish_search_fields
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import parse_query
 from leaseforge.store.decoding import datetime_or_none
+from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.transitions.operator import delete_job, retry_job
 from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
 from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
 
@@ -322,3 +329,19 @@ def test_collecting_changes_no_job(line: LiveQueue, runner: Runner) -> None:
     with line.unchanged():
         runner.collect(made)
         line.run(drop_progress(runner.work(made)))
+
+
+@pytest.mark.parametrize(("q", "expected"), [("7", {"field", "tag"}), ("-7", {"undeclared", "other"})])
+def test_a_word_selects_the_jobs_that_its_list_shows(
+    line: LiveQueue, runner: Runner, q: str, expected: set[str]
+) -> None:
+    line.run(publish_search_fields({"field": ["order"]}))
+    values = {"field": "order:7", "undeclared": "customer:7", "other": "order:8"}
+    line.run(enqueue_jobs([replace(new_job(name, queue=line.name), search=(tag,)) for name, tag in values.items()]))
+    line.add(type="tag", tags=("order:7",))
+
+    ready = runner.collect(runner.create("delete", q=q))
+
+    assert {job.type for job in ready.sample} == expected
+    assert {job.type for job in line.run(find_jobs(parse_query(q))).items} == expected
+    assert line.run(count_jobs(parse_query(q))).by_type == dict.fromkeys(expected, 1)

@@ -48,14 +48,14 @@ local function member_id(key, member)
   return key == PREFIX .. 'ready' and entry_id(member) or member
 end
 
--- Returns whether a JSON list has one of the tags. With `by_value`, `order:4711` counts as `4711`.
-local function lists_tag(json, tags, by_value)
+-- Returns whether a JSON list has one of the tags.
+local function lists_tag(json, tags)
   if not json then
     return false
   end
   local is_read, list = pcall(cjson.decode, json)
   for _, tag in ipairs(is_read and type(list) == 'table' and list or {}) do
-    if type(tag) == 'string' and (tags[tag] or (by_value and tags[string.match(tag, ':(.*)') or ''])) then
+    if tags[tag] then
       return true
     end
   end
@@ -81,7 +81,7 @@ local function meets_condition(job, condition)
   elseif test == 'tag' then
     return lists_tag(job.tags, values) or lists_tag(job.search, values)
   elseif test == 'word' then
-    return values[job.id] or lists_tag(job.tags, values) or lists_tag(job.search, values, true)
+    return values[job.id] or lists_tag(job.tags, values) or lists_tag(job.search, values)
   elseif test == 'error' then
     local message = error_text(job)
     for _, part in ipairs(values) do

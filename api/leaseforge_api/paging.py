@@ -2,19 +2,22 @@
 
 import base64
 import binascii
-import hmac
+import secrets
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated, Any, Generic, TypeVar
 from urllib.parse import urlencode
 
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from litestar import Request
 from litestar.params import QueryParameter
 from msgspec import Struct
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge_auth.tokens.jwt import KeyRing
+from leaseforge_auth.tokens.jwt import derive
 
 T = TypeVar("T")
 
@@ -23,7 +26,8 @@ Cursor = Annotated[str | None, QueryParameter(max_length=384, description="`next
 QueuePageRequest = Annotated[str | None, QueryParameter(description="Only this queue. Default: all queues.")]
 DEFAULT_LIMIT = 50
 PURPOSE = "leaseforge cursor"
-_MAC_BYTES = 16
+_SALT_BYTES = 8
+"""Random bytes in each cursor, so that a client cannot tell whether two positions are the same."""
 _NOT_OURS = "is not a cursor of this list: use `next` of the previous page, with the same filters"
 
 
@@ -64,36 +68,26 @@ class PageRequest:
 
 
 class Cursors:
-    """Creates and reads cursors. A cursor is signed and valid only for its list with the same filters.
+    """Creates and reads cursors. A cursor is encrypted and valid only for its list with the same filters.
 
-    So clients can only go from page to page, and cannot request any position.
+    So clients can only go from page to page. They cannot read the position, which may name a job of another user.
     """
 
     def __init__(self, secrets_newest_first: Sequence[str]) -> None:
-        self._keys = KeyRing(secrets_newest_first, PURPOSE)
+        self._ciphers = [AESSIV(derive(secret, PURPOSE)) for secret in secrets_newest_first]
 
     def write(self, list_name: str, place: str) -> str:
         """Creates the cursor for a position in a list."""
-        kid = self._keys.newest_id
-        return _encode(self._mac(kid, list_name, place) + f"{kid} {place}".encode())
+        return _encode(
+            self._ciphers[0].encrypt(secrets.token_bytes(_SALT_BYTES) + place.encode(), [list_name.encode()])
+        )
 
     def read(self, list_name: str, cursor: str) -> str:
-        """Returns the position of a cursor. Raises BadInput if it belongs to another list or its signature is wrong."""
-        try:
-            raw = _decode(cursor)
-            kid, _, place = raw[_MAC_BYTES:].decode().partition(" ")
-            is_ours = hmac.compare_digest(raw[:_MAC_BYTES], self._mac(kid, list_name, place))
-        except (ValueError, KeyError):
-            is_ours = False
-        if not is_ours:
-            raise BadInput([FieldProblem("cursor", _NOT_OURS)])
-        return place
-
-    def _mac(self, kid: str, list_name: str, place: str) -> bytes:
-        key = self._keys.get(kid)
-        if key is None:
-            raise KeyError(kid)
-        return hmac.digest(key, f"{place} {list_name}".encode(), "sha256")[:_MAC_BYTES]
+        """Returns the position of a cursor. Raises BadInput if it belongs to another list or was changed."""
+        for cipher in self._ciphers:
+            with suppress(ValueError, InvalidTag):
+                return cipher.decrypt(_decode(cursor), [list_name.encode()])[_SALT_BYTES:].decode()
+        raise BadInput([FieldProblem("cursor", _NOT_OURS)])
 
 
 def page_of(cursors: Cursors) -> Callable[..., Awaitable[PageRequest]]:

@@ -16,6 +16,13 @@ def test_a_cursor_leads_back_to_its_place() -> None:
     assert CURSORS.read("/api/queues?", CURSORS.write("/api/queues?", "50")) == "50"
 
 
+def test_a_cursor_does_not_reveal_its_place() -> None:
+    first, second = (CURSORS.write("/list?", "job of another user") for _ in range(2))
+
+    assert b"another user" not in base64.urlsafe_b64decode(first + "==")
+    assert first != second
+
+
 def test_after_a_rotation_of_secrets_old_cursors_go_on() -> None:
     assert Cursors([OTHER, SECRET]).read("/list?", CURSORS.write("/list?", "50")) == "50"
 
@@ -29,9 +36,9 @@ def test_after_a_rotation_of_secrets_old_cursors_go_on() -> None:
         "=" * 5,
         base64.urlsafe_b64encode(b"50").decode(),
         base64.urlsafe_b64encode(b"50.0123456789abcdef.0123456789abcdef").decode(),
-        CURSORS.write("/list?state=dead", "50"),
-        CURSORS.write("/list?", "50")[:-2] + "AA",
-        Cursors([OTHER]).write("/list?", "50"),
+        pytest.param(CURSORS.write("/list?state=dead", "50"), id="other filters"),
+        pytest.param(CURSORS.write("/list?", "50")[:-8] + "A" * 8, id="changed"),
+        pytest.param(Cursors([OTHER]).write("/list?", "50"), id="other secret"),
     ],
 )
 def test_any_other_cursor_is_refused(cursor: str) -> None:

@@ -60,7 +60,8 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
     check_request(order)
-    for queue in order.query.values("queue"):
+    # Excluded queues too: with a typo, the operation would change the jobs that it should leave out.
+    for queue in sorted({term.value for term in order.query.terms if term.name == "queue"}):
         yield from get_queue(queue)
     answer, own = yield from create_call(operation_id, request_fields(order), user=order.created_by)
     if answer is ResultCode.REFUSED:

@@ -32,7 +32,11 @@ def parse_range(name: str, text: str, *, now_ms: int) -> tuple[int, int]:
             "<=": (-UNBOUNDED, last),
         }[operator[0]]
     start, dots, end = text.partition("..")
-    return read(start)[0], read(end if dots else start)[1]
+    low, high = read(start)[0], read(end if dots else start)[1]
+    # Between a date and a duration, the order depends on the current time.
+    if low > high and bool(_DURATION.fullmatch(start)) == bool(_DURATION.fullmatch(end)):
+        raise ValueError(f"must start with the lower value: write {end}..{start}")
+    return low, high
 
 
 def format_time(name: str, time: datetime | int) -> str:

@@ -9,6 +9,7 @@ import pytest
 
 from leaseforge.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
 from leaseforge.bulk.steps import FINISHED, collect_jobs, drop_progress
+from leaseforge.errors import BadInput, QueueNotFound
 from leaseforge.jobs import JobState
 from leaseforge.search.counts import count_jobs
 from leaseforge.search.fields import publish_search_fields
@@ -345,3 +346,15 @@ def test_a_word_selects_the_jobs_that_its_list_shows(
     assert {job.type for job in ready.sample} == expected
     assert {job.type for job in line.run(find_jobs(parse_query(q))).items} == expected
     assert line.run(count_jobs(parse_query(q))).by_type == dict.fromkeys(expected, 1)
+
+
+@pytest.mark.parametrize(
+    ("q", "message"),
+    [("-queue:lien", "lien"), ("-created:-1d..-7d", "write -7d..-1d"), ("-priority:9..1", "write 1..9")],
+)
+def test_a_mistyped_exclusion_is_refused_instead_of_selecting_all_jobs(
+    line: LiveQueue, runner: Runner, q: str, message: str
+) -> None:
+    line.add()
+    with pytest.raises((BadInput, QueueNotFound), match=message):
+        runner.create("delete", q=q)

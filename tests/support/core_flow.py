@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from leaseforge.errors import LeaseforgeError, StoreError
-from leaseforge.jobs import JobState, NewJob
+from leaseforge.jobs import Job, JobState, NewJob
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queue
@@ -255,6 +255,12 @@ class _Flow:
 
     def _plain(self, value: Any) -> Any:
         """An answer without what differs from run to run: ids become names, times and tokens go."""
+        if isinstance(value, Page) and all(isinstance(item, Job) for item in value.items):
+            # Jobs that ended in one millisecond stand in the order of their ids.
+            value = replace(
+                value,
+                items=tuple(sorted(value.items, key=lambda job: job.type if job.finished_at or job.deletion else "")),
+            )
         if isinstance(value, QueueInfo):
             value = replace(value, oldest_ready_s=None, as_of_ms=0)
         if isinstance(value, msgspec.Struct) or (is_dataclass(value) and not isinstance(value, type)):
@@ -263,9 +269,6 @@ class _Flow:
             return type(value).__name__, {name: self._plain(getattr(value, name)) for name in shown}
         if isinstance(value, str):
             return str(value).replace(self.queue, "<queue>") if value not in self.names else self.names[value]
-        if isinstance(value, Page):
-            # Jobs that ended in one millisecond stand in the order of their ids.
-            value = sorted(value.items, key=lambda job: job.type)
         if isinstance(value, Mapping):
             return {self._plain(str(name)): self._plain(part) for name, part in value.items()}
         if isinstance(value, Sequence) and not isinstance(value, bytes):

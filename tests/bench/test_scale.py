@@ -58,4 +58,4 @@ def test_a_bulk_retry_under_load_and_with_its_server_killed_retries_each_job_onc
 def test_searches_are_measured(tmp_path: Path) -> None:
     jobs = {row["name"]: row["jobs"] for row in run("search", tmp_path)}
 
-    assert (jobs["find customer:acme"], jobs["count state:failed"]) == (50, 200)
+    assert (jobs["find customer:acme"], jobs["count state:dead"]) == (50, 200)

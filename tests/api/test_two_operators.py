@@ -18,7 +18,7 @@ from leaseforge.queries.jobs import job_call, list_jobs
 from leaseforge.queries.queues import get_queue
 from leaseforge.store.async_store import Store, connect
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import delete_job
+from leaseforge.transitions.operator import DeleteOptions, delete_job
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
@@ -202,11 +202,12 @@ async def test_whatever_two_do_at_random_every_answer_is_true(pair: Pair, seed: 
 
 
 async def _is_kept(store: Store, job_id: str) -> bool:
-    return await store.run(job_call(QUEUE, job_id)) is not None
+    job = await store.run(job_call(QUEUE, job_id))
+    return job is not None and job.state is not JobState.DELETED
 
 
 async def _counts(store: Store) -> dict[JobState, int]:
-    return dict((await store.run(get_queue(QUEUE))).counts)
+    return dict((await store.run(get_queue(QUEUE))).counts) | {JobState.DELETED: 0}
 
 
 async def _empty(store: Store) -> None:
@@ -214,7 +215,7 @@ async def _empty(store: Store) -> None:
     await store.run(enqueue_job(new_job("echo", {})))
     for state in JobState:
         for job in (await store.run(list_jobs(QUEUE, state, limit=100))).items:
-            await store.run(delete_job(job.id))
+            await store.run(delete_job(job.id, options=DeleteOptions(erase=True)))
 
 
 async def _check_audit(store: Store, told: list[Told]) -> None:

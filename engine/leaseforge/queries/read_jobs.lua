@@ -13,7 +13,7 @@
 -- uses queue
 local function read_jobs(K, A)
   local state, offset, limit = A[1], tonumber(A[2]), tonumber(A[3])
-  local newest_first = state == 'completed' or state == 'cancelled' or state == 'dead'
+  local newest_first = state == 'completed' or state == 'cancelled' or state == 'dead' or state == 'deleted'
   local read = newest_first and 'ZREVRANGE' or 'ZRANGE'
   local found = redis.call(read, K.set, offset, offset + limit - 1, 'WITHSCORES')
   local jobs = {}

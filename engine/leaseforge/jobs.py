@@ -105,6 +105,10 @@ class JobOptions(TypedDict, total=False):
     id: str
     delay: Seconds
     at: datetime
+    key: str
+    """Jobs with different keys take turns, so that one customer cannot delay the others."""
+    key_limit: int
+    """At most this many jobs with this key run at once in the queue."""
     unique: str
     """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored."""
     unique_for: Seconds
@@ -219,6 +223,8 @@ class NewJob(Generic[Out]):
     unique_ttl_ms: int = 86_400_000
     tracestate: str | None = None
     durability: Durability = Durability.LOCAL
+    key: str | None = None
+    key_limit: int | None = None
     search: tuple[str, ...] = ()
     parent: Parent | None = None
     root: str | None = None
@@ -406,6 +412,8 @@ class Job:
     follow_ups: int = 0
     """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None
+    key: str | None = None
+    key_limit: int | None = None
     deletion: Deletion | None = None
     cancel_requested: bool = False
     progress: "Progress | None" = None

@@ -34,6 +34,7 @@ LATEST = datetime(9999, 1, 1, tzinfo=UTC)
 MAX_DELAY_MS = 10 * 365 * 86_400_000
 """Ten years. A longer delay is probably a mistake in the unit."""
 
+MAX_KEY_LIMIT = 1_000_000
 MAX_UNIQUE_TTL_MS = 30 * 86_400_000
 MAX_FOLLOW_UPS = 200
 MAX_FOLLOW_UP_BYTES = 4 * 1024 * 1024

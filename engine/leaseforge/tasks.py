@@ -19,6 +19,7 @@ from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
 from leaseforge.search.fields import check_search_fields, search_tags
 from leaseforge.signatures import payload_parameter, resolve_annotation
+from leaseforge.validation import check_job
 
 if TYPE_CHECKING:
     from leaseforge.context import Context
@@ -53,6 +54,8 @@ class Task(Generic[In, Out]):
         options: Options,
         queue: str = "default",
         priority: int = 0,
+        key: str | Callable[[Any], str] | None = None,
+        key_limit: int | None = None,
         retry_on: tuple[type[Exception], ...] | None = None,
         middleware: Sequence[Middleware] = (),
         isolation: Isolation | None = None,
@@ -63,6 +66,8 @@ class Task(Generic[In, Out]):
         self.options: Final = options
         self.queue: Final = queue
         self.priority: Final = priority
+        self.key: Final = key
+        self.key_limit: Final = key_limit
         self.retry_on: Final = retry_on
         self.middleware: Final = tuple(middleware)
         self.isolation: Final = isolation
@@ -75,6 +80,8 @@ class Task(Generic[In, Out]):
         self.takes_payload: Final = self._payload_parameter is not None
         if self.search and not self.takes_payload:
             raise TaskError(f"task '{name}' has search fields but takes no payload")
+        if callable(key) and not self.takes_payload:
+            raise TaskError(f"task '{name}' has a key function but takes no payload: use a string as its key")
         self.__doc__ = function.__doc__
         self.__module__ = function.__module__
         self._decode: Callable[[bytes], Any] = _discard_payload
@@ -112,12 +119,19 @@ class Task(Generic[In, Out]):
             options["queue"] = self.queue
         if options.get("priority") is None:
             options["priority"] = self.priority
+        key, key_limit = options.pop("key", None), options.pop("key_limit", None)
         job = named_job(self.name, payload, **options)
         self.prepare()
         try:
-            self.decode(job.payload)
+            decoded = self.decode(job.payload)
         except BadPayload as error:
             raise BadInput([FieldProblem("payload", f"does not match task '{self.name}': {error.__cause__}")]) from None
+        if key is None:
+            key = self.key(decoded) if callable(self.key) else self.key
+        if key_limit is None:
+            key_limit = self.key_limit
+        if key is not None or key_limit is not None:
+            job = check_job(replace(job, key=key, key_limit=key_limit))
         return replace(job, task=self, search=search_tags(job.payload, self.search))
 
     def prepare(self) -> None:
@@ -234,6 +248,8 @@ def task(
     name: str | None = None,
     queue: str = "default",
     priority: int = 0,
+    key: str | Callable[[Any], str] | None = None,
+    key_limit: int | None = None,
     max_attempts: int | None = None,
     timeout: Seconds | None = None,
     retry_delay: Seconds | None = None,
@@ -253,6 +269,8 @@ def task(
     name: str | None = None,
     queue: str = "default",
     priority: int = 0,
+    key: str | Callable[[Any], str] | None = None,
+    key_limit: int | None = None,
     max_attempts: int | None = None,
     timeout: Seconds | None = None,
     retry_delay: Seconds | None = None,
@@ -275,6 +293,9 @@ def task(
     `priority` apply to jobs enqueued with the task object, not by name. `max_attempts=0` means no limit. The delay
     before a retry starts at `retry_delay` and doubles up to `max_retry_delay`. With `retry_on`, other exceptions fail
     the job without a retry. `middleware` runs inside the middleware of the worker, outermost first.
+
+    `key` is a function of the payload, such as `lambda order: order.customer`, or a string. Jobs with different keys
+    take turns, and at most `key_limit` jobs of one key run at once. Both apply to jobs enqueued with the task object.
 
     `search` names up to 8 fields of the payload. With `search=["order"]`, the query `order:4711` finds the job.
     Everyone who may list jobs sees these values.
@@ -299,6 +320,8 @@ def task(
             "retry_delay": retry_delay,
             "max_retry_delay": max_retry_delay,
             "keep_result": keep_result,
+            "key": task_name if key is None or callable(key) else key,  # only a string can be checked now
+            "key_limit": key_limit,
         }
         try:
             options = named_job(task_name, queue=queue, priority=priority, **job_options).options
@@ -312,6 +335,8 @@ def task(
             options=options,
             queue=queue,
             priority=priority,
+            key=key,
+            key_limit=key_limit,
             search=search,
             retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),

@@ -80,6 +80,8 @@ def new_job(
     unique_ttl_ms: int = 86_400_000,
     tracestate: str | None = None,
     durability: Durability | str = Durability.LOCAL,
+    key: str | None = None,
+    key_limit: int | None = None,
 ) -> NewJob:
     """Creates a job for the task `type` and checks all its fields. Nothing is stored yet.
 
@@ -106,6 +108,8 @@ def new_job(
         unique_ttl_ms=unique_ttl_ms,
         tracestate=tracestate,
         durability=_parse_durability(durability),
+        key=key,
+        key_limit=key_limit,
     )
     return check_job(job)
 
@@ -197,6 +201,7 @@ def _job_problems(job: NewJob) -> Iterator[FieldProblem]:
     if job.unique_key is not None:
         yield from _name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
         yield from _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
+    yield from _fairness_problems(job)
     if job.created_by is not None:
         yield from _name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
     if job.traceparent is not None and not is_traceparent(job.traceparent):
@@ -211,6 +216,15 @@ def _job_problems(job: NewJob) -> Iterator[FieldProblem]:
         yield FieldProblem("tags", f"must have at most {limits.MAX_TAGS} items")
     for tag in job.tags[: limits.MAX_TAGS]:
         yield from _name_problems("tags", tag, limits.MAX_TAG_BYTES)
+
+
+def _fairness_problems(job: NewJob) -> Iterator[FieldProblem]:
+    if job.key is not None:
+        yield from _name_problems("key", job.key, limits.MAX_KEY_BYTES)
+    if job.key_limit is not None:
+        yield from _integer_problems("key_limit", job.key_limit, 1, limits.MAX_KEY_LIMIT)
+        if job.key is None:
+            yield FieldProblem("key_limit", "needs the option key")
 
 
 def _option_problems(options: Options) -> Iterator[FieldProblem]:

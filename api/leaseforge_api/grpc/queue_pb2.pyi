@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EnqueueTaskRequest(_message.Message):
-    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent")
+    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_RETRIES_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,8 @@ class EnqueueTaskRequest(_message.Message):
     UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    KEY_LIMIT_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_retries: int
@@ -29,7 +31,9 @@ class EnqueueTaskRequest(_message.Message):
     unique_key: str
     tags: _containers.RepeatedScalarFieldContainer[str]
     traceparent: str
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ...) -> None: ...
+    key: str
+    key_limit: int
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ...) -> None: ...
 
 class EnqueueTaskResponse(_message.Message):
     __slots__ = ("task_id", "status", "timestamp")
@@ -42,7 +46,7 @@ class EnqueueTaskResponse(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., status: _Optional[str] = ..., timestamp: _Optional[int] = ...) -> None: ...
 
 class NewTask(_message.Message):
-    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds")
+    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +58,8 @@ class NewTask(_message.Message):
     TAGS_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    KEY_LIMIT_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_attempts: int
@@ -65,7 +71,9 @@ class NewTask(_message.Message):
     tags: _containers.RepeatedScalarFieldContainer[str]
     traceparent: str
     timeout_seconds: float
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ...) -> None: ...
+    key: str
+    key_limit: int
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ...) -> None: ...
 
 class EnqueueTasksRequest(_message.Message):
     __slots__ = ("tasks",)

@@ -46,6 +46,8 @@ def job_from(task: EnqueueTaskRequest | NewTask, caller: Caller, *, prefix: str 
             max_attempts=max_attempts,
             timeout_ms=round(timeout_s * 1000) or None,
             unique_key=task.unique_key or None,
+            key=task.key or None,
+            key_limit=task.key_limit or None,
             tags=list(task.tags),
             traceparent=trace.traceparent if trace else None,
             tracestate=(trace.tracestate or None) if trace else None,

@@ -40,6 +40,7 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     another unfinished job of the queue has the same `unique_key`, for at most `unique_ttl_seconds`, no new job is
     created and the response has the existing one. With the `durability` journal, the response comes when Postgres has
     the job, too. A completed job and its result stay readable by id for at least `keep_result_seconds`.
+    Jobs with different values of `key` take turns; at most `key_limit` jobs of one key run at once.
     """
 
     type: Annotated[str, Meta(examples=["send_email"])]
@@ -55,6 +56,8 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     keep_result_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_KEEP_RESULT_MS / 1000)] | None = None
     unique_key: str | None = None
     unique_ttl_seconds: Annotated[float, Meta(ge=1, le=limits.MAX_UNIQUE_TTL_MS / 1000)] = DAY_S
+    key: str | None = None
+    key_limit: Annotated[int, Meta(ge=1, le=limits.MAX_KEY_LIMIT)] | None = None
     tags: list[str] = []
     durability: Literal["local", "journal"] = "local"
 
@@ -155,6 +158,8 @@ def job_from(
             keep_result_ms=_ms(request.keep_result_seconds),
             unique_key=request.unique_key,
             unique_ttl_ms=round(request.unique_ttl_seconds * 1000),
+            key=request.key,
+            key_limit=request.key_limit,
             tags=request.tags,
             traceparent=trace.traceparent if trace else None,
             tracestate=(trace.tracestate or None) if trace else None,

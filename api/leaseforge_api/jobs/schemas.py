@@ -98,6 +98,8 @@ class JobShown(Struct, frozen=True):
     reason: str | None
     progress: ProgressShown | None
     unique_key: str | None
+    key: str | None
+    key_limit: int | None
     cancel_requested: bool
     group: str | None
     tags: list[str]
@@ -147,6 +149,8 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         reason=job.reason,
         progress=ProgressShown(job.progress.percent, job.progress.note) if job.progress else None,
         unique_key=job.unique_key,
+        key=job.key,
+        key_limit=job.key_limit,
         cancel_requested=job.cancel_requested,
         deletion=_deletion(job.deletion) if job.deletion else UNSET,
         group=job.group,
@@ -263,6 +267,8 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
         reason=None,
         progress=None,
         unique_key=asked.unique_key,
+        key=asked.key,
+        key_limit=asked.key_limit,
         cancel_requested=False,
         group=None,
         tags=list(asked.tags),

@@ -44,6 +44,8 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
     metavar="SECONDS",
     help="release the unique key after this time at the latest",
 )
+@click.option("--key", help="a customer, for example; jobs with different keys take turns")
+@click.option("--key-limit", type=int, help="jobs of this key that run at once  [default: no limit]")
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
 @click.option("--idempotency-key", help="make it safe to repeat this command within 24 hours")
 @json_option

@@ -125,6 +125,8 @@ def read_job(
         history=attempts,
         deletion=_deletion(fields) if state is JobState.DELETED else None,
         unique_key=fields.get("unique_key"),
+        key=fields.get("key"),
+        key_limit=int_or_zero(fields.get("key_limit")) or None,
         cancel_requested=fields.get("cancel_requested") == "1",
         progress=read_progress(fields.get("progress")),
         group=fields.get("fp"),

@@ -19,7 +19,7 @@
 -- uses queue
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
-  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue' }
+  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit' }
 local NO_FIELDS = {}
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,
@@ -118,7 +118,7 @@ local function enqueue(K, A)
     count_state(A[i + 1], nil, job.due and 'scheduled' or 'ready')
     if extra ~= NO_FIELDS then
       index_job(id, extra, NOW_TEXT)
-      if extra.unique or extra.batch_queue then
+      if extra.unique or extra.key or extra.batch_queue then
         set('holds', '1')
       end
       for _, name in ipairs(OPTIONAL) do

@@ -103,6 +103,8 @@ def job_as_created(job: NewJob, as_of_ms: int) -> Job:
         rev=1,
         history=(),
         unique_key=job.unique_key,
+        key=job.key,
+        key_limit=job.key_limit,
     )
 
 
@@ -181,6 +183,10 @@ def _extra(job: NewJob) -> bytes:
         extra["created_by"] = job.created_by
     if job.at is not None:
         extra["at_ms"] = _at_ms(job.at)
+    if job.key:
+        extra["key"] = job.key
+        if job.key_limit:
+            extra["key_limit"] = str(job.key_limit)
     if job.unique_key is not None:
         extra["unique"] = job.unique_key
         extra["unique_ttl"] = job.unique_ttl_ms
@@ -208,6 +214,7 @@ def body_hash(job: NewJob) -> str:
         job.options.encode(),
         job.tags,
         job.unique_key,
+        job.key,
         job.payload,
     )
     return sha256(_pack(parts)).hexdigest()

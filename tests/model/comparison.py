@@ -54,6 +54,8 @@ class Comparison(WorkerComparison):
         if self._full_for:
             self._full_for -= 1
             self._raw.config_set("maxmemory", 1 if self._full_for else 0)
+            for model in self._models.values():
+                model.is_memory_high = self._full_for > 0
         match action:
             case actions.Enqueue():
                 jobs = [self._request(action.queue, order) for order in action.orders]

@@ -89,7 +89,8 @@ class QueueModel(AttemptModel):
                 self._count("trimmed")
                 left -= 1
         deleted = sorted((self.places[job_id], job_id) for job_id, job in self.jobs.items() if job.state == "deleted")
-        for _, job_id in [pair for pair in deleted if self._later_than(pair[0] + 86_400_000)][:left]:
+        erased = [job_id for at, job_id in deleted if self.is_memory_high or self._later_than(at + 86_400_000)]
+        for job_id in erased[:left]:
             self._forget(job_id)
             left -= 1
         return limit - left, left == 0
@@ -230,7 +231,7 @@ class QueueModel(AttemptModel):
         if job.state != "deleted":
             self._discard(job_id)
             self._count("deleted")
-        if erase:
+        if erase or self.is_memory_high:
             self._forget(job_id)
         return "ok", job.state
 
@@ -269,5 +270,7 @@ class QueueModel(AttemptModel):
         doomed = [job_id for job_id in doomed if (self.jobs[job_id].ready_at or 0) <= as_of]
         for job_id in doomed:
             self._discard(job_id)
+            if self.is_memory_high:
+                self._forget(job_id)
             self._count("purged")
         return len(doomed)

@@ -37,6 +37,7 @@ class QueueState:
     limits: dict[str, float] = field(default_factory=dict)
     exists: bool = False
     paused: bool = False
+    is_memory_high: bool = False
     seq: int = 0
     fence: int = 0
     lease_ms: int = 0

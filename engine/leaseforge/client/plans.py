@@ -138,7 +138,7 @@ def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     return _try_action(operator.promote_job(job_id, queue=queue, action_id=_or_random(action_id)))
 
 
-def delete(job: JobRef | str, *, erase: bool) -> Plan[bool]:
+def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:
     """Deletes a job that is not running."""
     job_id, queue = id_and_queue(job)
     return _try_action(operator.delete_job(job_id, queue=queue, options=operator.DeleteOptions(erase=erase)))

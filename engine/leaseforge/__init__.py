@@ -26,6 +26,8 @@ if TYPE_CHECKING:
         LifespanFailed,
         PayloadTooLarge,
         QueueNotFound,
+        ScheduleInCode,
+        ScheduleNotFound,
         StoreError,
         StoreFull,
         StoreUnavailable,
@@ -46,6 +48,8 @@ if TYPE_CHECKING:
     from leaseforge.middleware import Middleware
     from leaseforge.queries.queues import QueueInfo
     from leaseforge.retry_policy import Retry
+    from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
+    from leaseforge.schedules.timing import Schedule
     from leaseforge.tasks import PermanentFailure, Task, TaskError, task
     from leaseforge_worker.program import Worker
 
@@ -78,6 +82,11 @@ __all__ = [
     "QueueInfo",
     "QueueNotFound",
     "Retry",
+    "Schedule",
+    "ScheduleInCode",
+    "ScheduleInfo",
+    "ScheduleNotFound",
+    "ScheduleRun",
     "Seconds",
     "StoreError",
     "StoreFull",
@@ -122,6 +131,11 @@ _MODULES = {
     "ErrorGroupNotFound": "leaseforge.errors",
     "QueueNotFound": "leaseforge.errors",
     "Retry": "leaseforge.retry_policy",
+    "Schedule": "leaseforge.schedules.timing",
+    "ScheduleInCode": "leaseforge.errors",
+    "ScheduleInfo": "leaseforge.schedules.model",
+    "ScheduleNotFound": "leaseforge.errors",
+    "ScheduleRun": "leaseforge.schedules.model",
     "Seconds": "leaseforge.jobs",
     "StoreError": "leaseforge.errors",
     "StoreFull": "leaseforge.errors",

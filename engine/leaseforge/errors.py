@@ -8,6 +8,8 @@ LeaseforgeError
 ├── JobFailed             the job has no result: it is dead or cancelled
 ├── QueueNotFound
 ├── WorkerNotFound
+├── ScheduleNotFound
+├── ScheduleInCode        only a change of the code can edit or delete the schedule
 ├── InvalidTransition     the job's state does not allow the action
 ├── UniqueKeyTaken        another unfinished job has the unique key
 ├── BulkNotFound
@@ -102,6 +104,22 @@ class ErrorGroupNotFound(LeaseforgeError):
     def __init__(self, group: str) -> None:
         self.group = group
         super().__init__(f"the queue has no error group {group!r}")
+
+
+class ScheduleNotFound(LeaseforgeError):
+    """No schedule has this name."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        super().__init__(f"schedule {name} not found")
+
+
+class ScheduleInCode(LeaseforgeError):
+    """A worker declares the schedule with `@task(schedule=...)` and would undo the change. Nothing was changed."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        super().__init__(f"schedule {name} is declared in code: change it there, or pause it")
 
 
 class WorkerNotFound(LeaseforgeError):

@@ -11,6 +11,7 @@ QUEUE_KEYS = frozenset(
         "ready",
         "running",
         "scheduled",
+        "schedules",
         "retrying",
         "completed",
         "cancelled",

@@ -1,0 +1,74 @@
+-- fire_schedule: records a run of a schedule, stores its job and sets the next due time
+--
+-- Of all callers that read the same revision, only the first changes anything. So each due time gets one job, with any
+-- number of workers and repeated calls.
+--
+-- Without allow-oom: a full Redis refuses the call, as a full journal does. The schedule then stays due.
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] schedules zset name -> next due time, inf while paused
+-- KEYS[3] schedule  hash definition and runs of the schedule
+-- KEYS[4] runs      list ids of its last 50 runs, newest first
+-- KEYS[5] meta      hash settings, last sequence, next fencing number, sweep times
+-- KEYS[6] counts    hash totals of all transitions
+-- KEYS[7] ready     zset claimable jobs
+-- KEYS[8] running   zset id -> lease expiry
+-- KEYS[9] scheduled zset id -> due time
+-- KEYS[10] retrying  zset id -> due time
+-- KEYS[11] cancelled zset id -> end time
+-- KEYS[12] wake      list one token at most, wakes one idle worker
+-- ARGV[1] name      text the schedule
+-- ARGV[2] rev       text the revision that the caller read
+-- ARGV[3] next_due  text next due time in ms, or inf
+-- ARGV[4] due_ms    int due time of this run
+-- ARGV[5] outcome   text enqueued; missed and skipped store no job
+-- ARGV[6] overlap   text skip, replace, queue or allow
+-- ARGV[7] missed    int earlier due times that passed without a run
+-- ARGV[8] is_manual int 1 for "run now"
+-- ARGV[9...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
+-- returns the outcome (enqueued, overlap, missed, skipped), conflict or journal_full; 1 if the queue had never had a job
+-- uses queue, enqueue, cancel
+
+local function add_run(K, id, run)
+  local is_new = redis.call('HSETNX', K.schedule, 'run:' .. id, cmsgpack.pack(run)) == 1
+  if is_new and redis.call('LPUSH', K.runs, id) > 50 then
+    local oldest = redis.call('RPOP', K.runs)
+    redis.call('HDEL', K.schedule, 'run:' .. oldest, 'result:' .. oldest)
+  end
+end
+
+local function fire_schedule(K, A)
+  local name, outcome, overlap, id = A[1], A[5], A[6], A[9]
+  local rev, last_id, earlier_run = unpack(redis.call('HMGET', K.schedule, 'rev', 'last_job', 'run:' .. id))
+  if rev ~= A[2] then
+    return { 'conflict', 0 }
+  end
+  -- These raise for a key of the wrong type, before the first write.
+  redis.call('ZCARD', K.schedules)
+  redis.call('LLEN', K.runs)
+
+  local last = last_id and read_record(last_id)
+  local is_busy, first = last and not ENDED[last[1]], 0
+  -- A due time comes twice if the clock of Redis was set back.
+  if outcome == 'enqueued' and (earlier_run or (is_busy and overlap == 'skip')) then
+    outcome = 'overlap'
+  end
+  if outcome == 'enqueued' then
+    local stored = enqueue(K, { unpack(A, 9) })
+    if stored[1] == 'journal_full' then
+      return { 'journal_full', 0 }
+    end
+    first = stored[1]
+    if stored[2] == 'created' then
+      redis.call('HSET', record_key(id), 'schedule', name, 'scheduled_at', A[4], 'holds', '1')
+      if is_busy and overlap == 'replace' then
+        cancel(K, { last_id, id, '' })
+      end
+    end
+    redis.call('HSET', K.schedule, 'last_job', id)
+  end
+  add_run(K, id, { tonumber(A[4]), NOW, outcome, tonumber(A[7]), A[8] == '1' })
+  redis.call('HSET', K.schedule, 'rev', text(int_or_zero(rev) + 1))
+  redis.call('ZADD', K.schedules, A[3], name)
+  return { outcome, first }
+end

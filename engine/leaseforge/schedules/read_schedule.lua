@@ -1,0 +1,24 @@
+-- read_schedule: one schedule with its last runs
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] schedules zset name -> next due time, inf while paused
+-- KEYS[3] schedule  hash definition and runs of the schedule
+-- KEYS[4] runs      list ids of its last 50 runs, newest first
+-- ARGV[1] name  text the schedule
+-- ARGV[2] limit int maximum number of runs
+-- returns the time in ms, next due time, {rev, definition, paused_until, declared_at}, per run {id, run, {state, start, end}}
+-- flags no-writes
+-- uses records
+local function read_schedule(K, A)
+  local runs, limit = {}, tonumber(A[2])
+  for i, id in ipairs(limit > 0 and redis.call('LRANGE', K.runs, 0, limit - 1) or {}) do
+    local run, result = unpack(redis.call('HMGET', K.schedule, 'run:' .. id, 'result:' .. id))
+    local job = read_record(id, 'started_at', 'finished_at')
+    if result and (not job or job[1] == 'deleted') then
+      job = cmsgpack.unpack(result)
+    end
+    runs[i] = { id, run, job or { false, false, false } }
+  end
+  return { NOW, redis.call('ZSCORE', K.schedules, A[1]),
+    redis.call('HMGET', K.schedule, 'rev', 'definition', 'paused_until', 'declared_at'), runs }
+end

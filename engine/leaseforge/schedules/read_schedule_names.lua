@@ -1,0 +1,11 @@
+-- read_schedule_names: the schedules of a queue
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] schedules zset name -> next due time, inf while paused
+-- ARGV[1] limit int maximum number of names; 0 only counts
+-- returns number of schedules, their names
+-- flags no-writes
+local function read_schedule_names(K, A)
+  local names = redis.call('ZRANGE', K.schedules, '-inf', '+inf', 'BYSCORE', 'LIMIT', 0, A[1])
+  return { redis.call('ZCARD', K.schedules), names }
+end

@@ -1,0 +1,26 @@
+-- write_schedule: creates or changes a schedule, unless it has changed since the caller read it
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] schedules zset name -> next due time, inf while paused
+-- KEYS[3] schedule  hash definition and runs of the schedule
+-- ARGV[1] name     text the schedule
+-- ARGV[2] rev      text the revision that the caller read; empty for a new schedule
+-- ARGV[3] next_due text next due time in ms, or inf
+-- ARGV[4] limit    int maximum number of schedules in the queue
+-- ARGV[5...] field text | value bytes
+-- returns ok, conflict, or refused at the limit
+-- flags allow-oom
+-- uses records
+local function write_schedule(K, A)
+  local name, rev = A[1], A[2]
+  if (redis.call('HGET', K.schedule, 'rev') or '') ~= rev then
+    return 'conflict'
+  end
+  if not redis.call('ZSCORE', K.schedules, name) and redis.call('ZCARD', K.schedules) >= tonumber(A[4]) then
+    return 'refused'
+  end
+  redis.call('ZADD', K.schedules, A[3], name)
+  -- Revisions start at the time, so that a new schedule never has one of a deleted schedule.
+  redis.call('HSET', K.schedule, 'rev', text(rev == '' and NOW_US or int_or_zero(rev) + 1), unpack(A, 5))
+  return 'ok'
+end

@@ -44,7 +44,7 @@ async def index(
     return await read_dead_page(store, job_query, page)
 
 
-@get("/groups", summary="List error groups", **permission(Permission.DLQ_READ))
+@get("/groups", summary="Group dead jobs by error", **permission(Permission.DLQ_READ))
 async def groups(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],

@@ -262,11 +262,7 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
             assert answer.status_code in (400, 404), name
             assert answer.json()["error"], name
         elif parameter == "name":
-            # `.` and `..` are names a queue may have; sent encoded they stay names.
-            is_possible = name in (".", "..")
-            assert is_problem(
-                answer, 404 if is_possible else 400, "queue-not-found" if is_possible else "invalid-request"
-            )
+            assert is_problem(answer, 400, "invalid-request"), name
         else:
             assert is_problem(answer, 404, MISSING[parameter]), name
 

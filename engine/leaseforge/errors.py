@@ -12,6 +12,7 @@ LeaseforgeError
 ├── ScheduleInCode        only a change of the code can edit or delete the schedule
 ├── InvalidTransition     the job's state does not allow the action
 ├── UniqueKeyTaken        another unfinished job has the unique key
+├── BatchOver             the batch takes no more members
 ├── BulkNotFound
 ├── BulkNotPossible       the bulk operation's state does not allow the action
 ├── TooManyOperations     all users together have too many unfinished bulk operations
@@ -147,6 +148,14 @@ class UniqueKeyTaken(LeaseforgeError):
         self.job_id = job_id
         self.holder = holder
         super().__init__(f"cannot enqueue job {job_id} again: the unfinished job {holder} has the same unique key")
+
+
+class BatchOver(LeaseforgeError):
+    """The batch takes no more members: its `then` job no longer waits, or does not exist."""
+
+    def __init__(self, batch_id: str) -> None:
+        self.batch_id = batch_id
+        super().__init__(f"batch {batch_id} has ended or does not exist: start a new batch")
 
 
 class BulkNotFound(LeaseforgeError):

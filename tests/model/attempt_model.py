@@ -109,6 +109,7 @@ class AttemptModel(QueueState):
             self._make_ready(stored)
         if job.unique_key is not None:
             stored.unique_key, stored.unique_ttl = job.unique_key, job.unique_ttl_ms
+            stored.holds = 1
             self._take_unique(job.id, stored)
         if job.idempotency_key is not None:
             self.idem[scope] = (body_hash(job), job.id, now + DAY_MS)
@@ -309,7 +310,7 @@ class AttemptModel(QueueState):
     def _post(self, parent: str, follow_up: NewJob) -> None:
         keyed = follow_up if follow_up.idempotency_key is not None else replace(follow_up, idempotency_key=follow_up.id)
         words = [word if isinstance(word, bytes) else str(word).encode() for word in pack_job(keyed)]
-        self.outbox[follow_up.id] = (parent.encode(), follow_up.queue.encode(), *words)
+        self.outbox.setdefault(follow_up.id, (parent.encode(), follow_up.queue.encode(), *words))
 
     def _remember(self, job: JobPicture, settlement: Settlement) -> None:
         failed = settlement.outcome in (Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH)

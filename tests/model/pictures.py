@@ -59,6 +59,7 @@ class JobPicture:
     fp: str | None = None
     unique_key: str | None = None
     unique_ttl: int = 0
+    holds: int = 0
     last_op: str | None = None
     cancel_requested: str | None = None
     progress: str | None = None

@@ -183,7 +183,7 @@ class WorkerComparison(ComparisonBase):
     def _forward_step(self, model: QueueModel, step: Call[Any], answer: Any, refused: set[str]) -> None:
         match step.script.name:
             case "read_outbox":
-                total, waiting = answer
+                total, waiting, _ = answer
                 assert total == len(model.outbox)
                 assert {entry.job[0] for entry in waiting} <= model.outbox.keys()
             case "enqueue":

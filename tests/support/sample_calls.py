@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from leaseforge.batches.producer import add_members_call, producer_call, start_batch_call
+from leaseforge.batches.reports import Report, mark_reported_call, read_reports_call, receive_reports_call
 from leaseforge.bulk.calls import (
     ALL,
     act_call,
@@ -154,6 +156,12 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "progress": progress_call(queue, job_id, token, percent=5),
         "log": log_call(queue, job_id, token, first=1, lines=["one", "two"]),
         "remove_forwarded": remove_forwarded_call(queue, [(job_id, job_id, ""), (job_id, job_id, "refused")]),
+        "start_batch": start_batch_call(new_job("then", None, queue=queue, delay_ms=1000), "producer"),
+        "add_members": add_members_call(f"{queue}/b", "producer", 0, [new_job("member", None, queue=queue)]),
+        "set_batch_producer": producer_call(f"{queue}/b", "producer", "begin"),
+        "read_reports": read_reports_call(queue),
+        "receive_reports": receive_reports_call(queue, "other", [Report(f"{queue}/b", 1, 1, 0, 0, 0, 0)]),
+        "mark_reported": mark_reported_call(queue, [Report("other/b", 1, 1, 0, 0, 0, 0)], ["over"]),
         "read_outbox": _first(forward_follow_ups(queue)),
         "read_log": _first(get_job_log(queue, job_id)),
         "read_error_group_sizes": _first(list_error_groups(queue)),

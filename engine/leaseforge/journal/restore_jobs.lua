@@ -88,12 +88,33 @@ local function add_to_set(K, id, state, due, fields)
   end
 end
 
+-- The members of a restored batch return in any order, so it does not end within this time.
+local BATCH_GRACE_MS = 600000
+
+-- Counts a restored member, and restarts the batch of a restored `then`. `before` is the state of the older record.
+local function restore_batch(id, fields, before)
+  local function outcome(state)
+    return state == 'deleted' and 'removed' or (ENDED[state] and state or 'open')
+  end
+  if fields.batch and fields.batch_queue then
+    count_member(fields.batch_queue .. '/' .. fields.batch, before and outcome(before), outcome(fields.state))
+  end
+  if fields.waits == 'batch' then
+    local name = string.match(PREFIX, '{(.-)}') .. '/' .. id
+    ignore_damage(redis.pcall('HSET', batch_key(name), 'is_started', '1', 'not_before', text(NOW + BATCH_GRACE_MS)))
+    count_member(name, nil, 'open', 0)
+  end
+end
+
 local function store(K, id, rev, due, fields, content)
   local state = next_state(fields, due)
   for name in pairs(DROPPED) do
     fields[name] = nil
   end
   fields.state, fields.rev = state, text(rev + 1)
+  if state ~= 'scheduled' and state ~= 'deleted' then
+    fields.waits = nil
+  end
   add_to_set(K, id, state, due, fields)
   local flat = {}
   for name, value in pairs(fields) do
@@ -143,6 +164,7 @@ local function restore_jobs(K, A)
         remove_older(K, id, state, record[3], record[4])
       end
       store(K, id, rev, due, fields, content)
+      restore_batch(id, fields, state)
     end
     replies[#replies + 1] = reply
   end

@@ -19,6 +19,7 @@ QUEUE_KEYS = frozenset(
         "errors",
         "deleted",
         "outbox",
+        "reports",
         "types",
         "type_counts",
         "wake",

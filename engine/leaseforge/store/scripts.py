@@ -21,10 +21,11 @@ _FUNCTION = re.compile(r"^(local function \w+\(.*?^end\n)", re.MULTILINE | re.DO
 _NAME = re.compile(r"(?<![\w'])\w+")
 
 _FLUSHES = {
+    "flush_batches()": ("count_member",),
     "flush(K)": ("count", "count_type", "count_duration"),
     "flush_type_counts()": ("count_state",),
     "flush_index()": ("index_add",),
-    "flush_changes()": ("changed",),
+    "flush_changes()": ("changed", "count_member"),
 }
 """The calls that end a queue's script, each with the functions whose collected changes it writes."""
 

@@ -121,6 +121,9 @@ local function enqueue(K, A)
       if extra.unique or extra.key or extra.batch_queue then
         set('holds', '1')
       end
+      if extra.batch_queue then
+        count_member(extra.batch_queue .. '/' .. extra.batch, nil, 'open')
+      end
       for _, name in ipairs(OPTIONAL) do
         if extra[name] then
           set(name, extra[name])

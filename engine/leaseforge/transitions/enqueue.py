@@ -1,6 +1,6 @@
 """Stores new jobs: registers their queue, packs them for the script and reads its reply."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
@@ -38,6 +38,10 @@ class EnqueueReply:
     as_of_ms: int
 
 
+MakeCall = Callable[[str, Sequence[NewJob]], Call[EnqueueReply]]
+"""Builds the call that stores jobs in a queue: `enqueue_call`, or a variant for batches."""
+
+
 def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
     """Stores 1 to 1,000 validated jobs in one queue: each is created, duplicate or refused.
 
@@ -48,12 +52,14 @@ def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
     return _call(queue, [pack_job(job) for job in jobs])
 
 
-def store_jobs(queue: str, jobs: Sequence[NewJob], *, replicated: bool = False) -> Plan[EnqueueReply]:
+def store_jobs(
+    queue: str, jobs: Sequence[NewJob], *, replicated: bool = False, make_call: MakeCall = enqueue_call
+) -> Plan[EnqueueReply]:
     """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
     # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
     fields = yield from register_queue(queue)
     jobs = [with_search_tags(job, fields) for job in jobs]
-    call = enqueue_call(queue, jobs)
+    call = make_call(queue, jobs)
     stored = yield from (Replicated(call) if replicated else call)
     if stored.first:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
@@ -232,7 +238,7 @@ def enqueue_job(job: NewJob) -> Plan[Enqueued]:
     return enqueued
 
 
-def enqueue_jobs(jobs: Sequence[NewJob]) -> Plan[list[Enqueued]]:
+def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> Plan[list[Enqueued]]:
     """Stores many jobs and returns their results in the same order, `refused` ones included.
 
     Jobs of one queue keep their order. They are stored in chunks of up to 1,000 jobs or 16 MiB. Each chunk is stored
@@ -249,14 +255,14 @@ def enqueue_jobs(jobs: Sequence[NewJob]) -> Plan[list[Enqueued]]:
     if journaled:
         yield from check_journal_is_on()
     with tracing.trace_enqueue(jobs) as call:
-        enqueued = yield from _enqueue_by_queue(call.jobs)
+        enqueued = yield from _enqueue_by_queue(call.jobs, make_call)
         call.stored(enqueued)
     if journaled:
         yield from wait_for_postgres(journaled)
     return enqueued
 
 
-def _enqueue_by_queue(jobs: Sequence[NewJob]) -> Plan[list[Enqueued]]:
+def _enqueue_by_queue(jobs: Sequence[NewJob], make_call: MakeCall) -> Plan[list[Enqueued]]:
     by_queue: dict[str, list[int]] = {}
     for position, job in enumerate(jobs):
         by_queue.setdefault(job.queue, []).append(position)
@@ -265,7 +271,7 @@ def _enqueue_by_queue(jobs: Sequence[NewJob]) -> Plan[list[Enqueued]]:
         for chunk in _chunks(jobs, positions):
             chunk_jobs = [jobs[position] for position in chunk]
             is_replicated = any(job.durability is Durability.REPLICATED for job in chunk_jobs)
-            stored = yield from store_jobs(queue, chunk_jobs, replicated=is_replicated)
+            stored = yield from store_jobs(queue, chunk_jobs, replicated=is_replicated, make_call=make_call)
             results.update(zip(chunk, stored.jobs, strict=True))
     return [results[position] for position in range(len(jobs))]
 

@@ -39,6 +39,8 @@ end
 local function exchange(K, A)
   wakes_later = true
   local settled = #A > 4 and part(settle, K, { unpack(A, 5) }) or { 1, {} }
+  -- The `then` job of a batch that has just ended is due now.
+  flush_batches()
   local promoted = part(promote, K, { '200' })
   wakes_later = false
   local claimed = part(claim, K, { A[1], A[2], A[3], A[4] })

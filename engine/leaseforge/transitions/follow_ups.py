@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from leaseforge import limits
+from leaseforge.batches.reports import batch_name, report_batch, report_batches
 from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreFull, StoreUnavailable, TooManyQueues
 from leaseforge.jobs import NewJob, ResultCode
 from leaseforge.search.fields import FieldsByType, search_tags
@@ -36,6 +37,7 @@ class _Waiting:
     parent: str
     queue: str
     job: PackedJob
+    batch: str | None
 
 
 def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
@@ -58,9 +60,9 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     """Moves up to about `limit` follow-ups from a queue's outbox to their queues. Safe to repeat.
 
     If one queue cannot store its jobs now, the others still get theirs. A follow-up that its queue refuses for good is
-    removed and noted in the log of its parent.
+    removed and noted in the log of its parent. At the end, the queue's due reports of batches are sent.
     """
-    total, waiting = yield from _read(queue, limit)
+    total, waiting, due_reports = yield from _read(queue, limit)
     done: list[tuple[str, str, str]] = []
     refused = 0
     by_queue: dict[str, list[_Waiting]] = {}
@@ -73,6 +75,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
             stored = yield from enqueue_packed_call(target, [_add_search_tags(entry.job, fields) for entry in entries])
             if stored.first:
                 yield from register_queue(target, anew=True)
+            for batch in {entry.batch for entry in entries if entry.batch}:
+                yield from report_batch(target, batch)
         except (BadInput, TooManyQueues) as error:
             refusals = [str(error)] * len(entries)
         except (JournalFull, StoreFull, StoreUnavailable, ScriptFault):
@@ -85,6 +89,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
             refused += bool(refusal)
     if done:
         yield from remove_forwarded_call(queue, done)
+    if due_reports or any(entry.batch for entry in waiting):
+        yield from report_batches(queue)
     return ForwardResult(len(done) - refused, refused, max(0, total - len(done)))
 
 
@@ -98,12 +104,12 @@ def _add_search_tags(job: PackedJob, fields: FieldsByType) -> PackedJob:
     return (*job[:5], msgspec.msgpack.encode(values))
 
 
-def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting]]]:
-    def read(raw: tuple[int, list[bytes]]) -> tuple[int, list[_Waiting]]:
-        return raw[0], [_waiting(entry) for entry in raw[1]]
+def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting], int]]:
+    def read(raw: tuple[int, list[bytes], int]) -> tuple[int, list[_Waiting], int]:
+        return raw[0], [_waiting(entry) for entry in raw[1]], raw[2]
 
-    call: Call[tuple[int, list[_Waiting]]] = Call(
-        ENGINE.load("read_outbox"), queue_keys(queue, "outbox"), (("limit", min(limit, limits.CHUNK)),), read
+    call: Call[tuple[int, list[_Waiting], int]] = Call(
+        ENGINE.load("read_outbox"), queue_keys(queue, "outbox", "reports"), (("limit", min(limit, limits.CHUNK)),), read
     )
     return (yield from call)
 
@@ -130,4 +136,6 @@ def _unpacked(blob: bytes) -> Iterator[bytes]:
 def _waiting(entry: bytes) -> _Waiting:
     parent, queue, job_id, job_type, payload, priority, delay_ms, extra = _unpacked(entry)
     job = (job_id.decode(), job_type.decode(), payload, priority.decode(), delay_ms.decode(), extra)
-    return _Waiting(parent.decode(), queue.decode(), job)
+    optional = msgspec.msgpack.decode(extra) if extra else {}
+    batch = batch_name(optional["batch_queue"], optional["batch"]) if "batch_queue" in optional else None
+    return _Waiting(parent.decode(), queue.decode(), job, batch)

@@ -12,7 +12,13 @@
 local function remove_forwarded(K, A)
   local left = 0
   for i = 1, #A, 3 do
-    if redis.call('HDEL', K.outbox, A[i]) == 1 then
+    local entry = redis.call('HGET', K.outbox, A[i])
+    if entry then
+      local batch = batch_of_outgoing(entry)
+      redis.call('HDEL', K.outbox, A[i])
+      if batch then
+        count_member(batch, 'open', A[i + 2] ~= '' and 'removed' or nil)
+      end
       left = left + 1
       if A[i + 2] == '' then
         count('forwarded')

@@ -182,8 +182,12 @@ local function settle(K, A)
   if #follow_ups > 0 then
     check_enqueue(K, follow_ups)
   end
-  if #outgoing > 0 then
-    redis.call('HSET', K.outbox, unpack(outgoing))
+  for i = 1, #outgoing, 2 do
+    -- A member of a batch counts as open in this queue while it is in the outbox.
+    local batch = batch_of_outgoing(outgoing[i + 1])
+    if redis.call('HSETNX', K.outbox, outgoing[i], outgoing[i + 1]) == 1 and batch then
+      count_member(batch, nil, 'open')
+    end
   end
 
   local leaving, completed, types = {}, {}, {}

@@ -29,7 +29,7 @@
 -- ARGV[9] keep            int maximum number of completed, and of cancelled jobs
 -- ARGV[10] dead_age_ms     int maximum age of dead jobs
 -- ARGV[11] dead_keep       int maximum number of dead jobs
--- returns recovered, dead, promoted, trimmed, ms until the next due job or -1, 1 to call again at once, outbox size; traced transitions, if any
+-- returns recovered, dead, promoted, trimmed, ms until the next due job or -1, 1 to call again at once, outbox size plus due reports of batches; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
 local function sweep(K, A)
@@ -50,6 +50,7 @@ local function sweep(K, A)
   local full = recovered[3] == 1 or promoted == tonumber(A[1]) or trimmed[2] == 1
   -- An outbox of the wrong type counts as 1, so that the worker tries to forward and reports the error.
   local left = ignore_damage(redis.pcall('HLEN', K.outbox))
+  local reports = int_or_zero(ignore_damage(redis.pcall('ZCOUNT', PREFIX .. 'reports', '-inf', NOW_TEXT)))
   return { recovered[1], recovered[2], promoted, trimmed[1], math.ceil(due), full and 1 or 0,
-    type(left) == 'number' and left or 1, moves }
+    (type(left) == 'number' and left or 1) + reports, moves }
 end

@@ -4,7 +4,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from leaseforge.jobs import JobState, ResultCode
+from leaseforge.batches.producer import create_batch
+from leaseforge.batches.reports import report_batches
+from leaseforge.jobs import JobState, Members, ResultCode
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.store.keys import LAYOUT_VERSION
@@ -92,6 +94,15 @@ async def tick(door: AnyStore, line: LiveQueue) -> None:
     assert (line.count("recovered"), line.count("promoted"), line.count("trimmed")) == (1, 1, 1)
 
 
+async def batch(door: AnyStore, line: LiveQueue) -> None:
+    members = [new_job("work", queue=queue) for queue in (line.name, "other")]
+
+    then = await door.run(create_batch(members, new_job("then", queue=line.name)))
+    await door.run(report_batches("other"))
+
+    assert line.job(then.id).members == Members(open=2)
+
+
 async def mark_known(door: AnyStore, line: LiveQueue) -> None:
     line.kill(line.add())
     [group] = line.run(list_error_groups(line.name)).items
@@ -157,6 +168,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     exchange: {"exchange"},
     renew: {"renew"},
     tick: {"sweep"},
+    batch: {"start_batch", "add_members", "set_batch_producer", "receive_reports", "mark_reported"},
     mark_known: {"mark_error_known"},
     pause_and_resume: {"pause", "resume"},
     purge: {"purge"},

@@ -1,4 +1,4 @@
-"""Moves follow-up jobs from the outbox of their parent's queue to their own queue."""
+"""Moves follow-up jobs from the outbox of their parent's queue to their own queue, and reports batch counts."""
 
 import random
 import time
@@ -74,7 +74,7 @@ class FollowUpForwarder:
         self._loop.request_round()
 
     def forward_later(self, queue: str) -> None:
-        """A sweep found follow-ups in this queue. Another worker may have left them when it died."""
+        """A sweep found due reports of batches in this queue, or follow-ups that a dead worker may have left."""
         self._found[queue] = None
 
     async def run(self) -> None:

@@ -2,7 +2,7 @@
 --
 -- KEYS[1] of these scripts is `guard`, a key that never exists. While Redis Cluster moves the slot to another server, a
 -- missing key makes the old server answer TRYAGAIN. Without it a script could see half of the queue's keys.
--- uses records, index
+-- uses records, index, notify, batch
 
 -- Counts are collected here, and `flush` writes them once at the end of the script: `totals` to the queue's totals and
 -- to the current 10 s bucket, `by_type` and `durations` (by kind, job type and class) to the bucket only.
@@ -131,15 +131,6 @@ local function read_meta()
   return meta
 end
 
--- The journal's stream `changes` names the jobs that a script changed, so that they are copied to Postgres. A script
--- calls `changed` for a job that it accepts, ends, deletes or runs again, and for one that failed, lost its lease or got
--- another due time. Other changes need no copy: a restored job starts in `ready`.
-local changes = {}
-
-local function changed(id)
-  changes[#changes + 1] = id
-end
-
 -- Returns whether the journal is on, what happens when the stream is full (refuse or accept), and its maximum length.
 local function journal_setting()
   local when_full, limit = string.match(read_meta().journal or '', '^(%a+):(%d+)$')
@@ -187,14 +178,6 @@ local function allowance(K, want)
     allowed = math.min(allowed, math.floor(bucket))
   end
   return math.max(0, allowed), false, bucket, rate
-end
-
--- Wakes one idle worker: idle workers block on this list. It never holds more than one token. A wrong type is ignored
--- here; the waiting workers report it.
-local function wake(K)
-  if ignore_damage(redis.pcall('LLEN', K.wake)) == 0 then
-    redis.call('RPUSH', K.wake, '1')
-  end
 end
 
 -- Set by `exchange` while it settles and promotes: its claim wakes a worker if jobs are left.
@@ -255,12 +238,17 @@ end
 
 -- Call it when a job ends, is deleted, is `moved` to another queue or leaves `running`, while its record still exists.
 local function release_holds(id, from, to)
-  local unique_key, waits = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits'))
+  local unique_key, waits, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits', 'batch',
+    'batch_queue'))
   if not ENDED[to] and to ~= 'moved' then
     return
   end
   if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
     redis.call('DEL', PREFIX .. 'unique:' .. unique_key)
+  end
+  -- A moved member stays open until it leaves the outbox.
+  if batch and home and not ENDED[from] and to ~= 'moved' then
+    count_member(home .. '/' .. batch, 'open', to == 'deleted' and 'removed' or to)
   end
   if waits and to ~= 'deleted' then
     redis.call('HDEL', record_key(id), 'waits')
@@ -269,7 +257,11 @@ end
 
 -- Call it when an ended or deleted job is to run again. The caller checks `unique_holder` first.
 local function retake_holds(id, from)
-  local unique_key, unique_ttl = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl'))
+  local unique_key, unique_ttl, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl',
+    'batch', 'batch_queue'))
+  if batch and home and ENDED[from] then
+    count_member(home .. '/' .. batch, from == 'deleted' and 'removed' or from, 'open')
+  end
   if unique_key then
     take_unique(id, unique_key, unique_ttl)
   end

@@ -1,0 +1,40 @@
+-- add_members: (nothing) -> ready | scheduled, as members of a batch
+--
+-- Stores jobs as enqueue does, and notes how many this producer has sent to this queue. Jobs that it sent before are
+-- duplicates, even if they have new ids or have been removed meanwhile.
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
+-- KEYS[3] counts    hash totals of all transitions
+-- KEYS[4] ready     zset claimable jobs
+-- KEYS[5] running   zset id -> lease expiry
+-- KEYS[6] scheduled zset id -> due time
+-- KEYS[7] wake      list one token at most, wakes one idle worker
+-- ARGV[1] batch    text name of the batch
+-- ARGV[2] producer text id of the producer
+-- ARGV[3] offset   int  number of jobs that it has sent to this queue before these
+-- ARGV[4...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
+-- returns the reply of enqueue
+-- uses queue, enqueue
+local function add_members(K, A)
+  local key, field = batch_key(A[1]), 'sent:' .. A[2]
+  local offset, size = tonumber(A[3]), (#A - 3) / 6
+  local repeated = math.max(0, math.min(size, int_or_zero(redis.call('HGET', key, field)) - offset))
+  local stored = enqueue(K, { unpack(A, 4 + 6 * repeated) })
+  if stored[1] == 'journal_full' then
+    return stored
+  end
+  if repeated < size then
+    redis.call('HSET', key, field, text(offset + size))
+    -- The key must be reported and expire even if all jobs were duplicates.
+    count_member(A[1], nil, 'open', 0)
+  end
+  local reply = { stored[1] }
+  for i = 1, repeated do
+    reply[2 * i], reply[2 * i + 1] = 'duplicate', A[6 * i - 2]
+  end
+  for i = 2, #stored do
+    reply[#reply + 1] = stored[i]
+  end
+  return reply
+end

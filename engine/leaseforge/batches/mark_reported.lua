@@ -1,0 +1,26 @@
+-- mark_reported: sets the time of the next report of batches
+--
+-- While a batch waits, its report is repeated every 30 s, because a failover may lose one. When it is over, this queue's
+-- counts expire. Counts that have changed since they were read stay due, behind the other reports.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- KEYS[2] reports zset batch name -> time of its next report
+-- ARGV[1...] batch text | rev int | answer waiting, over or failed
+-- returns ok
+-- flags allow-oom
+-- uses batch
+local function mark_reported(K, A)
+  for i = 1, #A, 3 do
+    local name, key, answer = A[i], batch_key(A[i]), A[i + 2]
+    local rev = int_or_zero(ignore_damage(redis.pcall('HGET', key, 'rev')))
+    if answer == 'failed' or rev ~= tonumber(A[i + 1]) then
+      redis.call('ZADD', K.reports, 'XX', NOW_TEXT, name)
+    elseif answer == 'waiting' then
+      redis.call('ZADD', K.reports, 'XX', text(NOW + 30000), name)
+    else
+      redis.call('ZREM', K.reports, name)
+      redis.call('PEXPIRE', key, text(KEEP_BATCH_MS))
+    end
+  end
+  return 'ok'
+end

@@ -1,0 +1,30 @@
+-- receive_reports: adds the counts of another queue to batches whose home is this queue
+--
+-- A report holds all counts of that queue and a rising number. A repeated or late report changes nothing.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1] source text the queue that reports
+-- ARGV[2...] batch text | rev int | open int | completed int | dead int | cancelled int | removed int
+-- returns per batch: waiting, or over if it needs no further report
+-- flags allow-oom
+-- uses queue
+local function receive_reports(K, A)
+  local field, replies = 'report:' .. A[1], {}
+  for i = 2, #A, 7 do
+    local name, last = A[i], {}
+    local stored = ignore_damage(redis.pcall('HMGET', batch_key(name), 'is_started', field))
+    for number in string.gmatch(stored[2] or '', '%d+') do
+      last[#last + 1] = number
+    end
+    if stored[1] and tonumber(A[i + 1]) > int_or_zero(last[1]) then
+      redis.call('HSET', batch_key(name), field, table.concat(A, ' ', i + 1, i + 6))
+      for at, outcome in ipairs({ 'open', 'completed', 'dead', 'cancelled', 'removed' }) do
+        count_member(name, nil, outcome, tonumber(A[i + 1 + at]) - int_or_zero(last[1 + at]))
+      end
+    end
+    -- A report that ends the batch is still answered with waiting, so it is repeated in case a failover loses it.
+    -- Open members of an unknown batch are reported again too, because the journal may restore it.
+    replies[#replies + 1] = (waiting_state(name) or (not stored[1] and A[i + 2] ~= '0')) and 'waiting' or 'over'
+  end
+  return replies
+end

@@ -1,0 +1,29 @@
+-- set_batch_producer: notes that a producer begins or finishes adding members to a batch
+--
+-- In between it counts as an open member, so that the batch cannot end. A producer that is done cannot begin again.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1] batch    text name of the batch
+-- ARGV[2] producer text id of the producer
+-- ARGV[3] step     text begin, resume (only if it has begun before) or finish
+-- returns ok, already_done, not_found (the producer has not begun), conflict (the batch is over)
+-- flags allow-oom
+-- uses queue
+local function set_batch_producer(K, A)
+  local name, field, step = A[1], 'producer:' .. A[2], A[3]
+  local status = redis.call('HGET', batch_key(name), field)
+  if status == 'done' then
+    return 'already_done'
+  elseif not status and step ~= 'begin' then
+    return 'not_found'
+  elseif step == 'finish' then
+    redis.call('HSET', batch_key(name), field, 'done')
+    count_member(name, 'open', nil)
+  elseif waiting_state(name) ~= 'scheduled' then
+    return 'conflict'
+  elseif not status then
+    redis.call('HSET', batch_key(name), field, 'adding')
+    count_member(name, nil, 'open')
+  end
+  return 'ok'
+end

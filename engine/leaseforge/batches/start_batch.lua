@@ -1,0 +1,30 @@
+-- start_batch: (nothing) -> scheduled, waiting for a batch
+--
+-- Stores the `then` job of a batch as enqueue does. Its delay is the deadline. The producer counts as an open member
+-- until it calls `set_batch_producer`. The id of an earlier batch is a duplicate as long as its counts are kept.
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
+-- KEYS[3] counts    hash totals of all transitions
+-- KEYS[4] ready     zset claimable jobs
+-- KEYS[5] running   zset id -> lease expiry
+-- KEYS[6] scheduled zset id -> due time
+-- KEYS[7] wake      list one token at most, wakes one idle worker
+-- ARGV[1] batch    text name of the batch
+-- ARGV[2] producer text id of the producer
+-- ARGV[3...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
+-- returns the reply of enqueue
+-- uses queue, enqueue
+local function start_batch(K, A)
+  local name, id = A[1], A[3]
+  if redis.call('EXISTS', batch_key(name)) == 1 then
+    return { 0, 'duplicate', id, NOW }
+  end
+  local reply = enqueue(K, { unpack(A, 3) })
+  if reply[2] == 'created' then
+    redis.call('HSET', record_key(id), 'waits', 'batch', 'holds', '1', 'members', '0')
+    redis.call('HSET', batch_key(name), 'is_started', '1', 'producer:' .. A[2], 'adding')
+    count_member(name, nil, 'open')
+  end
+  return reply
+end

@@ -17,7 +17,7 @@ CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_read", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
-MAY_REFUSE_ON_A_FULL_SERVER = {"enqueue", "restore_jobs"}
+MAY_REFUSE_ON_A_FULL_SERVER = {"enqueue", "start_batch", "add_members", "restore_jobs"}
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}
 _HEADER_KEY = re.compile(r"^-- KEYS\[\d+\] +(\w+) +(\w+) ", re.MULTILINE)
 _FUNCTION = re.compile(r"^local function (\w+)\(([^)]*)\)\n(.*?)^end$", re.MULTILINE | re.DOTALL)
@@ -59,7 +59,7 @@ def keys_touched(library: ScriptLibrary, name: str) -> set[str]:
     if "flush(K)" in library.load(name).text.splitlines():
         reachable["loader"] = "flush(K)"
     shared: dict[str, str] = {}
-    for part in header(library, name).uses:
+    for part in library.files_of(name):
         shared |= functions(library.source(part))
     while True:
         called = {
@@ -146,7 +146,7 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
     for library, name in SCRIPTS:
         with subtests.test(name):
             code = code_of(library, name)
-            names_jobs = re.search(r"\b(changed|quarantine)\(", code) is not None
+            names_jobs = re.search(r"\b(changed|count_member|quarantine)\(", code) is not None
 
             assert names_jobs == ("flush_changes()" in library.load(name).text.splitlines())
             if library is ENGINE and name not in WITHOUT_ENTRY:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from leaseforge.batches.producer import create_batch
 from leaseforge.bulk.actions import create_operation
 from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
@@ -15,7 +16,7 @@ from leaseforge.statistics.history import roll_up_all
 from leaseforge.store.call import Plan
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, configure_queue, pause_queue, retry_job
+from leaseforge.transitions.operator import cancel_job, configure_queue, delete_job, pause_queue, retry_job
 from leaseforge.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.validation import new_job
 from leaseforge.workers.payload_schemas import publish_payload_schemas
@@ -74,6 +75,8 @@ def lived(line: LiveQueue) -> LiveQueue:
             replace(related, parent=Parent(full.id, line.name, "full"), root=full.id, batch=full.id, search=("t",))
         )
     )
+    for home in (line.name, "elsewhere"):
+        line.run(create_batch([new_job("work", queue=line.name, delay_ms=60_000)], new_job("then", queue=home)))
     for switch in (turn_journal_on, disable_journal, turn_journal_on):
         line.run(switch())
     line.run(trim_changes(line.name, line.run(read_changes(line.name, "")).cursor))
@@ -101,6 +104,7 @@ def lived(line: LiveQueue) -> LiveQueue:
     elsewhere = new_job("next", queue="elsewhere")
     line.settle(line.claim_one(), Outcome.COMPLETE, result=b"out", follow_ups=(elsewhere,), keep_result_ms=60_000)
     line.run(cancel_job(line.add(), action_id="op"))
+    line.run(delete_job(line.add(delay_ms=60_000)))
     running = line.add(unique_key="other")
     token = line.claim_one().token
     line.run(progress_call(line.name, running, token, percent=5))

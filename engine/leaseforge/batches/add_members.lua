@@ -17,10 +17,10 @@
 -- returns the reply of enqueue
 -- uses queue, enqueue
 local function add_members(K, A)
-  local key, field = batch_key(A[1]), 'sent:' .. A[2]
-  local offset, size = tonumber(A[3]), (#A - 3) / 6
+  local key, field, jobs = batch_key(A[1]), 'sent:' .. A[2], { unpack(A, 4) }
+  local offset, size = tonumber(A[3]), #jobs / 6
   local repeated = math.max(0, math.min(size, int_or_zero(redis.call('HGET', key, field)) - offset))
-  local stored = enqueue(K, { unpack(A, 4 + 6 * repeated) })
+  local stored = enqueue(K, { unpack(jobs, 1 + 6 * repeated) })
   if stored[1] == 'journal_full' then
     return stored
   end
@@ -31,7 +31,7 @@ local function add_members(K, A)
   end
   local reply = { stored[1] }
   for i = 1, repeated do
-    reply[2 * i], reply[2 * i + 1] = 'duplicate', A[6 * i - 2]
+    reply[2 * i], reply[2 * i + 1] = 'duplicate', jobs[6 * i - 5]
   end
   for i = 2, #stored do
     reply[#reply + 1] = stored[i]

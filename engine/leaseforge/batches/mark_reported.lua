@@ -8,7 +8,7 @@
 -- ARGV[1...] batch text | rev int | answer waiting, over or failed
 -- returns ok
 -- flags allow-oom
--- uses batch
+-- uses queue
 local function mark_reported(K, A)
   for i = 1, #A, 3 do
     local name, key, answer = A[i], batch_key(A[i]), A[i + 2]

@@ -6,7 +6,7 @@
 -- ARGV[2] limit int  maximum number of batches
 -- returns per batch: name, rev, open, completed, dead, cancelled, removed; rev is 0 if the counts are missing
 -- flags no-writes
--- uses batch
+-- uses queue
 local function read_reports(K, A)
   local names = A[1] ~= '' and { A[1] } or redis.call('ZRANGE', K.reports, '-inf', NOW_TEXT, 'BYSCORE', 'LIMIT', 0, A[2])
   local reports = {}

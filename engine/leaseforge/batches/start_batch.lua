@@ -16,11 +16,12 @@
 -- returns the reply of enqueue
 -- uses queue, enqueue
 local function start_batch(K, A)
-  local name, id = A[1], A[3]
+  local name, job = A[1], { unpack(A, 3) }
+  local id = job[1]
   if redis.call('EXISTS', batch_key(name)) == 1 then
     return { 0, 'duplicate', id, NOW }
   end
-  local reply = enqueue(K, { unpack(A, 3) })
+  local reply = enqueue(K, job)
   if reply[2] == 'created' then
     redis.call('HSET', record_key(id), 'waits', 'batch', 'holds', '1', 'members', '0')
     redis.call('HSET', batch_key(name), 'is_started', '1', 'producer:' .. A[2], 'adding')

@@ -71,6 +71,8 @@ class JobFacts:
     created_at: datetime
     ready_at: datetime
     options: Options
+    scheduled_at: datetime | None
+    """The due time of its schedule, or the start time that its producer chose."""
 
 
 class Context(Generic[State]):
@@ -123,6 +125,7 @@ class Context(Generic[State]):
             created_at=_to_datetime(claimed.created_at_ms),
             ready_at=_to_datetime(claimed.ready_at_ms),
             options=claimed.options,
+            scheduled_at=_to_datetime(claimed.scheduled_at_ms) if claimed.scheduled_at_ms else None,
         )
 
     @property

@@ -17,6 +17,7 @@ from leaseforge.job_options import named_job
 from leaseforge.jobs import JobOptions, NewJob, Options, Out, Seconds, to_ms
 from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
+from leaseforge.schedules.timing import Schedule
 from leaseforge.search.fields import check_search_fields, search_tags
 from leaseforge.signatures import payload_parameter, resolve_annotation
 from leaseforge.validation import check_job
@@ -60,6 +61,7 @@ class Task(Generic[In, Out]):
         middleware: Sequence[Middleware] = (),
         isolation: Isolation | None = None,
         search: Sequence[str] = (),
+        schedule: Schedule | None = None,
     ) -> None:
         self.function: Final = function
         self.name: Final = name
@@ -82,11 +84,22 @@ class Task(Generic[In, Out]):
             raise TaskError(f"task '{name}' has search fields but takes no payload")
         if callable(key) and not self.takes_payload:
             raise TaskError(f"task '{name}' has a key function but takes no payload: use a string as its key")
+        self.schedule: Final = schedule
+        if schedule is not None:
+            self._check_schedule(schedule)
         self.__doc__ = function.__doc__
         self.__module__ = function.__module__
         self._decode: Callable[[bytes], Any] = _discard_payload
         self._payload_schema = b""
         self._is_prepared = False
+
+    def _check_schedule(self, schedule: object) -> None:
+        if not isinstance(schedule, Schedule):
+            raise TaskError(f"task '{self.name}': schedule must be a Schedule, such as Schedule('0 3 * * *')")
+        if self.takes_payload:
+            raise TaskError(f"task '{self.name}' has a schedule but takes a payload: use client.schedule() to give one")
+        if schedule.overlap == "queue" and self.key is not None:
+            raise TaskError(f"task '{self.name}': leave out key, because overlap='queue' sets it")
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Calls the function directly, without middleware."""
@@ -257,6 +270,7 @@ def task(
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     keep_result: Seconds | None = None,
     search: Sequence[str] = (),
+    schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
@@ -278,6 +292,7 @@ def task(
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     keep_result: Seconds | None = None,
     search: Sequence[str] = (),
+    schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
     isolate: bool = False,
     memory_mb: int | None = None,
@@ -296,6 +311,8 @@ def task(
 
     `key` is a function of the payload, such as `lambda order: order.customer`, or a string. Jobs with different keys
     take turns, and at most `key_limit` jobs of one key run at once. Both apply to jobs enqueued with the task object.
+
+    With `schedule`, the workers of `queue` enqueue the task at these times. It must take no payload.
 
     `search` names up to 8 fields of the payload. With `search=["order"]`, the query `order:4711` finds the job.
     Everyone who may list jobs sees these values.
@@ -338,6 +355,7 @@ def task(
             key=key,
             key_limit=key_limit,
             search=search,
+            schedule=schedule,
             retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),
             isolation=_parse_isolation(task_name, isolate=isolate, memory_mb=memory_mb, cpu_s=cpu_s),

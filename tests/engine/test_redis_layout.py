@@ -11,6 +11,8 @@ from leaseforge.bulk.actions import create_operation
 from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.schedules.actions import run_schedule, save_schedule
+from leaseforge.schedules.timing import Schedule
 from leaseforge.search.fields import publish_search_fields
 from leaseforge.statistics.history import roll_up_all
 from leaseforge.store.call import Plan
@@ -114,6 +116,8 @@ def lived(line: LiveQueue) -> LiveQueue:
     line.sweep()
     begin_bulk_operation(line)
     line.run(pause_queue(line.name))
+    line.run(save_schedule("nightly", new_job("work", queue=line.name), Schedule("0 3 * * *")))
+    line.run(run_schedule("nightly"))
     line.run(register_worker(REPORT))
     line.run(publish_search_fields({"work": ["order"]}))
     line.run(publish_payload_schemas({"work": b'{"type":"integer"}'}))

@@ -33,6 +33,7 @@ from leaseforge.journal.changes import (
 from leaseforge.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
+from leaseforge.schedules import calls as schedules
 from leaseforge.search import sets
 from leaseforge.search.composition import composition_call
 from leaseforge.search.counts import common_call, counters_call
@@ -165,6 +166,13 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_outbox": _first(forward_follow_ups(queue)),
         "read_log": _first(get_job_log(queue, job_id)),
         "read_error_group_sizes": _first(list_error_groups(queue)),
+        "read_schedule_names": schedules.names_call(queue, 10),
+        "read_schedule": schedules.read_call(queue, "nightly"),
+        "write_schedule": schedules.write_call(queue, "nightly", "", None, {"paused_until": ""}),
+        "delete_schedule": schedules.delete_call(queue, "nightly", "1"),
+        "fire_schedule": schedules.fire_call(
+            "nightly", "1", "skip", new_job("work", queue=queue), schedules.NewRun(job_id, 1, 2)
+        ),
         "mark_error_known": _first(mark_error_known(queue, "poison:work")),
         "read_error_groups": error_groups_call(queue, ["0123456789abcdef", "poison:work"]),
         "read_leases": leases_call(queue, [job_id]),

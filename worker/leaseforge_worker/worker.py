@@ -30,6 +30,7 @@ from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.loops.queue_discovery import QueueDiscovery
 from leaseforge_worker.loops.registration import WorkerRegistration, new_run_id
+from leaseforge_worker.loops.scheduler import Scheduler
 from leaseforge_worker.loops.supervisor import end_tasks, supervise
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
@@ -283,6 +284,7 @@ class BaseWorker(BackgroundRunner):
             redis_status=self.redis_status,
             meters=self.meters,
             beat=partial(self._swept, slots),
+            scheduler=Scheduler(store, self._tasks),
             traces=self._traces,
         )
 

@@ -70,7 +70,7 @@ def _producer_keys() -> list[str]:
     """Returns key patterns for enqueueing: queues, but no data of workers or bulk operations."""
     scripts = "".join(ENGINE.source(name) for name in ENGINE.files_of("enqueue"))
     families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
-    names = [*families, *sorted(QUEUE_KEYS)]
+    names = [*families, "runs:*", *sorted(QUEUE_KEYS)]
     return [f"~{queue_key('*', name)}" for name in names] + [
         f"~{system_key(name)}" for name in ("journal", "queues", "schema", "search-fields")
     ]

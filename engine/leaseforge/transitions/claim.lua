@@ -36,7 +36,7 @@ local STATE, TOKEN, ATTEMPTS, SIZE, TYPE, READY_AT, SEQ, REV = 1, 2, 3, 4, 5, 7,
 local COLUMNS = { state = STATE, token = TOKEN, attempts = ATTEMPTS, size = SIZE, type = TYPE, created_at = 6,
   ready_at = READY_AT, seq = SEQ, rev = REV }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
-  options = true, tags = true, traceparent = true, tracestate = true, root = true,
+  options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true }
 
 -- Returns a job's fixed fields and its optional fields, or nil and the reason why the record cannot be read. HGETALL of

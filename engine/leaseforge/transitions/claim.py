@@ -40,6 +40,7 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     tags: tuple[str, ...]
     traceparent: str | None
     tracestate: str | None = None
+    scheduled_at_ms: int | None = None
     root: str | None = None
     batch: str | None = None
     batch_queue: str | None = None
@@ -119,5 +120,6 @@ def _read(queue: str, row: Sequence[Any]) -> Claim:
         batch=optional.get(b"batch", b"").decode(errors="replace") or None,
         batch_queue=optional.get(b"batch_queue", b"").decode(errors="replace") or None,
         members=read_members(optional.get(b"members")),
+        scheduled_at_ms=int_or_zero(optional.get(b"scheduled_at")) or None,
         root=optional.get(b"root", b"").decode(errors="replace") or None,
     )

@@ -29,9 +29,20 @@
 -- ARGV[9] keep            int maximum number of completed, and of cancelled jobs
 -- ARGV[10] dead_age_ms     int maximum age of dead jobs
 -- ARGV[11] dead_keep       int maximum number of dead jobs
--- returns recovered, dead, promoted, trimmed, ms until the next due job or -1, 1 to call again at once, outbox size plus due reports of batches; traced transitions, if any
+-- returns recovered, dead, promoted, trimmed, ms until the next due job or schedule or -1, 1 to call again at once, outbox size plus due reports of batches, due schedules; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
+
+-- Returns the names of the schedules that are due, and the ms until the next other one or -1.
+local function read_due_schedules()
+  local key = PREFIX .. 'schedules'
+  if int_or_zero(ignore_damage(redis.pcall('ZCARD', key))) == 0 then
+    return {}, -1
+  end
+  local first = redis.call('ZRANGE', key, '(' .. NOW_TEXT, '(inf', 'BYSCORE', 'LIMIT', 0, 1, 'WITHSCORES')[2]
+  return redis.call('ZRANGE', key, '-inf', NOW_TEXT, 'BYSCORE', 'LIMIT', 0, 1000), first and tonumber(first) - NOW or -1
+end
+
 local function sweep(K, A)
   local recovered = recover(K, { A[1], A[2], A[3], A[4], A[5] })
   local promoted = promote(K, { A[1] })
@@ -39,7 +50,7 @@ local function sweep(K, A)
   roll_up(K, {})
   wake_if_claimable(K)
 
-  local due = -1
+  local schedules, due = read_due_schedules()
   for _, key in ipairs({ K.scheduled, K.retrying }) do
     local first = redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2]
     if first then
@@ -52,5 +63,5 @@ local function sweep(K, A)
   local left = ignore_damage(redis.pcall('HLEN', K.outbox))
   local reports = int_or_zero(ignore_damage(redis.pcall('ZCOUNT', PREFIX .. 'reports', '-inf', NOW_TEXT)))
   return { recovered[1], recovered[2], promoted, trimmed[1], math.ceil(due), full and 1 or 0,
-    (type(left) == 'number' and left or 1) + reports, moves }
+    (type(left) == 'number' and left or 1) + reports, schedules, moves }
 end

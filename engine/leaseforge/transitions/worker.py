@@ -110,7 +110,7 @@ class ExchangeResult:
 class SweepResult:
     """The result of a sweep.
 
-    `next_due_ms` is the time until the next scheduled or retrying job is due, None without one. `full` is true if the
+    `next_due_ms` is the time until the next delayed job or schedule is due, None without one. `full` is true if the
     sweep reached a limit and should run again at once. `follow_ups` is the number that wait for other queues.
     """
 
@@ -122,6 +122,7 @@ class SweepResult:
     full: bool
     follow_ups: int = 0
     moves: tuple[TracedTransition, ...] = ()
+    due_schedules: tuple[str, ...] = ()
 
 
 def exchange_call(
@@ -237,8 +238,17 @@ def sweep_call(
 def _read_sweep(raw: Sequence[Any]) -> SweepResult:
     recovered, dead, promoted, trimmed, due_ms, full, follow_ups = raw[:7]
     next_due_ms = None if due_ms < 0 else due_ms
+    due_schedules = tuple(name.decode(errors="replace") for name in raw[7])
     return SweepResult(
-        recovered, dead, promoted, trimmed, next_due_ms, bool(full), follow_ups, read_traced_transitions(raw, 7)
+        recovered,
+        dead,
+        promoted,
+        trimmed,
+        next_due_ms,
+        bool(full),
+        follow_ups,
+        read_traced_transitions(raw, 8),
+        due_schedules,
     )
 
 

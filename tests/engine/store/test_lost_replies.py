@@ -9,6 +9,8 @@ from leaseforge.batches.reports import report_batches
 from leaseforge.jobs import JobState, Members, ResultCode
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.queues import get_queue, list_queue_names
+from leaseforge.schedules import actions as schedules
+from leaseforge.schedules.timing import Schedule
 from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
@@ -103,6 +105,19 @@ async def batch(door: AnyStore, line: LiveQueue) -> None:
     assert line.job(then.id).members == Members(open=2)
 
 
+async def schedule(door: AnyStore, line: LiveQueue) -> None:
+    when = Schedule("0 3 1 1 *", overlap="allow")
+    await door.run(schedules.save_schedule("yearly", new_job("work", queue=line.name), when))
+
+    run = await door.run(schedules.run_schedule("yearly"))
+    skipped = await door.run(schedules.skip_next_run("yearly"))
+    await door.run(schedules.delete_schedule("yearly"))
+
+    assert line.ready() == [run.job_id]
+    assert skipped.next_run_at == when.next_runs()[1]
+    assert line.run(schedules.list_schedules()).total == 0
+
+
 async def mark_known(door: AnyStore, line: LiveQueue) -> None:
     line.kill(line.add())
     [group] = line.run(list_error_groups(line.name)).items
@@ -169,6 +184,7 @@ SCENARIOS: dict[Scenario, set[str]] = {
     renew: {"renew"},
     tick: {"sweep"},
     batch: {"start_batch", "add_members", "set_batch_producer", "receive_reports", "mark_reported"},
+    schedule: {"write_schedule", "fire_schedule", "delete_schedule"},
     mark_known: {"mark_error_known"},
     pause_and_resume: {"pause", "resume"},
     purge: {"purge"},

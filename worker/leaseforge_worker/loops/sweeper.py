@@ -1,9 +1,10 @@
-"""Sweeps the queues: recovers jobs with expired leases, makes due jobs ready and deletes old ones."""
+"""Sweeps the queues: recovers jobs with expired leases, makes due jobs ready, fires schedules and deletes old jobs."""
 
 import asyncio
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
@@ -13,6 +14,7 @@ from leaseforge.observability import log_events
 from leaseforge.retry_delays import RetryDelays
 from leaseforge.transitions.worker import SweepResult, sweep_call
 from leaseforge_worker.claiming.loop import Runs
+from leaseforge_worker.loops.scheduler import Scheduler
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
 from leaseforge_worker.running.job import Clock
@@ -74,6 +76,7 @@ class QueueSweeper:
         clock: Clock = time.monotonic,
         draw: Callable[[], float] = random.random,
         traces: "JobTraces | None" = None,
+        scheduler: Scheduler | None = None,
     ) -> None:
         self._store = store
         self._queues = queues
@@ -88,6 +91,7 @@ class QueueSweeper:
         self._clock = clock
         self._draw = draw
         self._traces = traces
+        self._scheduler = scheduler
         self._due: dict[str, Due] = {}
         self._pauses = RetryDelays(first_s=0.1, longest_s=LONGEST_S)
 
@@ -106,6 +110,8 @@ class QueueSweeper:
 
     async def run_once(self) -> float:
         """Sweeps all queues that are due. Returns the seconds until the next call."""
+        if self._scheduler:
+            await self._scheduler.declare()
         queues = self._queues()
         self._due = {queue: self._due.get(queue, _NOW) for queue in queues}
         for queue in queues:
@@ -145,6 +151,8 @@ class QueueSweeper:
                 break
         if swept.follow_ups:
             self._forward(queue)
+        if self._scheduler and await self._scheduler.fire(queue, swept.due_schedules):
+            return replace(swept, next_due_ms=0)  # the next sweep reads the new due times
         return swept
 
     def _next(self, queue: str, swept: SweepResult, work: int) -> Due:

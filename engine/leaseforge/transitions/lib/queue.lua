@@ -238,8 +238,8 @@ end
 
 -- Call it when a job ends, is deleted, is `moved` to another queue or leaves `running`, while its record still exists.
 local function release_holds(id, from, to)
-  local unique_key, waits, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits', 'batch',
-    'batch_queue'))
+  local unique_key, waits, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits',
+    'schedule', 'batch', 'batch_queue'))
   if not ENDED[to] and to ~= 'moved' then
     return
   end
@@ -249,6 +249,14 @@ local function release_holds(id, from, to)
   -- A moved member stays open until it leaves the outbox.
   if batch and home and not ENDED[from] and to ~= 'moved' then
     count_member(home .. '/' .. batch, 'open', to == 'deleted' and 'removed' or to)
+  end
+  -- A schedule keeps the results of its last runs, because their jobs are trimmed sooner.
+  if schedule and ENDED[to] and not ENDED[from] then
+    local schedule_key = PREFIX .. 'schedule:' .. schedule
+    if redis.pcall('HEXISTS', schedule_key, 'run:' .. id) == 1 then
+      local started_at = redis.call('HGET', record_key(id), 'started_at')
+      redis.call('HSET', schedule_key, 'result:' .. id, cmsgpack.pack({ to, started_at, NOW_TEXT }))
+    end
   end
   if waits and to ~= 'deleted' then
     redis.call('HDEL', record_key(id), 'waits')

@@ -13,6 +13,7 @@ from leaseforge.queries.queues import QueueInfo, get_queues, list_queues
 from leaseforge.registry import Registry
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.tasks import AnyTask, TaskError
+from leaseforge.transitions.follow_ups import forward_follow_ups
 from leaseforge.transitions.operator import promote_call
 from leaseforge.transitions.worker import sweep_call
 from leaseforge_worker.settings import program_settings
@@ -61,7 +62,7 @@ class Worker(BaseWorker):
         super().__init__(settings, registry)
 
     def run_until_idle(self, *, timeout: Seconds = 30, skip_delays: bool = False) -> None:
-        """Blocks until no job of the worker's queues is ready or running, follow-up jobs included.
+        """Blocks until no job of the worker's queues is ready or running, follow-ups and batches included.
 
         With `skip_delays`, scheduled jobs and retries also run at once. Jobs of paused queues keep waiting. A worker
         that was not started runs only during this call. Raises TimeoutError, and the errors of `run`.
@@ -79,6 +80,8 @@ class Worker(BaseWorker):
         """Makes due jobs ready, and returns the queues that still have work."""
         before = self._read_queues(store)
         policy = self._settings.policy
+        for queue in before:  # before the sweeps, because a report can end a batch in another queue
+            store.run(forward_follow_ups(queue))
         busy = set()
         for queue in before:
             if skip_delays:
@@ -106,7 +109,13 @@ def _check_arguments(tasks: object, app: object) -> None:
 
 
 def _promote_delayed(store: SyncStore, queue: str) -> None:
-    """Makes one page of scheduled jobs and one of retrying jobs ready."""
+    """Makes one page of scheduled jobs and one of retrying jobs ready, except those that wait for other jobs."""
     for state in _DELAYED:
-        for job in store.run(list_jobs(queue, state)).items:
-            store.run(promote_call(queue, job.id, action_id=uuid.uuid4().hex))
+        skipped = 0
+        while jobs := store.run(list_jobs(queue, state, offset=skipped)).items:
+            delayed = [job for job in jobs if job.waits_for is None]
+            for job in delayed:
+                store.run(promote_call(queue, job.id, action_id=uuid.uuid4().hex))
+            if delayed:
+                break
+            skipped += len(jobs)

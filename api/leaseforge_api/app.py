@@ -21,6 +21,7 @@ from leaseforge_api.auth.routes import auth_router
 from leaseforge_api.background.bulk_runner import run_bulk_operations
 from leaseforge_api.background.statistics_rollup import run_statistics_rollup
 from leaseforge_api.background.wakeup import WakeupEvent
+from leaseforge_api.batches.routes import batches_router
 from leaseforge_api.bulk.routes import bulk_router
 from leaseforge_api.dead.routes import dead_router
 from leaseforge_api.errors import answer_problem
@@ -159,6 +160,7 @@ def create_app(
                     job_family_router,
                     job_lists_router,
                     jobs_router,
+                    batches_router,
                     metrics_router,
                     oidc_router,
                     openapi_router,

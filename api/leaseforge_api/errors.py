@@ -88,6 +88,7 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
     ),
     errors.InvalidTransition: ErrorKind(409, "invalid-transition", "The job's state does not allow this"),
     errors.UniqueKeyTaken: ErrorKind(409, "unique-key-taken", "Another job has the same unique key"),
+    errors.BatchOver: ErrorKind(409, "batch-over", "The batch has ended"),
     errors.BulkNotFound: ErrorKind(
         404, "bulk-not-found", "No such bulk operation", "Operations are kept for 7 days after their last change."
     ),

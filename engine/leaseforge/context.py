@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Durability, JobOptions, JobRef, NewJob, Options, Parent
+from leaseforge.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.observability import tracing
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.tasks import AnyTask, Payload, Result, Task, build_job
@@ -54,7 +54,8 @@ class JobFacts:
     """The job of an attempt, as it was when the worker claimed it.
 
     `attempt` counts from 1. `failures` and `recoveries` count earlier attempts since the last replay. `options` are
-    the job's own and take precedence over the task's. Times are in UTC.
+    the job's own and take precedence over the task's. `batch` is the id of the batch that the job is a member of.
+    Times are in UTC.
     """
 
     id: str
@@ -73,6 +74,7 @@ class JobFacts:
     options: Options
     scheduled_at: datetime | None
     """The due time of its schedule, or the start time that its producer chose."""
+    batch: str | None
 
 
 class Context(Generic[State]):
@@ -126,6 +128,7 @@ class Context(Generic[State]):
             ready_at=_to_datetime(claimed.ready_at_ms),
             options=claimed.options,
             scheduled_at=_to_datetime(claimed.scheduled_at_ms) if claimed.scheduled_at_ms else None,
+            batch=claimed.batch,
         )
 
     @property
@@ -145,6 +148,14 @@ class Context(Generic[State]):
         Store it with your writes, and refuse a write with a lower number: it comes from a worker that lost the job.
         """
         return self._claimed.fence
+
+    @property
+    def members(self) -> Members | None:
+        """The members of the batch that this job waited for, counted by outcome. None if it is not a `then` job.
+
+        `open` is above 0 if the job runs early: at the batch's deadline, or because an operator started it.
+        """
+        return self._claimed.members
 
     @property
     def cancelled(self) -> bool:
@@ -181,7 +192,29 @@ class Context(Generic[State]):
 
         Raises BadInput, PayloadTooLarge, TooManyFollowUps or AttemptEnded.
         """
-        job = build_job(task, payload, options, default_queue=self._claimed.queue)
+        return self._follow_up(build_job(task, payload, options, default_queue=self._claimed.queue))
+
+    @overload
+    def add_to_batch(
+        self, task: Task[Payload, Result], payload: Payload, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, task: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, job: NewJob[Result], /) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
+    def add_to_batch(
+        self, task: AnyTask | NewJob | str, payload: object = None, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Any]:
+        """Works like `enqueue`, and the new job joins this job's batch. Raises BadInput if this job is in none."""
+        claimed = self._claimed
+        if claimed.batch is None:
+            raise BadInput([FieldProblem("batch", "this job is not a member of a batch: use ctx.enqueue")])
+        job = build_job(task, payload, options, default_queue=claimed.queue)
+        return self._follow_up(replace(job, batch=claimed.batch, batch_queue=claimed.batch_queue))
+
+    def _follow_up(self, job: NewJob) -> JobRef[Any]:
         if job.durability is not Durability.LOCAL:
             raise BadInput([FieldProblem("durability", "is not available for follow-up jobs: use Client.enqueue")])
         traceparent, tracestate = job.traceparent, job.tracestate

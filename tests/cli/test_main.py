@@ -27,7 +27,7 @@ def test_help_lists_every_command_without_importing_any(capsys: pytest.CaptureFi
 
 WEB = ("litestar", "uvicorn", "jinja2")
 ENGINE = ("redis", "structlog")
-API_COMMANDS = ("login", "enqueue", "jobs", "queues", "dlq", "loadgen")
+API_COMMANDS = ("login", "enqueue", "batch", "jobs", "queues", "dlq", "loadgen")
 
 
 @pytest.mark.parametrize(

@@ -78,6 +78,7 @@ def correct_calls(client: Client) -> None:
     assert_type(client.result(client.enqueue(resize, Image(1))), list[int])
     assert_type(client.wait(ref), Job)
     assert_type(client.enqueue_many(charge.job(Order(number)) for number in range(9)), list[JobRef[str]])
+    assert_type(client.batch([nightly.job(), resize.job(Image(1))], then=charge.job(Order(1))), JobRef[str])
     client.enqueue(send.job({"to": "ada"}, delay=timedelta(hours=1)))
     client.enqueue(nightly)
     client.enqueue(nightly.job())
@@ -102,6 +103,8 @@ async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]
     client.enqueue(nightly, Order(1))  # mistake: the task takes no payload
     async_client.enqueue(charge, Order(1))  # mistake: no await
     ctx.enqueue(charge, Image(1))  # mistake: wrong payload type
+    ctx.add_to_batch(charge, Image(1))  # mistake: wrong payload type
+    client.batch([], then=nightly)  # mistake: a task instead of a job
     print(ctx.state.onwer)  # mistake: misspelt attribute
 
 

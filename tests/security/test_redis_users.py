@@ -154,6 +154,10 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
         calls: dict[str, Callable[[], Any]] = {
             "enqueue": lambda: client.enqueue("work", queue="mail", unique="one", idempotency_key="one"),
             "enqueue_many": lambda: client.enqueue_many([new_job("work", queue="mail")]),
+            "batch": lambda: client.batch([], then=new_job("work", queue="mail")),
+            "add_to_batch": lambda: client.add_to_batch(
+                client.batch([new_job("work")], then=new_job("work", queue="mail")), [new_job("work", queue="mail")]
+            ),
             "job": lambda: client.job(job_id),
             "queue": lambda: client.queue("mail"),
             "queues": lambda: client.queues(),

@@ -5,7 +5,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from leaseforge.bulk.model import BulkAction, BulkOperation, BulkState
-from leaseforge.jobs import Job
+from leaseforge.jobs import Job, Members
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.workers.model import WorkerInfo
 from leaseforge_api.bulk.schemas import BulkCountsShown, OutcomesShown, operation_shown
@@ -76,6 +76,7 @@ class FollowedJobEvent(JobEvent, frozen=True):
     due_at: Instant | None
     started_at: Instant | None
     progress: ProgressShown | None
+    members: Members | None
     cancel_requested: bool
 
 
@@ -165,6 +166,7 @@ def followed_job_event(job: Job) -> FollowedJobEvent:
         due_at=instant_or_none(job.due_at),
         started_at=instant_or_none(job.started_at),
         progress=ProgressShown(job.progress.percent, job.progress.note) if job.progress else None,
+        members=job.members,
         cancel_requested=job.cancel_requested,
     )
 

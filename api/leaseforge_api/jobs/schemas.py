@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from leaseforge.jobs import Attempt, Deletion, Job, LogLine, NewJob, Parent
+from leaseforge.jobs import Attempt, Deletion, Job, LogLine, Members, NewJob, Parent
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge_api.field_types import Instant, instant, instant_or_none, seconds
 from leaseforge_api.server.offload import content_size, run_sized
@@ -107,6 +107,8 @@ class JobShown(Struct, frozen=True):
     parent: Parent | None
     root: str | None
     batch: str | None
+    members: Members | None
+    waits_for: str | None
     follow_ups: int
     worker: str | None
     lease: LeaseShown | None
@@ -159,6 +161,8 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         parent=job.parent,
         root=job.root,
         batch=job.batch,
+        members=job.members,
+        waits_for=job.waits_for,
         follow_ups=job.follow_ups,
         worker=job.worker,
         lease=LeaseShown(job.lease.fence, instant(job.lease.expires_at)) if job.lease else None,
@@ -276,6 +280,8 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
         parent=None,
         root=None,
         batch=None,
+        members=None,
+        waits_for=None,
         follow_ups=0,
         worker=None,
         lease=None,

@@ -49,7 +49,7 @@ _STREAMS: Mapping[str, tuple[str, str]] = {
     "/api/audit/export": ("application/x-ndjson", '{"sequence":1,"id":"0f8c...","action":"queue.purge","...":null}\n'),
 }
 # Routes that answer a repeated request with another status.
-_REPEATS: Mapping[tuple[str, str], str] = {("post", "/api/jobs"): "200"}
+_REPEATS: Mapping[tuple[str, str], str] = {("post", "/api/jobs"): "200", ("post", "/api/batches"): "200"}
 
 
 def document(schema: dict[str, Any], *, root_path: str = "") -> dict[str, Any]:

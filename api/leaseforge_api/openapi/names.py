@@ -16,6 +16,7 @@ _IGNORED_WORDS: Final = frozenset({"a", "an", "the", "your"})
 
 _GROUPS: Final[Mapping[str, str]] = {
     "jobs": "Enqueue, find and change jobs. For actions on many jobs, see `bulk`.",
+    "batches": "Many jobs, and one job that runs when they have all ended.",
     "queues": "Show, configure, pause, resume and purge queues.",
     "delayed": "Jobs that wait for their scheduled time or for their next attempt.",
     "dlq": "The dead-letter queue: jobs that failed after all attempts. Retry or delete them.",

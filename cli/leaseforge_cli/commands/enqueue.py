@@ -1,4 +1,4 @@
-"""`leaseforge enqueue`: enqueues one job."""
+"""`leaseforge enqueue` and `leaseforge batch`: enqueue one job or a batch."""
 
 import http
 import sys
@@ -11,7 +11,7 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.config import seconds
-from leaseforge_cli.api_client.client import api_client
+from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import SettingType, cell, json_option
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
@@ -67,6 +67,22 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
     click.echo(job["id"])
     if response.status == http.HTTPStatus.OK:
         click.echo(f"already enqueued by an earlier request; the job is {cell(job['status'])}", err=True)
+
+
+@click.command()
+@click.argument("request", metavar="JSON | @FILE | -")
+@click.option("--add-to", metavar="ID", help='add the jobs to this batch; leave out "then"')
+@click.option("--idempotency-key", help="make it safe to repeat this command within 24 hours")
+def batch(request: str, add_to: str | None, idempotency_key: str | None) -> None:
+    """Enqueue up to 10,000 jobs, and one that runs when they have ended. Print the id of the batch.
+
+    Example: {"jobs": [{"type": "send", "payload": 1}], "then": {"type": "report"}}
+    """
+    body = msgspec.Raw(_payload(request))
+    path = "batches" if add_to is None else f"batches/{segment(add_to)}/jobs"
+    with api_client() as client:
+        response = client.send("POST", path, body=body, key=idempotency_key or str(uuid.uuid4()))
+    click.echo(add_to or response.json()["id"])
 
 
 def _payload(text: str) -> bytes:

@@ -82,6 +82,28 @@ class AsyncClient:
         """
         return await self.run(plans.enqueue_many(jobs))
 
+    async def batch(
+        self,
+        jobs: Iterable[NewJob[Any]],
+        /,
+        *,
+        then: NewJob[Out],
+        within: Seconds = plans.DEFAULT_WITHIN_S,
+        member_of: JobRef[Any] | str | None = None,
+    ) -> JobRef[Out]:
+        """Enqueues jobs and returns `then`, which runs when all have ended in any way, or after `within` (30 days).
+
+        The id of `then` is the id of the batch. The batch `member_of` waits for `then`. After an error, repeat the call
+        with the same jobs in the same order and the same `idempotency_key` on `then`: it stores the missing ones.
+        """
+        return await self.run(plans.batch(jobs, then, within, member_of))
+
+    async def add_to_batch(
+        self, batch: JobRef[Any] | str, jobs: Iterable[NewJob[Any]], /, *, idempotency_key: str | None = None
+    ) -> None:
+        """Adds jobs to a batch. Raises BatchOver if it has ended. An `idempotency_key` makes it safe to repeat."""
+        await self.run(plans.add_to_batch(batch, jobs, idempotency_key))
+
     # Results
 
     @overload

@@ -1,10 +1,12 @@
 """Converts the arguments of client methods for the engine, and its replies for the caller."""
 
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Any, TypedDict, TypeVar
 
-from leaseforge.errors import BadInput, FieldProblem, IdempotencyConflict, InvalidTransition
+from leaseforge.batches import producer
+from leaseforge.errors import BadInput, BatchOver, FieldProblem, IdempotencyConflict, InvalidTransition, JobNotFound
 from leaseforge.jobs import Enqueued, Job, JobOptions, JobRef, JobState, LogLine, NewJob, ResultCode, Seconds, to_ms
 from leaseforge.limits import MAX_PAGE
 from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary
@@ -20,6 +22,7 @@ from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.validation import LIMIT_BOUNDS, check_action_id, encode_payload
 
 Out = TypeVar("Out")
+DEFAULT_WITHIN_S = producer.DEFAULT_WITHIN_MS / 1000
 MIN_REPLY_TIMEOUT_S = 0.25
 MAX_REPLY_TIMEOUT_S = 2.5
 
@@ -68,11 +71,44 @@ def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) 
 
 def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:
     """Stores many jobs, then raises IdempotencyConflict for the first refused one."""
-    jobs = list(jobs)
-    if not all(isinstance(job, NewJob) for job in jobs):
-        raise BadInput([FieldProblem("jobs", "must be created with task.job(...) or named_job(...)")])
+    jobs = list(_check_new_jobs(jobs))
     replies = yield from enqueue_jobs(jobs)
     return [_reference(job, reply) for job, reply in zip(jobs, replies, strict=True)]
+
+
+def batch(
+    jobs: Iterable[NewJob], then: NewJob[Out], within: Seconds, member_of: JobRef | str | None
+) -> Plan[JobRef[Out]]:
+    """Stores a batch and returns its `then` job."""
+    [then] = _check_new_jobs([then], "then")
+    if member_of is not None:
+        outer_id, outer_queue = yield from _find_batch(member_of)
+        then = replace(then, batch=outer_id, batch_queue=outer_queue)
+    stored = yield from producer.create_batch(_check_new_jobs(jobs), then, within_ms=to_ms(within, "within") or 0)
+    return _reference(then, stored)
+
+
+def add_to_batch(batch: JobRef | str, jobs: Iterable[NewJob], idempotency_key: str | None) -> Plan[None]:
+    """Adds members to a batch."""
+    batch_id, queue = yield from _find_batch(batch)
+    yield from producer.add_to_batch(queue, batch_id, _check_new_jobs(jobs), idempotency_key=idempotency_key)
+
+
+def _find_batch(batch: JobRef | str) -> Plan[tuple[str, str]]:
+    batch_id, queue = id_and_queue(batch)
+    try:
+        return batch_id, queue or (yield from get_job_summary(batch_id)).queue
+    except JobNotFound:
+        raise BatchOver(batch_id) from None
+
+
+def _check_new_jobs(jobs: Iterable[NewJob[Out]], field: str = "jobs") -> Iterator[NewJob[Out]]:
+    if not isinstance(jobs, Iterable):
+        raise BadInput([FieldProblem(field, "must be a list or another iterable of jobs")])
+    for job in jobs:
+        if not isinstance(job, NewJob):
+            raise BadInput([FieldProblem(field, "must be created with task.job(...) or named_job(...)")])
+        yield job
 
 
 def _reference(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:

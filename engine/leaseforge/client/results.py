@@ -2,6 +2,7 @@
 
 import math
 import time
+from operator import attrgetter
 from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
@@ -14,6 +15,7 @@ from leaseforge.tasks import AnyTask, Task
 
 FIRST_PAUSE_S = 0.05
 LONGEST_PAUSE_S = 1.0
+_watched_fields = attrgetter("state", "rev", "progress", "members")
 
 
 class JobPoller:
@@ -36,7 +38,7 @@ class JobPoller:
             self._queue = job.queue
             if job.state in ENDED:
                 job = yield from get_job(self._id, queue=self._queue)
-            if last is None or (job.state, job.rev, job.progress) != (last.state, last.rev, last.progress):
+            if last is None or _watched_fields(job) != _watched_fields(last):
                 self._last = job
                 return job
 
@@ -44,6 +46,8 @@ class JobPoller:
         remaining_s = self._deadline - time.monotonic()
         if remaining_s <= 0:
             hint = f": check that a worker serves the queue {job.queue}" if job.state is JobState.READY else ""
+            if job.waits_for == "batch" and job.members:
+                hint = f": it waits for its batch (open members: {job.members.open:,})"
             raise TimeoutError(f"job {job.id} is still {job.state} after {self._timeout_s:g} s{hint}")
         yield from Pause(min(self._pause_s, remaining_s))
         self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
 
@@ -11,7 +11,7 @@ from leaseforge.app import App
 from leaseforge.context import NO_STATE, Context
 from leaseforge.errors import LeaseforgeError
 from leaseforge.job_options import named_job
-from leaseforge.jobs import JobError, JobOptions, JobState, NewJob, Progress
+from leaseforge.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
 from leaseforge.middleware import Middleware
 from leaseforge.registry import Registry
 from leaseforge.retry_policy import RetryPolicy
@@ -77,6 +77,8 @@ async def run_task_async(
     fence: int = 1,
     cancelled: bool = False,
     lease_at_risk: bool = False,
+    members: Members | None = None,
+    batch: str | None = None,
     **options: Unpack[JobOptions],
 ) -> TaskResult:
     """Runs one attempt of a task as a worker does, with payload decoding, middleware, timeout and retry rules.
@@ -85,13 +87,15 @@ async def run_task_async(
     the task's own. `attempt`, `failures` (before this attempt), `fence`, `cancelled` and `lease_at_risk` set what the
     context shows. `async def` tasks run on this event loop, `def` tasks in a thread. Isolated tasks run in this
     process, so that patches apply to them. No lifespan runs: `state` becomes `ctx.state`.
+    `members` becomes `ctx.members`. `batch` makes the job a member of a batch with this id, for `ctx.add_to_batch`.
 
     Raises BadInput or TaskError.
     """
     options = {"queue": task.queue, "priority": task.priority, **options}
     job = named_job(task.name, payload, **options)  # by name, so that a bad payload fails as it does in a worker
     lease_s = 0.0 if lease_at_risk else _LEASE_S
-    claimed_job = ClaimedJob(_claim(job, attempt, failures, fence), confirmed_at=time.monotonic(), lease_s=lease_s)
+    claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
+    claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
     if cancelled:
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
@@ -161,7 +165,7 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
         attempts.close()
 
 
-def _claim(job: NewJob, attempt: int, failures: int, fence: int) -> Claim:
+def _claim(job: NewJob, attempt: int, failures: int, fence: int, members: Members | None) -> Claim:
     now_ms = int(time.time() * 1000)
     return Claim(
         id=job.id,
@@ -181,6 +185,9 @@ def _claim(job: NewJob, attempt: int, failures: int, fence: int) -> Claim:
         ready_at_ms=now_ms,
         tags=job.tags,
         traceparent=job.traceparent,
+        batch=job.batch,
+        batch_queue=job.queue if job.batch else None,
+        members=members,
     )
 
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from leaseforge import Members
 from leaseforge.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
@@ -78,3 +79,13 @@ def test_another_job_under_a_used_key_is_a_conflict(run: Run, api: Api) -> None:
 
     assert failed.code == ExitCode.CONFLICT
     assert "idempotency-conflict, request " in failed.err
+
+
+def test_a_batch_is_created_and_extended(run: Run, api_store: SyncStore) -> None:
+    job = '{"type": "echo", "queue": "cli.batch"}'
+
+    batch_id = run("batch", f'{{"jobs": [{job}], "then": {job}}}').out.strip()
+    added = run("batch", f'{{"jobs": [{job}]}}', "--add-to", batch_id)
+
+    assert added.code == ExitCode.OK
+    assert api_store.run(get_job(batch_id)).members == Members(open=2)

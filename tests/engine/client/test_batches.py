@@ -1,0 +1,46 @@
+"""Batches through both clients."""
+
+import uuid
+from typing import Any
+
+import pytest
+
+from leaseforge import BadInput, BatchOver, Members, named_job
+from tests.support.live_queue import LiveQueue
+
+
+async def test_watch_yields_changed_counts(client: Any, line: LiveQueue) -> None:
+    member = named_job("work", queue=line.name)
+    batch = await client.batch([member], then=named_job("then", queue=line.name))
+    for _ in range(2):
+        await client.add_to_batch(batch.id, [named_job("work", queue=line.name)], idempotency_key="once")
+    changes = client.watch(batch)
+
+    assert (await anext(changes)).members == Members(open=2)
+    line.kill(member.id)
+    assert (await anext(changes)).members == Members(open=1, dead=1)
+    with pytest.raises(TimeoutError, match="open members: 1"):
+        await client.wait(batch, timeout=0)
+
+
+async def test_only_a_waiting_batch_takes_members(client: Any) -> None:
+    for batch in (await client.batch([], then=named_job("then")), await client.enqueue("plain"), str(uuid.uuid4())):
+        with pytest.raises(BatchOver):
+            await client.add_to_batch(batch, [named_job("late")])
+        with pytest.raises(BatchOver):
+            await client.batch([], then=named_job("late"), member_of=batch)
+
+    assert await client.jobs("type:late") == []
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("jobs", ["work"]), ("jobs", named_job("work")), ("then", "report"), ("within", 0), ("within", None)],
+)
+async def test_bad_input_stores_nothing(client: Any, field: str, value: object) -> None:
+    arguments = {"jobs": [named_job("work")], "then": named_job("then"), field: value}
+
+    with pytest.raises(BadInput, match=field):
+        await client.batch(arguments.pop("jobs"), **arguments)
+
+    assert await client.jobs("") == []

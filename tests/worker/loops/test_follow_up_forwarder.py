@@ -148,8 +148,8 @@ async def test_a_script_that_fails_in_one_queue_is_logged_and_the_others_go_on()
 def test_a_target_whose_script_fails_keeps_its_follow_ups_in_the_outbox() -> None:
     plan = forward_follow_ups("a")
     next(plan)
-    entry = _Waiting("parent", "b", ("id", "next", b"", 0, 0, b""))
-    plan.send((1, [entry]))
+    entry = _Waiting("parent", "b", ("id", "next", b"", 0, 0, b""), None)
+    plan.send((1, [entry], 0))
 
     with pytest.raises(StopIteration) as ended:
         plan.throw(ScriptFault("wrong type"))

@@ -303,7 +303,7 @@ def check_queue_name(name: str) -> str:
     return name
 
 
-LIMIT_NAMES = ("max_running", "rate", "burst", "keep_ms", "keep", "dead_keep_ms", "dead_keep")
+LIMIT_NAMES = ("max_running", "rate", "burst", "keep_ms", "keep", "dead_keep_ms", "dead_keep", "key_limit")
 """In the order of the arguments of configure.lua."""
 
 LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
@@ -314,6 +314,7 @@ LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
     "keep": (0, 10_000_000),
     "dead_keep_ms": (60_000, 10 * 365 * 86_400_000),
     "dead_keep": (0, 10_000_000),
+    "key_limit": (1, limits.MAX_KEY_LIMIT),
 }
 """Lowest and highest value of each limit."""
 

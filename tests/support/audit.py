@@ -239,7 +239,12 @@ def audit_all(client: Any, queue: str, *, foreign: int = 0) -> Snapshot:
 def reference_problems(client: Any, queue: str, seen: Snapshot) -> list[str]:
     """The references between keys of a quiet queue that do not hold."""
     found = _References(client, f"lf:{{{queue}}}:")
-    return [*_unique_problems(found, seen), *_group_problems(found, seen), *_statistics_problems(found, seen)]
+    return [
+        *_key_problems(client, queue, seen),
+        *_unique_problems(found, seen),
+        *_group_problems(found, seen),
+        *_statistics_problems(found, seen),
+    ]
 
 
 class _References:
@@ -271,6 +276,24 @@ class _References:
             for field, value in bucket.items():
                 if b":" not in field:
                     self.sums[field.decode()] = self.sums.get(field.decode(), 0) + int(value)
+
+
+def _key_problems(client: Any, queue: str, seen: Snapshot) -> Iterator[str]:
+    """Exactly the running jobs have slots, and exactly the held jobs are listed and counted."""
+    expected: dict[str, set[str]] = {name: set() for name in seen.others if name.startswith(("slots:", "held:"))}
+    for job_id, record in seen.undeleted.items():
+        if record.get("waits") == "key":
+            expected.setdefault(f"held:{record['key']}", set()).add(record["seq"].zfill(SEQUENCE_DIGITS) + job_id)
+        elif "key" in record and record["state"] == "running":
+            expected.setdefault(f"slots:{record['key']}", set()).add(job_id)
+    for name, members in expected.items():
+        key = f"lf:{{{queue}}}:{name}"
+        found = client.zrange(key, 0, -1) if name.startswith("held:") else client.smembers(key)
+        if {member.decode() for member in found} != members:
+            yield f"{name} holds {found}, not {members}"
+    held = sum(len(members) for name, members in expected.items() if name.startswith("held:"))
+    if held != _number(seen.meta.get("held")):
+        yield f"{held} jobs are held, {seen.meta.get('held')} are counted"
 
 
 def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:

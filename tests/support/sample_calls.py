@@ -31,6 +31,7 @@ from leaseforge.journal.changes import (
     trim_changes,
 )
 from leaseforge.queries.error_groups import error_groups_call, list_error_groups
+from leaseforge.queries.held_keys import held_keys_call
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.schedules import calls as schedules
@@ -178,6 +179,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_leases": leases_call(queue, [job_id]),
         "read_lost": lost_call(queue, "w1"),
         "publish_search_fields": publish_search_fields({"work": ["order"]}),
+        "read_held_keys": held_keys_call(queue, 0, 10),
         "read_composition": composition_call(queue, JobState.READY),
         "read_search_fields": list_search_fields(),
         "publish_payload_schemas": publish_payload_schemas({"work": b"{}"}),

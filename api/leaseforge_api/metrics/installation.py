@@ -30,7 +30,7 @@ TOTALS = {
 DEPTHS = {
     JobState.READY: ("leaseforge_queue_ready", "Jobs that can be claimed now"),
     JobState.RUNNING: ("leaseforge_queue_inflight", "Jobs under a lease"),
-    JobState.SCHEDULED: ("leaseforge_queue_scheduled", "Jobs that wait for their first due time"),
+    JobState.SCHEDULED: ("leaseforge_queue_scheduled", "Jobs that wait for their first due time, batch or key"),
     JobState.RETRYING: ("leaseforge_queue_retrying", "Jobs that wait for another attempt"),
     JobState.COMPLETED: ("leaseforge_queue_completed", "Completed jobs that are still kept"),
     JobState.CANCELLED: ("leaseforge_queue_cancelled", "Cancelled jobs that are still kept"),
@@ -62,6 +62,7 @@ def queue_families(infos: Iterable[QueueInfo]) -> Iterator[Metric]:
     depths = {state: GaugeMetricFamily(name, text, labels=["queue"]) for state, (name, text) in DEPTHS.items()}
     totals = {field: CounterMetricFamily(name, text, labels=["queue"]) for field, (name, text) in TOTALS.items()}
     paused = GaugeMetricFamily("leaseforge_queue_paused", "1 while a queue is paused", labels=["queue"])
+    held = GaugeMetricFamily("leaseforge_queue_held", "Jobs that wait for a slot of their key", labels=["queue"])
     oldest = GaugeMetricFamily(
         "leaseforge_queue_oldest_ready_seconds",
         "How long the oldest ready job has waited; absent when none waits",
@@ -73,10 +74,11 @@ def queue_families(infos: Iterable[QueueInfo]) -> Iterator[Metric]:
             depth.add_metric(label, info.counts[state])
         for field, total in totals.items():
             total.add_metric(label, info.totals.get(field, 0))
+        held.add_metric(label, info.held)
         paused.add_metric(label, int(info.paused))
         if info.oldest_ready_s is not None:
             oldest.add_metric(label, info.oldest_ready_s)
-    yield from (*totals.values(), *depths.values(), paused, oldest)
+    yield from (*totals.values(), *depths.values(), held, paused, oldest)
 
 
 def worker_families(infos: Iterable[WorkerInfo]) -> Iterator[Metric]:

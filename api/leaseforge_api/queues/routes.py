@@ -8,6 +8,7 @@ from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
 from leaseforge.jobs import JobState
+from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.search.composition import Composition, get_composition
@@ -65,6 +66,15 @@ async def composition(
 ) -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, creators and priorities from a sample of 400."""
     return await store.run(get_composition(name, in_state))
+
+
+@get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))
+async def held_keys(
+    name: FromPath[str], store: NamedDependency[Store], page: NamedDependency[PageRequest]
+) -> PageResponse[HeldKey]:
+    """The keys whose jobs wait for a slot, the key with the most jobs first."""
+    found = await store.run(list_held_keys(name, offset=page.offset, limit=page.limit))
+    return page.listed(list(found.items), found.total)
 
 
 @patch(
@@ -153,5 +163,7 @@ async def _shown(store: Store, name: str) -> Queue:
 
 
 queues_router = Router(
-    "/queues", route_handlers=[index, show, jobs, composition, configure, pause, resume, purge], tags=["queues"]
+    "/queues",
+    route_handlers=[index, show, jobs, composition, held_keys, configure, pause, resume, purge],
+    tags=["queues"],
 )

@@ -37,6 +37,7 @@ class LimitsShown(Struct, frozen=True):
     """Limits of the queue. Null means no limit, or the default retention."""
 
     max_running: int | None
+    key_limit: int | None
     rate_per_second: float | None
     burst: int | None
     keep_seconds: float | None
@@ -50,12 +51,14 @@ class Queue(Struct, frozen=True):
 
     `claimed_ahead` jobs wait in a worker for a free slot; they are not part of `running`. `rate` is jobs per second in
     the last full minute. `totals` count events since the queue was created.
+    `held` jobs wait for a slot of their key; they are part of `scheduled`.
     """
 
     name: str
     paused: bool
     counts: dict[str, int]
     claimed_ahead: int
+    held: int
     oldest_ready_seconds: float | None
     rate: RateShown
     limits: LimitsShown
@@ -75,9 +78,11 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
     `max_running` limits jobs that run at once on all workers. `rate_per_second` limits claims, with bursts of up to
     `burst` (default: a tenth of the rate). Completed and cancelled jobs are kept for `keep_seconds`, and at most `keep`
     of each. `dead_keep_seconds` and `dead_keep` are the same for dead jobs.
+    `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
     """
 
     max_running: Annotated[int, _bounds("max_running")] | UnsetType | None = UNSET
+    key_limit: Annotated[int, _bounds("key_limit")] | UnsetType | None = UNSET
     rate_per_second: Annotated[float, _bounds("rate")] | UnsetType | None = UNSET
     burst: Annotated[int, _bounds("burst")] | UnsetType | None = UNSET
     keep_seconds: Annotated[float, _bounds("keep_ms", per=1000)] | UnsetType | None = UNSET
@@ -90,6 +95,7 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
         """The changes with the engine's names and units."""
         asked: dict[str, float | UnsetType | None] = {
             "max_running": self.max_running,
+            "key_limit": self.key_limit,
             "rate": self.rate_per_second,
             "burst": self.burst,
             "keep_ms": _ms(self.keep_seconds),
@@ -123,6 +129,7 @@ def queue(info: QueueInfo, rate: Rate) -> Queue:
         paused=info.paused,
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,
+        held=info.held,
         oldest_ready_seconds=info.oldest_ready_s,
         rate=RateShown(rate.enqueued, rate.completed),
         limits=limits_shown(info.limits),
@@ -135,6 +142,7 @@ def limits_shown(limits: QueueLimits) -> LimitsShown:
     """Builds the response for a queue's limits."""
     return LimitsShown(
         max_running=limits.max_running,
+        key_limit=limits.key_limit,
         rate_per_second=limits.rate,
         burst=limits.burst,
         keep_seconds=seconds(limits.keep_ms),

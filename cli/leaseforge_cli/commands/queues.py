@@ -1,6 +1,7 @@
 """`leaseforge queues`: lists, shows, limits, pauses and purges queues."""
 
 import contextlib
+from operator import itemgetter
 from typing import Any
 
 import click
@@ -101,6 +102,18 @@ def composition(name: str, state: str, as_json: bool) -> None:
     print_table([share | {"kind": kind} for kind, field in kinds.items() for share in reply[field]], columns)
 
 
+@queues.command("held-keys")
+@name_argument
+@limit_option("keys")
+@json_option
+def held_keys(name: str, limit: int, as_json: bool) -> None:
+    """List the keys whose jobs wait for a slot."""
+    with api_client() as client:
+        page = client.get_list(f"queues/{segment(name)}/held-keys", limit=limit)
+    columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit")}
+    print_page(page, columns, as_json=as_json, noun="keys")
+
+
 @queues.command("limit")
 @name_argument
 @click.option(
@@ -113,6 +126,7 @@ def composition(name: str, state: str, as_json: bool) -> None:
     help="jobs that may start together (off: a tenth of the rate)",
 )
 @click.option("--max-running", type=_limit_type("max_running", int), metavar="N|off", help="jobs that run at once")
+@click.option("--key-limit", type=_limit_type("key_limit", int), metavar="N|off", help="running jobs of each key")
 @reason_option
 @json_option
 def set_limits(name: str, reason: str | None, as_json: bool, **options: float | str | None) -> None:
@@ -122,7 +136,7 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
     """
     changes = {field: None if value == "off" else value for field, value in options.items() if value is not None}
     if not changes:
-        raise click.UsageError("give at least one of --rate, --burst and --max-running")
+        raise click.UsageError("give at least one of --rate, --burst, --max-running and --key-limit")
     with api_client() as client:
         queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()
     if as_json:
@@ -204,6 +218,7 @@ def _show(queue: Any, *, as_json: bool) -> None:
     print_fields(
         {"queue": queue["name"], "paused": queue["paused"]}
         | {state: queue["counts"].get(state, 0) for state in COUNTS}
+        | ({"held by key limits": queue["held"]} if queue["held"] else {})
         | {"oldest ready": duration(queue["oldest_ready_seconds"]), "per second": rates(queue)}
         | limits
         | {f"{name} in total": total for name, total in queue["totals"].items()}

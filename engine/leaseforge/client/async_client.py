@@ -11,6 +11,7 @@ from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.queries.error_groups import list_error_groups
+from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.search.composition import Composition
 from leaseforge.search.counts import JobCounts, count_jobs
@@ -274,6 +275,11 @@ class AsyncClient:
     async def composition(self, queue: str, state: JobState | str = JobState.READY, /) -> Composition:
         """Returns the most frequent types, tags, creators and priorities of a queue's jobs in one state."""
         return await self.run(plans.read_composition(queue, state))
+
+    async def held_keys(self, queue: str, /, *, offset: int = 0, limit: int = 50) -> list[HeldKey]:
+        """Returns the keys whose jobs wait for a slot, the key with the most jobs first."""
+        page = await self.run(list_held_keys(queue, offset=offset, limit=limit))
+        return list(page.items)
 
     async def pause(self, queue: str, /) -> None:
         """Stops workers from claiming jobs of a queue. Running jobs continue."""

@@ -31,6 +31,7 @@ class LimitChanges(TypedDict, total=False):
     """New limits of a queue. `QueueLimits` explains them."""
 
     max_running: int | None
+    key_limit: int | None
     rate: float | None
     burst: int | None
     keep: int | None

@@ -9,6 +9,7 @@ from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.queries.error_groups import list_error_groups
+from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.search.composition import Composition
 from leaseforge.search.counts import JobCounts, count_jobs
@@ -271,6 +272,11 @@ class Client:
     def composition(self, queue: str, state: JobState | str = JobState.READY, /) -> Composition:
         """Returns the most frequent types, tags, creators and priorities of a queue's jobs in one state."""
         return self.run(plans.read_composition(queue, state))
+
+    def held_keys(self, queue: str, /, *, offset: int = 0, limit: int = 50) -> list[HeldKey]:
+        """Returns the keys whose jobs wait for a slot, the key with the most jobs first."""
+        page = self.run(list_held_keys(queue, offset=offset, limit=limit))
+        return list(page.items)
 
     def pause(self, queue: str, /) -> None:
         """Stops workers from claiming jobs of a queue. Running jobs continue."""

@@ -25,7 +25,8 @@
 -- uses queue
 
 -- Fields that belong to the attempt that was lost, to its place in the queue, or to the journal's copy.
-local DROPPED = { token = true, settled = true, ready_at = true, progress = true, logged = true, cancel_requested = true }
+local DROPPED = { token = true, settled = true, ready_at = true, progress = true, logged = true, cancel_requested = true,
+  arrival = true }
 
 local function unpack_strings(packed)
   local values, at = {}, 1
@@ -107,6 +108,10 @@ local function restore_batch(id, fields, before)
 end
 
 local function store(K, id, rev, due, fields, content)
+  if fields.waits == 'key' then
+    -- The slots of its key are lost too. The next claim decides again.
+    fields.waits, due = nil, 0
+  end
   local state = next_state(fields, due)
   for name in pairs(DROPPED) do
     fields[name] = nil

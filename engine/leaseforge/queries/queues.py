@@ -24,6 +24,7 @@ class QueueLimits:
     `max_running` limits the running jobs of all workers together. `rate` limits the claims per second; an idle queue
     can save up `burst` of them (default: a tenth of the rate). Completed and cancelled jobs are deleted after `keep_ms`
     or when there are more than `keep` of each. `dead_keep_ms` and `dead_keep` are the same for dead jobs.
+    `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
     """
 
     max_running: int | None = None
@@ -33,6 +34,7 @@ class QueueLimits:
     keep: int | None = None
     dead_keep_ms: int | None = None
     dead_keep: int | None = None
+    key_limit: int | None = None
 
     @property
     def keep_for(self) -> float | None:
@@ -66,6 +68,8 @@ class QueueInfo:
     limits: QueueLimits = QueueLimits()
     error: str = ""
     claimed_ahead: int = 0
+    held: int = 0
+    """Number of the scheduled jobs that wait for a slot of their key."""
 
     @property
     def size(self) -> int:
@@ -142,7 +146,7 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
     def read(raw: Sequence[Any]) -> QueueInfo | None:
         if not raw:
             return None
-        now, paused, sequence, oldest, sizes, counts, limit_values = raw
+        now, paused, sequence, oldest, sizes, counts, limit_values, held = raw
         return QueueInfo(
             name=name,
             paused=bool(paused),
@@ -152,6 +156,7 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
             sequence=int_or_zero(sequence),
             as_of_ms=now,
             limits=_limits(limit_values),
+            held=held,
         )
 
     return Call(ENGINE.load("read_queue"), queue_keys(name, "meta", "counts", *SIZES), (), read)

@@ -1,6 +1,7 @@
 -- read_queue: reads the limits and the number of jobs of one queue, and the age of its oldest ready job
 --
 -- The oldest ready job is the first of its priority. The script looks at the first 16 priorities and at the last one.
+-- While keys take turns, any job may be the oldest. The script then also looks at the first 50 jobs and the last one.
 --
 -- KEYS[1] guard      none  never exists, see lib/queue.lua
 -- KEYS[2] meta       hash  paused, sequence
@@ -13,11 +14,11 @@
 -- KEYS[9] cancelled  zset  id -> end time
 -- KEYS[10] dead      zset  id -> end time
 -- KEYS[11] deleted   zset  id -> time of deletion
--- returns now, 1 if paused, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits; or empty
+-- returns now, 1 if paused, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs; or empty
 -- flags no-writes
 -- uses queue
 
-local function oldest_ready(K)
+local function oldest_ready(K, has_turns)
   local oldest = -1
   local function check_entry(entry)
     -- Skips a damaged record: the next claim makes it dead.
@@ -26,6 +27,12 @@ local function oldest_ready(K)
     if at > 0 and (oldest < 0 or at < oldest) then
       oldest = at
     end
+  end
+  if has_turns then
+    for _, entry in ipairs(redis.call('ZRANGE', K.ready, 0, 49)) do
+      check_entry(entry)
+    end
+    check_entry(redis.call('ZRANGE', K.ready, -1, -1)[1])
   end
   local last = redis.call('ZRANGE', K.ready, -1, -1, 'WITHSCORES')[2]
   local found = redis.call('ZRANGE', K.ready, 0, 0, 'WITHSCORES')
@@ -42,17 +49,18 @@ end
 
 local function read_queue(K, A)
   local meta = redis.call('HMGET', K.meta, 'paused', 'seq', 'max_running', 'rate', 'burst', 'keep_ms', 'keep',
-    'dead_keep_ms', 'dead_keep')
+    'dead_keep_ms', 'dead_keep', 'key_limit', 'held', 'turns_from')
   if not meta[2] and redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
   local limits, sizes = {}, {}
-  for i = 3, 9 do
+  for i = 3, 10 do
     limits[i - 2] = meta[i] or false
   end
   for i, state in ipairs({ 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead', 'deleted' }) do
     sizes[i] = redis.call('ZCARD', K[state])
   end
-  local oldest = sizes[1] > 0 and oldest_ready(K) or -1
-  return { NOW, meta[1] == '1' and 1 or 0, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits }
+  local oldest = sizes[1] > 0 and oldest_ready(K, meta[12]) or -1
+  return { NOW, meta[1] == '1' and 1 or 0, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
+    math.max(0, int_or_zero(meta[11])) }
 end

@@ -1,7 +1,9 @@
--- claim: ready -> running
+-- claim: ready -> running | scheduled
 --
 -- Claims up to `want` jobs, highest priority first, then oldest first. Each gets a lease and a new fencing token. A
 -- claim never exceeds the queue's limits for running jobs and for claims per second.
+--
+-- A job whose key has no free slot is held in `scheduled` until a slot is free: see lib/fairness.lua.
 --
 -- A worker numbers its claims. If a reply was lost, it sends the same number again: no new job is claimed. It gets the
 -- jobs of the first try that still run under their tokens, with new leases. An older number claims nothing.
@@ -18,6 +20,7 @@
 -- KEYS[8] groups  hash error groups: key -> last seen
 -- KEYS[9] wake    list one token at most, wakes one idle worker
 -- KEYS[10] claim   string this run's last claim: number, ids, tokens
+-- KEYS[11] scheduled zset id -> due time
 -- ARGV[1] run_id   text  the worker's run id
 -- ARGV[2] number   int   the exchange's number within the run and queue
 -- ARGV[3] lease_ms int   length of the lease
@@ -29,12 +32,14 @@
 
 -- A claim stops before its payloads exceed this size.
 local CLAIM_BYTES = 4194304
+-- It stops looking behind held jobs after this many entries. The next claim continues.
+local CLAIM_ENTRIES = 400
 
 -- `read_job` puts the fields that every job has at fixed positions of a table. Optional fields follow as names and
 -- values.
 local STATE, TOKEN, ATTEMPTS, SIZE, TYPE, READY_AT, SEQ, REV = 1, 2, 3, 4, 5, 7, 8, 9
 local COLUMNS = { state = STATE, token = TOKEN, attempts = ATTEMPTS, size = SIZE, type = TYPE, created_at = 6,
-  ready_at = READY_AT, seq = SEQ, rev = REV }
+  ready_at = READY_AT, seq = SEQ, rev = REV, key = 'key', key_limit = 'key_limit' }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true }
@@ -71,6 +76,10 @@ local function to_reply(job, optional, id, token, attempt, payload)
   job[1], job[2], job[3], job[4], job[8], job[9] = id, token, attempt, payload, nil, nil
   for i = 1, optional and #optional or 0 do
     job[7 + i] = optional[i]
+  end
+  if job.key_limit then
+    local last = 7 + (optional and #optional or 0)
+    job[last + 1], job[last + 2] = 'key_limit', job.key_limit
   end
   return job
 end
@@ -117,6 +126,9 @@ local function claim(K, A)
       return adopt(K, {}, lease)
     end
   end
+  if counters.held then
+    return_held_jobs(K, counters)
+  end
   local allowed, paused, bucket, rate = allowance(K, want + 1)
   if paused then
     return { 'paused', false, 0, {} }
@@ -125,7 +137,8 @@ local function claim(K, A)
   local limit = math.min(want, allowed)
   local entries = limit > 0 and redis.call('ZRANGE', K.ready, 0, limit - 1) or {}
   local taken, extras, ids, keys, payload_keys, leaving, corrupt, bytes = {}, {}, {}, {}, {}, {}, {}, 0
-  for _, entry in ipairs(entries) do
+  local used_slots, held_keys
+  for position, entry in ipairs(entries) do
     local id = entry_id(entry)
     local key = record_key(id)
     local job, optional = read_job(key)
@@ -139,13 +152,36 @@ local function claim(K, A)
       leaving[#leaving + 1] = entry
       count('dropped')
     else
-      bytes = bytes + (tonumber(job[SIZE]) or 16384)
-      if bytes > CLAIM_BYTES and #taken > 0 then
+      local size = tonumber(job[SIZE]) or 16384
+      if bytes + size > CLAIM_BYTES and #taken > 0 then
         break
       end
-      local n = #taken + 1
       leaving[#leaving + 1] = entry
-      ids[n], taken[n], extras[n], keys[n], payload_keys[n] = id, job, optional, key, key .. ':in'
+      if job.key then
+        used_slots, job.key_limit = used_slots or {}, key_limit_of(counters, job.key_limit)
+      end
+      if job.key and not take_slot(K, used_slots, id, job.key, job.key_limit) then
+        hold_job(K, entry, job.key, job[TYPE], job[REV])
+        held_keys = held_keys or {}
+        held_keys[job.key] = true
+      else
+        local n = #taken + 1
+        bytes = bytes + size
+        ids[n], taken[n], extras[n], keys[n], payload_keys[n] = id, job, optional, key, key .. ':in'
+        if n == limit then
+          break
+        end
+      end
+    end
+    if held_keys and position == #entries and position < CLAIM_ENTRIES then
+      for i, further in ipairs(redis.call('ZRANGE', K.ready, position, position + 49)) do
+        entries[position + i] = further
+      end
+    end
+  end
+  if held_keys then
+    for key in pairs(held_keys) do
+      count_held(key)
     end
   end
   local payloads = #taken > 0 and redis.call('MGET', unpack(payload_keys)) or {}

@@ -45,6 +45,7 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     batch: str | None = None
     batch_queue: str | None = None
     members: Members | None = None
+    has_key_limit: bool = False
 
 
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:
@@ -119,6 +120,7 @@ def _read(queue: str, row: Sequence[Any]) -> Claim:
         tracestate=tracestate.decode() if tracestate else None,
         batch=optional.get(b"batch", b"").decode(errors="replace") or None,
         batch_queue=optional.get(b"batch_queue", b"").decode(errors="replace") or None,
+        has_key_limit=b"key_limit" in optional,
         members=read_members(optional.get(b"members")),
         scheduled_at_ms=int_or_zero(optional.get(b"scheduled_at")) or None,
         root=optional.get(b"root", b"").decode(errors="replace") or None,

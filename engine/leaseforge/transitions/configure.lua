@@ -7,6 +7,7 @@
 -- KEYS[3] ready   zset claimable jobs
 -- KEYS[4] running zset id -> lease expiry
 -- KEYS[5] wake    list one token at most, wakes one idle worker
+-- KEYS[6] scheduled zset id -> due time
 -- ARGV[1] max_running  int   maximum number of running jobs
 -- ARGV[2] rate         float claims per second
 -- ARGV[3] burst        int   claims that an idle queue may save up, at least 1; default: a tenth of the rate
@@ -14,14 +15,16 @@
 -- ARGV[5] keep         int   maximum number of completed, and of cancelled jobs
 -- ARGV[6] dead_keep_ms int   maximum age of dead jobs
 -- ARGV[7] dead_keep    int   maximum number of dead jobs
+-- ARGV[8] key_limit    int   maximum number of running jobs of one key
 -- returns ok
 -- flags allow-oom
 -- uses queue
 local function configure(K, A)
+  check_sets(K)
   -- Creates the queue, also if no limit is left.
   redis.call('HSETNX', K.meta, 'seq', '0')
   local changes = { max_running = A[1], rate = A[2], burst = A[3], keep_ms = A[4], keep = A[5],
-    dead_keep_ms = A[6], dead_keep = A[7] }
+    dead_keep_ms = A[6], dead_keep = A[7], key_limit = A[8] }
   for name, value in pairs(changes) do
     if value == '' then
       redis.call('HDEL', K.meta, name)
@@ -32,6 +35,10 @@ local function configure(K, A)
   if A[2] ~= '~' or A[3] ~= '~' then
     -- A new rate limit starts with a full bucket.
     redis.call('HDEL', K.meta, 'tokens', 'tokens_at')
+  end
+  if A[8] ~= '~' then
+    ignore_damage(redis.pcall('ZUNIONSTORE', PREFIX .. 'freed_keys', 1, PREFIX .. 'held_keys'))
+    return_held_jobs(K, read_meta())
   end
   wake_if_claimable(K)
   return 'ok'

@@ -95,7 +95,8 @@ local function enqueue(K, A)
   if not are_follow_ups and is_journal_full() then
     return { 'journal_full' }
   end
-  replies[1] = read_meta().seq and 0 or 1
+  local meta = read_meta()
+  replies[1] = meta.seq and 0 or 1
   local seq = redis.call('HINCRBY', K.meta, 'seq', to_ready) - to_ready
   local entries = {}
   for _, job in ipairs(fresh) do
@@ -145,11 +146,12 @@ local function enqueue(K, A)
       redis.call('ZADD', K.scheduled, text(job.due), id)
     else
       seq = seq + 1
+      local place = (extra.key or meta.turns_from) and take_turn(K, meta, id, seq, priority, extra.key) or seq
       set('state', 'ready')
-      set('seq', text(seq))
+      set('seq', text(place))
       set('ready_at', NOW_TEXT)
       entries[#entries + 1] = ready_score(priority)
-      entries[#entries + 1] = ready_member(seq, id)
+      entries[#entries + 1] = ready_member(place, id)
     end
     redis.call('HSET', key, unpack(fields))
     redis.call('SET', key .. ':in', payload)

@@ -328,7 +328,7 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[Resu
     values = [_format_limit(checked_changes[name]) if name in checked_changes else "~" for name in LIMIT_NAMES]
     return Call(
         ENGINE.load("configure"),
-        queue_keys(check_queue_name(queue), "meta", "ready", "running", "wake"),
+        queue_keys(check_queue_name(queue), "meta", "ready", "running", "wake", "scheduled"),
         tuple(zip(LIMIT_NAMES, values, strict=True)),
         read_result_code,
     )

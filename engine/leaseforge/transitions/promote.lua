@@ -1,6 +1,7 @@
 -- promote: scheduled | retrying -> ready
 --
 -- Moves up to `limit` due jobs, earliest first. Each goes behind the jobs that are already ready at its priority.
+-- Keys take turns, and a job that was held for its key keeps its place: see lib/fairness.lua.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
@@ -36,7 +37,8 @@ local function promote(K, A)
   local moving, corrupt, leaving = {}, {}, { scheduled = {}, retrying = {} }
   for i = 1, math.min(limit, #due) do
     local job = due[i]
-    local values, fault = read_record(job.id, 'priority', 'rev', 'traceparent', 'attempts', 'type', 'waits')
+    local values, fault = read_record(job.id, 'priority', 'rev', 'traceparent', 'attempts', 'type', 'waits', 'key',
+      'seq')
     table.insert(leaving[job.state], job.id)
     if not values then
       corrupt[#corrupt + 1] = { job.id, fault }
@@ -51,9 +53,11 @@ local function promote(K, A)
   local seq = redis.call('HINCRBY', K.meta, 'seq', #moving) - #moving
   local entries = {}
   for i, job in ipairs(moving) do
+    local place = job.values[7] and leave_key(job.id) and int_or_zero(job.values[9])
+      or take_turn(K, read_meta(), job.id, seq + i, job.values[2], job.values[8])
     entries[#entries + 1] = ready_score(job.values[2])
-    entries[#entries + 1] = ready_member(seq + i, job.id)
-    redis.call('HSET', record_key(job.id), 'state', 'ready', 'seq', text(seq + i), 'ready_at', text(NOW),
+    entries[#entries + 1] = ready_member(place, job.id)
+    redis.call('HSET', record_key(job.id), 'state', 'ready', 'seq', text(place), 'ready_at', text(NOW),
       'rev', text(int_or_zero(job.values[3]) + 1))
     if job.values[7] then
       redis.call('HDEL', record_key(job.id), 'waits')

@@ -1,6 +1,7 @@
 -- promote_job: scheduled | retrying -> ready
 --
 -- An operator runs a waiting job now. It goes behind the jobs that are already ready at its priority.
+-- Keys take turns, and their limits still apply: see lib/fairness.lua.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
@@ -18,7 +19,7 @@
 local function promote_job(K, A)
   check_sets(K)
   local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'priority', 'rev', 'traceparent', 'attempts', 'type')
+  local values = read_record(id, 'last_op', 'priority', 'rev', 'traceparent', 'attempts', 'type', 'key', 'seq')
   if not values then
     return { 'not_found', '' }
   end
@@ -30,6 +31,7 @@ local function promote_job(K, A)
     return { 'conflict', state }
   end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
+  seq = values[8] and leave_key(id) and int_or_zero(values[9]) or take_turn(K, read_meta(), id, seq, values[3], values[8])
   redis.call('ZREM', K[state], id)
   redis.call('HSET', record_key(id), 'state', 'ready', 'seq', text(seq), 'ready_at', text(NOW), 'last_op', action_id,
     'rev', text(int_or_zero(values[4]) + 1))

@@ -31,9 +31,9 @@ local function purge(K, A)
       next_score = '(' .. score
       break
     end
-    local values = read_record(id, 'ready_at', 'seq', 'holds')
+    local values = read_record(id, 'ready_at', 'seq', 'holds', 'arrival')
     local is_its_place = not values or (values[1] == 'ready' and ready_member(values[3], id) == entry)
-    if values and is_its_place and int_or_zero(values[2]) > as_of then
+    if values and is_its_place and (int_or_zero(values[2]) > as_of or int_or_zero(values[5]) > bound) then
       kept[score] = (kept[score] or 0) + 1
     else
       entries[#entries + 1] = entry

@@ -50,6 +50,11 @@ local function restore(K, A)
       return { 'conflict', state, holder }
     end
     retake_holds(id, 'deleted')
+    if redis.call('HGET', record_key(id), 'waits') == 'key' then
+      -- Its key may have a free slot by now. The next claim decides.
+      was = 'ready'
+      redis.call('HDEL', record_key(id), 'waits')
+    end
   end
   local score = was == 'ready' and ready_score(priority) or text(int_or_zero(due or finished_at))
   if was == 'dead' then

@@ -48,6 +48,9 @@ local function sweep(K, A)
   local promoted = promote(K, { A[1] })
   local trimmed = trim(K, { A[6], A[7], A[8], A[9], A[10], A[11] })
   roll_up(K, {})
+  if read_meta().held then
+    return_held_jobs(K, read_meta())
+  end
   wake_if_claimable(K)
 
   local schedules, due = read_due_schedules()

@@ -4,6 +4,7 @@ import pytest
 
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.transitions.worker import exchange_call
 from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
@@ -104,7 +105,7 @@ def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:
     first = run("queues", "limit", "cli.limit", "--rate", "0.5", "--max-running", "3")
     second = run("queues", "limit", "cli.limit", "--max-running", "off", "--burst", "2", "--json").json()["limits"]
 
-    assert first.out.split() == ["queue", "cli.limit", "burst", "off", "max_running", "3", "rate_per_second", "0.5"]
+    assert " ".join(first.out.split()) == "queue cli.limit burst off key_limit off max_running 3 rate_per_second 0.5"
     assert (second["rate_per_second"], second["burst"], second["max_running"]) == (0.5, 2, None)
 
 
@@ -122,6 +123,16 @@ def test_invalid_limits_are_rejected(run: Run, options: str, code: ExitCode, mes
 
     assert failed.code == code
     assert message in failed.err
+
+
+def test_a_key_limit_holds_jobs_and_lists_their_key(run: Run, api_store: SyncStore) -> None:
+    for _ in range(3):
+        run("enqueue", "work", "--queue", "cli.keys", "--key", "acme", "--key-limit", "5")
+    run("queues", "limit", "cli.keys", "--key-limit", "2")
+    api_store.run(exchange_call("cli.keys", run_id="w", number=1, lease_ms=60_000, want=3, settlements=()))
+
+    assert run("queues", "held-keys", "cli.keys").out.splitlines()[1].split() == ["acme", "1", "2", "2"]
+    assert "held by key limits" in run("queues", "show", "cli.keys").out
 
 
 def test_composition_marks_only_sampled_counts_as_estimates(run: Run, api_store: SyncStore) -> None:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 
 import pytest
+from msgspec.structs import replace
 
 from leaseforge_worker.claiming import slots as slots_module
 from leaseforge_worker.claiming.queue_order import QueueSelection
@@ -103,6 +104,18 @@ async def test_fast_handlers_are_claimed_ahead_of_within_the_batch(floor: Floor)
     floor.prove_fast()
 
     assert floor.room() == 2 + 2 * 10
+
+
+async def test_jobs_with_a_key_limit_are_not_claimed_ahead(floor: Floor) -> None:
+    floor.prove_fast()
+    claim = replace(held(floor.clock).claim, has_key_limit=True)
+    job = ClaimedJob(claim, confirmed_at=floor.clock(), lease_s=10, clock=floor.clock)
+
+    floor.slots.admit("default", [job], reserved=0, has_more=True)
+    assert floor.room() == 1
+
+    floor.claim(1)
+    assert floor.room() == 2 * 10
 
 
 async def test_slow_settling_stops_claiming(floor: Floor) -> None:

@@ -99,6 +99,8 @@ class Slots:
         self._with_work: dict[str, None] = {}
         self._drawn: str | None = None
         self._prefetch = PrefetchEstimate()
+        self._has_key_limits = False
+        """Whether the last claim had a job with a key limit. Claimed ahead, such jobs would block their keys."""
         self._waiting: deque[ClaimedJob] = deque()
         self._to_renew: dict[ClaimedJob, None] = {}
         self._is_starting = False
@@ -156,6 +158,8 @@ class Slots:
             self._with_work[queue] = None
         elif has_more is not None:
             self._with_work.pop(queue, None)
+        if jobs:
+            self._has_key_limits = any(job.claim.has_key_limit for job in jobs)
         now = self._clock()
         for job in jobs:
             job.waiting_since = now
@@ -233,7 +237,7 @@ class Slots:
 
     @property
     def _depth(self) -> int:
-        return min(self._prefetch.depth(self._count), 2 * self._batch_size)
+        return 0 if self._has_key_limits else min(self._prefetch.depth(self._count), 2 * self._batch_size)
 
     def _room(self) -> int:
         """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""

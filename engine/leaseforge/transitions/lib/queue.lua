@@ -2,7 +2,7 @@
 --
 -- KEYS[1] of these scripts is `guard`, a key that never exists. While Redis Cluster moves the slot to another server, a
 -- missing key makes the old server answer TRYAGAIN. Without it a script could see half of the queue's keys.
--- uses records, index, notify, batch
+-- uses records, index, fairness, notify, batch
 
 -- Counts are collected here, and `flush` writes them once at the end of the script: `totals` to the queue's totals and
 -- to the current 10 s bucket, `by_type` and `durations` (by kind, job type and class) to the bucket only.
@@ -116,7 +116,8 @@ local function check_sets(K)
 end
 
 -- Settings and counters of the queue. Read once a script, because several functions need them.
-local META = { 'journal', 'seq', 'fence', 'lease_ms', 'paused', 'max_running', 'rate', 'burst', 'tokens', 'tokens_at' }
+local META = { 'journal', 'seq', 'fence', 'lease_ms', 'paused', 'max_running', 'rate', 'burst', 'tokens', 'tokens_at',
+  'key_limit', 'held', 'keyed_at', 'turns_from' }
 local meta
 
 -- `fault` is the error if another program has overwritten the key.
@@ -238,6 +239,7 @@ end
 
 -- Call it when a job ends, is deleted, is `moved` to another queue or leaves `running`, while its record still exists.
 local function release_holds(id, from, to)
+  leave_key(id)
   local unique_key, waits, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits',
     'schedule', 'batch', 'batch_queue'))
   if not ENDED[to] and to ~= 'moved' then

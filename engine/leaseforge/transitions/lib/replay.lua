@@ -5,7 +5,7 @@
 local function replay(K, id, action_id, may_replay, payload, search)
   local key = record_key(id)
   local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'holds',
-    'traceparent', 'type')
+    'traceparent', 'type', 'key')
   if not values then
     return { 'not_found', '', '' }
   end
@@ -20,6 +20,7 @@ local function replay(K, id, action_id, may_replay, payload, search)
     return { 'conflict', values[1], holder }
   end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
+  seq = take_turn(K, read_meta(), id, seq, values[3], values[12])
   persist_job(id)
   redis.call('ZREM', K[values[1]], id)
   if values[1] == 'dead' then

@@ -1,0 +1,21 @@
+-- read_held_keys: reads a page of the keys whose jobs wait for a slot, the key with the most jobs first
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] held_keys zset key -> number of held jobs
+-- ARGV[1] offset int keys to skip
+-- ARGV[2] limit  int maximum number of keys
+-- returns number of all such keys; per key: key, held jobs, running jobs, limit of its next job or nil
+-- flags no-writes
+-- uses queue
+local function read_held_keys(K, A)
+  local found = redis.call('ZRANGE', K.held_keys, A[1], text(tonumber(A[1]) + tonumber(A[2]) - 1), 'REV', 'WITHSCORES')
+  local rows = {}
+  for i = 1, #found, 2 do
+    local key = found[i]
+    local first = redis.call('ZRANGE', PREFIX .. 'held:' .. key, 0, 0)[1]
+    local record = first and read_record(entry_id(first), 'key_limit')
+    rows[#rows + 1] = { key, int_or_zero(found[i + 1]), redis.call('SCARD', PREFIX .. 'slots:' .. key),
+      key_limit_of(read_meta(), record and record[2]) or false }
+  end
+  return { redis.call('ZCARD', K.held_keys), rows }
+end

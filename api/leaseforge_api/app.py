@@ -43,6 +43,7 @@ from leaseforge_api.openapi.routes import NoPages, openapi_router
 from leaseforge_api.paging import Cursors, page_of
 from leaseforge_api.queues.routes import queues_router
 from leaseforge_api.scheduled.routes import scheduled_router
+from leaseforge_api.schedules.routes import schedules_router
 from leaseforge_api.server.bodies import MAX_BODY_BYTES
 from leaseforge_api.server.edge import Edge
 from leaseforge_api.server.query_check import check_query
@@ -152,6 +153,7 @@ def create_app(
                     audit_router,
                     auth_router,
                     bulk_router,
+                    schedules_router,
                     scheduled_router,
                     dead_router,
                     events_router,

@@ -83,6 +83,8 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         404, "queue-not-found", "No such queue", "A queue is created when its first job is enqueued."
     ),
     errors.ErrorGroupNotFound: ErrorKind(404, "error-group-not-found", "No such error group"),
+    errors.ScheduleNotFound: ErrorKind(404, "schedule-not-found", "No such schedule", "It may have been deleted."),
+    errors.ScheduleInCode: ErrorKind(409, "schedule-in-code", "The schedule is declared in code"),
     errors.WorkerNotFound: ErrorKind(
         404, "worker-not-found", "No such worker", "It has stopped, or has not reported for a long time."
     ),

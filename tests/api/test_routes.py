@@ -38,6 +38,7 @@ class Route:
         for name, value in (
             ("job_id", MISSING_ID),
             ("name", "nowhere"),
+            ("schedule", "none"),
             ("worker_id", "none"),
             ("token_id", "none"),
             ("operation_id", "none"),

@@ -9,7 +9,7 @@ from typing import TypedDict, assert_type
 import msgspec
 from pydantic import BaseModel
 
-from leaseforge import App, AsyncClient, Client, Context, Job, JobRef, Retry, Worker, task
+from leaseforge import App, AsyncClient, Client, Context, Job, JobRef, Retry, Schedule, Worker, task
 
 
 @dataclass
@@ -83,6 +83,7 @@ def correct_calls(client: Client) -> None:
     client.enqueue(nightly)
     client.enqueue(nightly.job())
     client.enqueue(welcome, Customer(name="Ada"))
+    client.schedule("rent", charge.job(Order(1)), Schedule(every=timedelta(days=7)))
     client.enqueue(clean_up, 3)
     client.enqueue("charge", {"number": 1}, queue="payments")
 
@@ -97,6 +98,7 @@ async def correct_async_calls(client: AsyncClient) -> None:
 
 async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]) -> None:
     client.enqueue(charge, {"number": 1})  # mistake: wrong payload type
+    Schedule("0 3 * * *", overlap="wait")  # mistake: unknown policy
     client.enqueue(charge)  # mistake: no payload
     client.enqueue(send.job({"too": "ada"}))  # mistake: misspelt field
     client.enqueue(charge, Order(1), dely=5)  # mistake: misspelt option

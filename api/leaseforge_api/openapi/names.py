@@ -19,6 +19,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "batches": "Many jobs, and one job that runs when they have all ended.",
     "queues": "Show, configure, pause, resume and purge queues.",
     "delayed": "Jobs that wait for their scheduled time or for their next attempt.",
+    "schedules": "Periodic jobs: create, preview, pause and run them, and see their last runs.",
     "dlq": "The dead-letter queue: jobs that failed after all attempts. Retry or delete them.",
     "bulk": "One action on all jobs that match a filter. Create an operation, check its count, then run it. "
     "A running operation can be paused and aborted.",

@@ -14,8 +14,8 @@ from litestar.types import ASGIApp, Receive, Scope, Send
 
 WITH_SLASHES = "leaseforge.slashes"
 """Scope key: the path has parameters that are still encoded."""
-_WITH_SLASH = ("worker_id",)
-"""Workers choose their ids freely. Other names cannot contain a slash."""
+_WITH_SLASH = ("worker_id", "schedule")
+"""Other names cannot contain a slash."""
 _SLASH = re.compile(rb"%2f", re.IGNORECASE)
 _KEPT = re.compile(rb"%(2f|25)", re.IGNORECASE)
 

@@ -56,7 +56,7 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
     payload unchanged.
     """
     fields = {name: value for name, value in options.items() if value not in (None, ())}
-    request = {"type": type, "payload": msgspec.Raw(_payload(payload))} | fields
+    request = {"type": type, "payload": msgspec.Raw(read_payload(payload))} | fields
     with api_client() as client:
         # The key makes retries safe.
         response = client.send("POST", "jobs", body=request, key=idempotency_key or str(uuid.uuid4()))
@@ -78,14 +78,14 @@ def batch(request: str, add_to: str | None, idempotency_key: str | None) -> None
 
     Example: {"jobs": [{"type": "send", "payload": 1}], "then": {"type": "report"}}
     """
-    body = msgspec.Raw(_payload(request))
+    body = msgspec.Raw(read_payload(request))
     path = "batches" if add_to is None else f"batches/{segment(add_to)}/jobs"
     with api_client() as client:
         response = client.send("POST", path, body=body, key=idempotency_key or str(uuid.uuid4()))
     click.echo(add_to or response.json()["id"])
 
 
-def _payload(text: str) -> bytes:
+def read_payload(text: str) -> bytes:
     """Reads the payload. Raises CommandFailed if it cannot be read or is not JSON."""
     try:
         if text == "-":

@@ -3,6 +3,7 @@
 # ruff: noqa: ASYNC109 - `timeout` parameters match those of `Client`
 
 from collections.abc import AsyncIterator, Iterable
+from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkOperation
@@ -13,6 +14,9 @@ from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.schedules import actions as schedules
+from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
+from leaseforge.schedules.timing import Schedule
 from leaseforge.search.composition import Composition
 from leaseforge.search.counts import JobCounts, count_jobs
 from leaseforge.search.family import Family
@@ -261,6 +265,47 @@ class AsyncClient:
     async def bulk_operation(self, operation: BulkOperation | str, /) -> BulkOperation:
         """Returns an operation of the last 7 days with its current state and counts. Raises BulkNotFound."""
         return await self.run(bulk.read(operation))
+
+    # Schedules
+
+    async def schedule(self, name: str, job: NewJob[Any], when: Schedule, /) -> ScheduleInfo:
+        """Creates or replaces a schedule that enqueues copies of `job`. Raises ScheduleInCode."""
+        return await self.run(schedules.save_schedule(name, job, when))
+
+    async def schedules(self, queue: str | None = None, /, *, offset: int = 0, limit: int = 100) -> list[ScheduleInfo]:
+        """Returns up to 100 schedules by queue and name, each with its last 20 runs."""
+        page = await self.run(schedules.list_schedules(queue=queue, offset=offset, limit=limit))
+        return page.schedules
+
+    async def get_schedule(self, name: str, /, *, queue: str | None = None) -> ScheduleInfo:
+        """Returns a schedule with its last 50 runs. Give `queue` if several have the name. Raises ScheduleNotFound."""
+        return await self.run(schedules.get_schedule(name, queue=queue))
+
+    async def pause_schedule(
+        self, name: str, /, *, until: datetime | None = None, queue: str | None = None
+    ) -> ScheduleInfo:
+        """Pauses a schedule until you resume it, or until a time. Due times during the pause get no job."""
+        return await self.run(schedules.pause_schedule(name, queue=queue, until=until))
+
+    async def resume_schedule(self, name: str, /, *, queue: str | None = None) -> ScheduleInfo:
+        """Ends a pause. The schedule continues with its next future due time."""
+        return await self.run(schedules.resume_schedule(name, queue=queue))
+
+    async def run_schedule(
+        self, name: str, /, *, queue: str | None = None, action_id: str | None = None
+    ) -> ScheduleRun:
+        """Adds a run now, also during a pause. Its `job_id` is None if the overlap policy skips it."""
+        return await self.run(schedules.run_schedule(name, queue=queue, action_id=action_id))
+
+    async def skip_next_run(
+        self, name: str, /, *, queue: str | None = None, action_id: str | None = None
+    ) -> ScheduleInfo:
+        """Skips the next run of a schedule, or the late one."""
+        return await self.run(schedules.skip_next_run(name, queue=queue, action_id=action_id))
+
+    async def delete_schedule(self, name: str, /, *, queue: str | None = None) -> None:
+        """Deletes a schedule and its list of runs. Its jobs stay. Raises ScheduleInCode."""
+        await self.run(schedules.delete_schedule(name, queue=queue))
 
     # Queues
 

@@ -1,0 +1,63 @@
+"""Actions on a schedule: save, pause, resume, run now, skip the next run, delete."""
+
+from datetime import datetime
+
+from leaseforge.jobs import NewJob
+from leaseforge.observability import log_events
+from leaseforge.schedules import actions
+from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
+from leaseforge.schedules.timing import Schedule
+from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.field_types import instant_or_none
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.errors import NotPermitted
+
+
+async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:
+    """Creates or replaces a schedule. It can enqueue any job, so the caller also needs `jobs:enqueue`."""
+    if not context.identity.can(Permission.JOBS_ENQUEUE):
+        raise NotPermitted(Permission.JOBS_ENQUEUE)
+    info = await context.store.run(actions.save_schedule(name, job, when))
+    _record(context, "save", info, type=job.type, times=when.cron or when.description, timezone=when.timezone)
+    return info
+
+
+async def pause_schedule(context: ActionContext, name: str, queue: str | None, until: datetime | None) -> ScheduleInfo:
+    """Pauses a schedule until it is resumed, or until a time."""
+    info = await context.store.run(actions.pause_schedule(name, queue=queue, until=until))
+    _record(context, "pause", info, until=instant_or_none(until))
+    return info
+
+
+async def resume_schedule(context: ActionContext, name: str, queue: str | None) -> ScheduleInfo:
+    """Ends the pause of a schedule."""
+    info = await context.store.run(actions.resume_schedule(name, queue=queue))
+    _record(context, "resume", info)
+    return info
+
+
+async def run_schedule(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleRun:
+    """Adds a run now. The overlap policy applies, so the run may have no job."""
+    info = await context.store.run(actions.get_schedule(name, queue=queue))
+    run = await context.store.run(actions.run_schedule(name, queue=info.queue, action_id=action_id))
+    _record(context, "run", info, outcome=run.outcome, job_id=run.job_id)
+    return run
+
+
+async def skip_next_run(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleInfo:
+    """Skips the next run of a schedule."""
+    info = await context.store.run(actions.skip_next_run(name, queue=queue, action_id=action_id))
+    _record(context, "skip", info, next_run_at=instant_or_none(info.next_run_at))
+    return info
+
+
+async def delete_schedule(context: ActionContext, name: str, queue: str | None) -> None:
+    """Deletes a schedule, also an unreadable one. Its jobs stay."""
+    await context.store.run(actions.delete_schedule(name, queue=queue))
+    context.note(queue=queue)
+    context.log(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
+
+
+def _record(context: ActionContext, action: str, info: ScheduleInfo, **details: object) -> None:
+    context.note(queue=info.queue, **details)
+    context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action=action)

@@ -1,0 +1,204 @@
+"""Routes that show, preview and change schedules."""
+
+import asyncio
+import uuid
+from typing import Annotated
+
+from litestar import Router, delete, get, post, put
+from litestar.di import NamedDependency
+from litestar.params import FromPath, HeaderParameter, JSONBody, QueryParameter
+from msgspec import UNSET
+
+from leaseforge.errors import BadInput, FieldProblem, ScheduleNotFound
+from leaseforge.jobs import NewJob
+from leaseforge.limits import MAX_KEY_BYTES
+from leaseforge.schedules.actions import get_schedule, list_schedules
+from leaseforge.schedules.model import ScheduleInfo
+from leaseforge.schedules.timing import MAX_PREVIEW, Schedule
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import schedules as actions
+from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.field_types import instant
+from leaseforge_api.jobs.requests import ActionRequest, job_from
+from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
+from leaseforge_api.schedules.schemas import (
+    NEXT_RUNS,
+    PauseScheduleRequest,
+    RunShown,
+    SchedulePreview,
+    ScheduleRequest,
+    ScheduleShown,
+    api_field_names,
+    run_shown,
+    schedule_shown,
+)
+from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.server.offload import run_sized
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+
+InQueue = Annotated[str | None, QueryParameter(description="Needed if several queues have a schedule of this name.")]
+ActionKey = Annotated[
+    str | None,
+    HeaderParameter(
+        name="Idempotency-Key",
+        min_length=1,
+        max_length=MAX_KEY_BYTES,
+        description="Makes it safe to repeat the request while its run is among the last 50.",
+    ),
+]
+
+
+@get("/schedules", summary="List schedules", **permission(Permission.SCHEDULES_READ))
+async def index(
+    store: NamedDependency[Store], page: NamedDependency[PageRequest], queue: QueuePageRequest = None
+) -> PageResponse[ScheduleShown]:
+    """Schedules by queue and name, each with its last 20 runs."""
+    found = await store.run(list_schedules(queue=queue, offset=page.offset, limit=page.limit))
+    # Evaluating 100 cron expressions would block the event loop.
+    items = await asyncio.to_thread(lambda: [schedule_shown(info, with_payload=False) for info in found.schedules])
+    return page.listed(items, found.total)
+
+
+@get("/schedule-preview", summary="Preview a schedule", sync_to_thread=True, **permission(Permission.SCHEDULES_READ))
+def preview(
+    cron: Annotated[str | None, QueryParameter(description="Five fields, such as `0 3 * * *`.")] = None,
+    every_seconds: Annotated[float | None, QueryParameter(description="An interval, instead of `cron`.")] = None,
+    timezone: Annotated[str, QueryParameter(description="The time zone of `cron`.")] = "UTC",
+    count: Annotated[int, QueryParameter(ge=1, le=MAX_PREVIEW, description="Number of due times.")] = NEXT_RUNS,
+) -> SchedulePreview:
+    """Explains a cron expression or an interval and returns its next due times. Stores nothing."""
+    with api_field_names():
+        when = Schedule(cron, every=every_seconds, timezone=timezone)
+    return SchedulePreview(when.description, [instant(due) for due in when.next_runs(count)])
+
+
+@get("/schedules/{schedule:str}", summary="Show a schedule", **permission(Permission.SCHEDULES_READ))
+async def show(
+    schedule: FromPath[str], store: NamedDependency[Store], identity: NamedDependency[Identity], queue: InQueue = None
+) -> ScheduleShown:
+    """One schedule with its last 50 runs."""
+    return await _shown(identity, await store.run(get_schedule(schedule, queue=queue)))
+
+
+@put(
+    "/schedules/{schedule:str}",
+    summary="Save a schedule",
+    dto=JsonBody[ScheduleRequest],
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"),
+)
+async def save(
+    schedule: FromPath[str], data: JSONBody[ScheduleRequest], context: NamedDependency[ActionContext]
+) -> ScheduleShown:
+    """Creates or replaces a schedule. Its runs and its pause stay. Also needs `jobs:enqueue`."""
+    with api_field_names():
+        when = data.to_schedule()
+        info = await actions.save_schedule(context, schedule, await _job_to_save(context, schedule, data), when)
+    return await _shown(context.identity, info)
+
+
+@post(
+    "/schedules/{schedule:str}/pause",
+    summary="Pause a schedule",
+    status_code=200,
+    dto=JsonBody[PauseScheduleRequest],
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause"),
+)
+async def pause(
+    schedule: FromPath[str],
+    context: NamedDependency[ActionContext],
+    data: JSONBody[PauseScheduleRequest | None] = None,
+    queue: InQueue = None,
+) -> ScheduleShown:
+    """Stops new runs. Due times during the pause get no job, not even later."""
+    info = await actions.pause_schedule(context, schedule, queue, data.until if data else None)
+    return await _shown(context.identity, info)
+
+
+@post(
+    "/schedules/{schedule:str}/resume",
+    summary="Resume a schedule",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume"),
+)
+async def resume(
+    schedule: FromPath[str],
+    context: NamedDependency[ActionContext],
+    data: JSONBody[ActionRequest | None] = None,
+    queue: InQueue = None,
+) -> ScheduleShown:
+    """Ends a pause. The schedule continues with its next future due time."""
+    return await _shown(context.identity, await actions.resume_schedule(context, schedule, queue))
+
+
+@post(
+    "/schedules/{schedule:str}/run",
+    summary="Run a schedule now",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.run"),
+)
+async def run(
+    schedule: FromPath[str],
+    context: NamedDependency[ActionContext],
+    data: JSONBody[ActionRequest | None] = None,
+    queue: InQueue = None,
+    idempotency_key: ActionKey = None,
+) -> RunShown:
+    """Adds a run now, also during a pause. The overlap policy applies: check `outcome`."""
+    return run_shown(await actions.run_schedule(context, schedule, queue, _action_id(context, idempotency_key)))
+
+
+@post(
+    "/schedules/{schedule:str}/skip",
+    summary="Skip a schedule's next run",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.skip"),
+)
+async def skip(
+    schedule: FromPath[str],
+    context: NamedDependency[ActionContext],
+    data: JSONBody[ActionRequest | None] = None,
+    queue: InQueue = None,
+    idempotency_key: ActionKey = None,
+) -> ScheduleShown:
+    """Skips the next run, or the late one."""
+    info = await actions.skip_next_run(context, schedule, queue, _action_id(context, idempotency_key))
+    return await _shown(context.identity, info)
+
+
+@delete(
+    "/schedules/{schedule:str}",
+    summary="Delete a schedule",
+    **permission(Permission.SCHEDULES_WRITE, audit="schedule.delete"),
+)
+async def remove(schedule: FromPath[str], context: NamedDependency[ActionContext], queue: InQueue = None) -> None:
+    """Deletes a schedule and its list of runs. Its jobs stay."""
+    await actions.delete_schedule(context, schedule, queue)
+
+
+async def _job_to_save(context: ActionContext, name: str, data: ScheduleRequest) -> NewJob:
+    if data.job is not UNSET:
+        return job_from(data.job, created_by=context.identity.username, prefix="job.")
+    try:
+        return (await context.store.run(get_schedule(name))).job
+    except ScheduleNotFound:
+        raise BadInput([FieldProblem("job", "is required for a new schedule")]) from None
+
+
+def _action_id(context: ActionContext, key: str | None) -> str | None:
+    """An idempotency key counts only for its caller."""
+    return uuid.uuid5(uuid.NAMESPACE_OID, f"{context.identity.username}\0{key}").hex if key else None
+
+
+async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleShown:
+    with_payload = identity.can(Permission.PAYLOADS_READ)
+    return await run_sized(len(info.job.payload), schedule_shown, info, with_payload=with_payload)
+
+
+schedules_router = Router(
+    "/", route_handlers=[index, preview, show, save, pause, resume, run, skip, remove], tags=["schedules"]
+)

@@ -1,0 +1,210 @@
+"""Requests and responses for schedules."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from itertools import islice
+from typing import Annotated, Literal
+
+from msgspec import UNSET, Meta, Raw, Struct, UnsetType
+
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.jobs import NewJob, to_ms
+from leaseforge.observability.masking import MaskedText, shown
+from leaseforge.schedules.model import RunOutcome, ScheduleInfo, ScheduleRun
+from leaseforge.schedules.timing import Missed, Overlap, Schedule, due_times, from_unix_ms
+from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
+from leaseforge_api.jobs.requests import JobRequest
+from leaseforge_api.jobs.schemas import json_or_base64
+
+NEXT_RUNS = 5
+
+# Names of fields in the engine, and in this API.
+_FIELDS = {
+    "every": "every_seconds",
+    "jitter": "jitter_seconds",
+    "delay": "job.delay_seconds",
+    "at": "job.scheduled_at",
+    "unique": "job.unique_key",
+    "durability": "job.durability",
+    "key": "job.key",
+    "payload": "job.payload",
+}
+
+
+@contextmanager
+def api_field_names() -> Iterator[None]:
+    """Renames the fields in a BadInput of the engine to those of the request."""
+    try:
+        yield
+    except BadInput as error:
+        raise type(error)([FieldProblem(_FIELDS.get(p.field, p.field), p.message) for p in error.problems]) from error
+
+
+class ScheduleRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """A schedule. Give either `cron` (five fields, in `timezone`) or `every_seconds`.
+
+    Without `job`, an existing schedule keeps its job. `overlap` applies while the previous job has not ended, `missed`
+    after a time without workers.
+    """
+
+    job: Annotated[JobRequest | UnsetType, Meta(examples=[{"type": "send_digest", "queue": "mail"}])] = UNSET
+    cron: Annotated[str | None, Meta(examples=["0 8 * * 1-5"])] = None
+    every_seconds: float | None = None
+    timezone: str = "UTC"
+    jitter_seconds: float = 0
+    overlap: Overlap = "skip"
+    missed: Missed = "run_once"
+    reason: Reason | None = None
+
+    def to_schedule(self) -> Schedule:
+        """Converts the times and policies for the engine. Raises BadInput."""
+        return Schedule(
+            self.cron,
+            every=self.every_seconds,
+            timezone=self.timezone,
+            jitter=self.jitter_seconds,
+            overlap=self.overlap,
+            missed=self.missed,
+        )
+
+
+class PauseScheduleRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The end of the pause, with a time zone. Without it, the pause lasts until you resume the schedule."""
+
+    until: Annotated[datetime, Meta(tz=True)] | None = None
+    reason: Reason | None = None
+
+
+class SchedulePreview(Struct, frozen=True):
+    """The times in words, and the next due times."""
+
+    description: str
+    next_runs: list[Instant]
+
+
+class RunShown(Struct, frozen=True):
+    """A run. Only the outcome `enqueued` has a job. `missed` counts earlier due times that passed without a worker."""
+
+    due_at: Instant
+    fired_at: Instant
+    outcome: RunOutcome
+    missed: int
+    manual: bool
+    job_id: str | None
+    status: str | None
+    started_at: Instant | None
+    finished_at: Instant | None
+    duration_seconds: float | None
+
+
+class JobTemplate(Struct, frozen=True):
+    """The job that each run enqueues. The payload needs `payloads:read`, and lists omit it. Secrets are masked."""
+
+    type: str
+    priority: int
+    max_attempts: int | None
+    timeout_seconds: float | None
+    retry_delay_seconds: float | None
+    max_retry_delay_seconds: float | None
+    keep_result_seconds: float | None
+    key: str | None
+    key_limit: int | None
+    tags: list[str]
+    created_by: str | None
+    payload_masked: bool
+    payload: Raw | UnsetType = UNSET
+    payload_base64: str | UnsetType = UNSET
+
+
+class ScheduleShown(Struct, frozen=True):
+    """A schedule with its next five due times and its last runs, newest first.
+
+    While a worker has it in its code (`declared`), it cannot be replaced or deleted. `late_seconds` is set when the
+    next run has waited more than a minute for a worker.
+    """
+
+    name: str
+    queue: str
+    description: str
+    cron: str | None
+    every_seconds: float | None
+    timezone: str
+    jitter_seconds: float
+    overlap: Overlap
+    missed: Missed
+    job: JobTemplate
+    source: Literal["code", "manual"]
+    declared: bool
+    paused: bool
+    paused_until: Instant | None
+    late_seconds: float | None
+    next_runs: list[Instant]
+    runs: list[RunShown]
+
+
+def schedule_shown(info: ScheduleInfo, *, with_payload: bool) -> ScheduleShown:
+    """Builds the response for a schedule."""
+    when = info.when
+    return ScheduleShown(
+        name=info.name,
+        queue=info.queue,
+        description=when.description,
+        cron=when.cron,
+        every_seconds=seconds(to_ms(when.every)),
+        timezone=when.timezone,
+        jitter_seconds=to_ms(when.jitter) / 1000,
+        overlap=when.overlap,
+        missed=when.missed,
+        job=_template(info.job, with_payload=with_payload),
+        source=info.source,
+        declared=info.is_declared,
+        paused=info.is_paused,
+        paused_until=instant_or_none(info.paused_until),
+        late_seconds=info.late_by,
+        next_runs=[instant(due) for due in _next_runs(info)],
+        runs=[run_shown(run) for run in info.runs],
+    )
+
+
+def run_shown(run: ScheduleRun) -> RunShown:
+    """Builds the response for a run."""
+    return RunShown(
+        due_at=instant(run.due_at),
+        fired_at=instant(run.fired_at),
+        outcome=run.outcome,
+        missed=run.missed,
+        manual=run.is_manual,
+        job_id=run.job_id,
+        status=run.state,
+        started_at=instant_or_none(run.started_at),
+        finished_at=instant_or_none(run.finished_at),
+        duration_seconds=run.duration,
+    )
+
+
+def _next_runs(info: ScheduleInfo) -> list[datetime]:
+    """Starts at the stored due time, so that pauses and skipped runs show."""
+    if info.next_run_at is None:
+        return []
+    later = due_times(info.when, info.name, round(max(info.next_run_at, info.as_of).timestamp() * 1000))
+    return [info.next_run_at, *map(from_unix_ms, islice(later, NEXT_RUNS - 1))]
+
+
+def _template(job: NewJob, *, with_payload: bool) -> JobTemplate:
+    payload = shown(job.payload, job.content_type) if with_payload else MaskedText(is_masked=True)
+    return JobTemplate(
+        type=job.type,
+        priority=job.priority,
+        max_attempts=job.options.max_attempts,
+        timeout_seconds=seconds(job.options.timeout_ms),
+        retry_delay_seconds=job.options.retry_delay,
+        max_retry_delay_seconds=job.options.max_retry_delay,
+        keep_result_seconds=job.options.keep_result,
+        key=job.key,
+        key_limit=job.key_limit,
+        tags=list(job.tags),
+        created_by=job.created_by,
+        payload_masked=payload.is_masked,
+        **json_or_base64("payload", payload),
+    )

@@ -21,6 +21,8 @@ APT: Mapping[str, frozenset[JobState]] = {
     "retry": frozenset({JobState.DEAD}),
     "requeue": frozenset({JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD}),
     "cancel": frozenset({JobState.SCHEDULED, JobState.READY, JobState.RUNNING, JobState.RETRYING}),
+    "reprioritise": frozenset({JobState.READY, JobState.SCHEDULED, JobState.RETRYING}),
+    "reschedule": frozenset({JobState.READY, JobState.SCHEDULED, JobState.RETRYING}),
     "promote": frozenset({JobState.SCHEDULED, JobState.RETRYING}),
     "delete": frozenset(JobState) - {JobState.RUNNING, JobState.DELETED},
     "restore": frozenset({JobState.DELETED}),
@@ -133,7 +135,7 @@ class PassTime:
 class Operate:
     """`apt` picks a job that the action is meant for, else it is any ever asked for, one that is gone included."""
 
-    kind: Literal["retry", "requeue", "cancel", "promote", "delete", "restore", "erase"]
+    kind: Literal["retry", "requeue", "cancel", "promote", "delete", "restore", "erase", "reprioritise", "reschedule"]
     pick: int
     apt: bool
     repeats: bool
@@ -294,7 +296,9 @@ _TIME = st.builds(
 _POISON = st.builds(PassTime, steps=st.just(25), swept=st.just(True), lost_claims=st.just(True))
 _OPERATE = st.builds(
     Operate,
-    kind=st.sampled_from([*["retry", "requeue", "cancel", "delete", "restore"] * 2, "promote", "erase"]),
+    kind=st.sampled_from(
+        [*["retry", "requeue", "cancel", "delete", "restore"] * 2, "promote", "erase", "reprioritise", "reschedule"]
+    ),
     pick=_PICK,
     apt=st.sampled_from([True, True, True, False]),
     repeats=_SELDOM,

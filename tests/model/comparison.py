@@ -23,6 +23,7 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
+from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import sweep_call
 from tests.model import actions, queue_model
 from tests.model.actions import APT, LEASES_MS, LINE, Action
@@ -184,6 +185,12 @@ class Comparison(WorkerComparison):
                 case "promote":
                     plan = promote_job(job_id, action_id=operation)
                     expected = model.promote_job(job_id, operation)
+                case "reprioritise":
+                    plan = reprioritise_job(job_id, 1, action_id=operation)
+                    expected = model.change_waiting(job_id, operation, priority=1)
+                case "reschedule":
+                    plan = reschedule_job(job_id, delay=GRID_MS / 1000, action_id=operation)
+                    expected = model.change_waiting(job_id, operation, delay_ms=GRID_MS)
                 case "delete":
                     plan = delete_job(job_id)
                     expected = model.delete(job_id)

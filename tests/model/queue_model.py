@@ -173,6 +173,26 @@ class QueueModel(AttemptModel):
             self._end(job_id, "cancelled")
         return "ok", job.state
 
+    def change_waiting(self, job_id: str, operation: str, *, priority: int = 0, delay_ms: int = 0) -> tuple[str, str]:
+        """Reschedules a job if there is a delay, and reprioritises it otherwise."""
+        job = self.jobs.get(job_id)
+        if job is None or job.state == "deleted":
+            return "not_found", ""
+        if job.last_op == operation:
+            return "already_done", job.state
+        if job.state not in ("ready", "scheduled", "retrying"):
+            return "conflict", job.state
+        job.last_op = operation
+        job.rev += 1
+        if delay_ms:
+            job.state = "scheduled"
+            job.scheduled_at = self.places[job_id] = self.now + delay_ms
+        else:
+            job.priority = priority
+        if job.state == "ready":
+            self._wake()
+        return "ok", job.state
+
     def promote_job(self, job_id: str, operation: str) -> tuple[str, str]:
         """ok, already_done, not_found or conflict, and the state."""
         job = self.jobs.get(job_id)

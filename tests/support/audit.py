@@ -185,7 +185,9 @@ def _orphans(seen: Snapshot) -> list[str]:
 def _counter_problems(seen: Snapshot, foreign: int) -> list[str]:
     found = [f"counter {name} is {value}" for name, value in seen.counts.items() if value < 0]
     held = sum(len(seen.sets[state]) for state in STATES if state != "deleted")
-    gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed")) - seen.counts.get("restored", 0)
+    gone = sum(seen.counts.get(name, 0) for name in ("deleted", "purged", "trimmed", "moved")) - seen.counts.get(
+        "restored", 0
+    )
     if seen.counts.get("enqueued", 0) + foreign != held + gone:
         found.append(f"enqueued {seen.counts.get('enqueued', 0)} (+{foreign} foreign), held {held}, gone {gone}")
     sequence = _number(seen.meta.get("seq"))

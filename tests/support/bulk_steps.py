@@ -1,6 +1,7 @@
 """Bulk operations for a test, taken step by step the way the runner takes them."""
 
 from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any
 from uuid import uuid4
@@ -9,26 +10,37 @@ from leaseforge import limits
 from leaseforge.bulk.actions import create_operation, get_operation, run_operation
 from leaseforge.bulk.calls import LEADER_ROLE, save_progress_call
 from leaseforge.bulk.fields import count_fields, found_fields
-from leaseforge.bulk.model import BulkAction, BulkOperation, BulkRequest, BulkState
+from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.bulk.steps import (
     FINISHED,
     BulkProgress,
     act_on_jobs,
     collect_jobs,
     drop_empty_queues,
+    forward_moved_jobs,
     load_progress,
     sample_jobs,
 )
 from leaseforge.search.query import parse_query
 from leaseforge.store.leader import elect_leader
+from leaseforge.transitions.operator import configure_queue
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually_sync
+
+TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
+CHANGES = {
+    "move": BulkChange(to_queue="other"),
+    "reprioritise": BulkChange(priority=7),
+    "reschedule": BulkChange(at=TOMORROW),
+}
 
 
 def order(action: str, wanted: Mapping[str, Any], *, created_by: str = "ada", **fields: Any) -> BulkRequest:
     """What an operator asks for: the query `q`, narrowed by the other values."""
     values = dict(wanted)
     groups = values.pop("groups", ())
+    fields.setdefault("change", values.pop("change", CHANGES.get(action, BulkChange())))
+    fields.setdefault("stop_at_failure_rate", values.pop("stop_at", None))
     query = parse_query(values.pop("q", "")).narrow(**values)
     if groups:
         query = query.narrow(queue=[group.queue for group in groups], group=[group.group for group in groups])
@@ -50,6 +62,8 @@ class Runner:
         Returns once Redis's clock has gone on, so what follows is later.
         """
         asked = order(action, wanted or {"queue": self.line.name}, created_by=next(self._people))
+        if asked.change.to_queue:
+            self.line.run(configure_queue(asked.change.to_queue, {"max_running": 1000}))
         made = self.line.run(create_operation(uuid4().hex, asked))
         eventually_sync(lambda: self.line.now_ms() > made.as_of_ms)
         return made
@@ -94,7 +108,7 @@ class Runner:
     def finish(self, operation: BulkOperation) -> BulkProgress:
         """All chunks that are left."""
         while self.act(operation) == "ok":
-            pass
+            self.line.run(forward_moved_jobs(self.work(operation)))
         return self.work(operation)
 
     def chosen(self, operation: BulkOperation) -> list[str]:

@@ -9,6 +9,7 @@ from leaseforge.bulk.calls import (
     act_call,
     change_state_call,
     collect_call,
+    count_moved_call,
     count_outcomes_call,
     create_call,
     drop_progress_call,
@@ -71,6 +72,7 @@ from leaseforge.transitions.operator import (
     resume_call,
     retry_call,
 )
+from leaseforge.transitions.waiting import reprioritise_call, reschedule_call
 from leaseforge.transitions.worker import (
     HELD_GIL,
     Outcome,
@@ -150,6 +152,9 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "add_statistics": add_statistics_call(BucketSize.TEN_SECONDS, 1, [(10_000, [[1] * len(SERIES)] * 2)]),
         "requeue": requeue_call(queue, job_id, action_id="op"),
         "cancel": cancel_call(queue, job_id, action_id="op"),
+        "reprioritise": reprioritise_call(queue, job_id, action_id="op", priority=1),
+        "reschedule": reschedule_call(queue, job_id, action_id="op", at_ms=0, delay_ms=1),
+        "bulk_count_moved": count_moved_call(queue, "op", {job_id: "well"}, limit=1),
         "promote_job": promote_call(queue, job_id, action_id="op"),
         **bulk_samples(queue, job_id),
         **journal_samples(queue, job_id),

@@ -34,6 +34,8 @@ async def create_operation(
     request = replace(request, about=await describe_error(context.store, request.query))
     about = {"about": request.about} if request.about else {}
     context.note(action=request.action, **_audit_fields(request.query), **about)
+    if change := str(request.change):
+        context.note(change=change)
     operation = await context.store.run(engine.create_operation(operation_id, request))
     wakeup.set()
     context.note(operation=operation.id)

@@ -1,16 +1,17 @@
-"""Actions on one job: retry, requeue, promote, cancel, delete, restore.
+"""Actions on one job: retry, requeue, promote, reprioritise, reschedule, cancel, delete, restore.
 
 `action_id` identifies one request. Sent again with the same `action_id`, an action changes nothing and returns
 `ResultCode.ALREADY_DONE`. All functions raise JobNotFound, and InvalidTransition if the job's state does not allow it.
 """
 
 from collections.abc import Sequence
+from datetime import datetime
 
 from leaseforge.errors import JobNotFound
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan
-from leaseforge.transitions import operator
+from leaseforge.transitions import operator, waiting
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.jobs.reader import JobReader
 
@@ -30,6 +31,22 @@ async def requeue_job(context: ActionContext, job_id: str, *, action_id: str) ->
 async def promote_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
     """Makes a scheduled or retrying job ready now."""
     return await _run(context, log_events.JOB_PROMOTED, job_id, operator.promote_job(job_id, action_id=action_id))
+
+
+async def reprioritise_job(context: ActionContext, job_id: str, *, action_id: str, priority: int) -> ResultCode:
+    """Changes the priority of a waiting job."""
+    plan = waiting.reprioritise_job(job_id, priority, action_id=action_id)
+    context.note(priority=priority)
+    return await _run(context, log_events.JOB_REPRIORITISED, job_id, plan)
+
+
+async def reschedule_job(
+    context: ActionContext, job_id: str, *, action_id: str, at: datetime | None = None, delay: float | None = None
+) -> ResultCode:
+    """Holds a waiting job until `at` or for `delay` seconds."""
+    plan = waiting.reschedule_job(job_id, at=at, delay=delay, action_id=action_id)
+    context.note(due=at.isoformat() if at else f"in {delay} s")
+    return await _run(context, log_events.JOB_RESCHEDULED, job_id, plan)
 
 
 async def cancel_job(

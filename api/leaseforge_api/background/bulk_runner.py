@@ -15,7 +15,7 @@ from leaseforge import limits
 from leaseforge.bulk.actions import discard_operation
 from leaseforge.bulk.calls import LEADER_ROLE, OPEN, list_operations_call, save_progress_call
 from leaseforge.bulk.fields import count_fields, found_fields, operation_from
-from leaseforge.bulk.model import BulkOperation, BulkState
+from leaseforge.bulk.model import REPLAY_ACTIONS, BulkOperation, BulkState
 from leaseforge.bulk.steps import (
     FINISHED,
     NOT_FOUND,
@@ -25,6 +25,7 @@ from leaseforge.bulk.steps import (
     count_outcomes,
     drop_empty_queues,
     drop_progress,
+    forward_moved_jobs,
     load_progress,
     sample_jobs,
 )
@@ -143,8 +144,10 @@ class BulkRunner:
                 await self._discard(operation)
             case BulkState.STOPPED | BulkState.DONE | BulkState.FAILED | BulkState.ABORTED:
                 await self._finish(active)
-            case BulkState.PAUSED if active.work.counts() != operation.counts:
-                await self._save(active, operation.state)
+            case BulkState.PAUSED:
+                await self._store.run(forward_moved_jobs(active.work))
+                if active.work.counts() != operation.counts:
+                    await self._save(active, operation.state)
         return BUSY_S
 
     async def _load(self, operation: BulkOperation) -> _ActiveOperation:
@@ -192,6 +195,9 @@ class BulkRunner:
     async def _act(self, active: _ActiveOperation) -> float:
         began, work = self._clock(), active.work
         while (now := self._clock()) - began < SLICE_S:
+            if not await self._store.run(forward_moved_jobs(work)):
+                await self._save_periodically(active, now)
+                return BUSY_S
             queue = work.next_to_act_on()
             if queue is None:
                 await self._save(active, BulkState.RUNNING, BulkState.DONE)
@@ -232,7 +238,8 @@ class BulkRunner:
         share = active.watch.update(counts.well, counts.again)
         if share is None:
             return False
-        error = f"{share:.0%} of the retried jobs failed again"
+        is_replay = active.work.operation.order.action in REPLAY_ACTIONS
+        error = f"{share:.0%} of the {'retried jobs failed again' if is_replay else 'changed jobs failed'}"
         await self._save(active, BulkState.RUNNING, BulkState.STOPPED, error=error)
         return True
 
@@ -250,7 +257,9 @@ class BulkRunner:
                 log_events.BULK_ENDED, operation=operation.id, state=operation.state, done=active.work.counts().done
             )
             await self._save(active, operation.state, reported=str(operation.run))
-        if is_over:
+        # An aborted move can still have jobs in the outbox.
+        is_forwarded = await self._store.run(forward_moved_jobs(active.work))
+        if is_over and is_forwarded:
             await self._store.run(drop_progress(active.work))
             await self._close(operation)
 

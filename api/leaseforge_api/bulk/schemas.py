@@ -1,11 +1,12 @@
 """Request and response types for bulk operations."""
 
+from datetime import UTC, datetime
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from leaseforge import limits
-from leaseforge.bulk.model import BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
+from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.search.query import MAX_QUERY_LENGTH, parse_query
 from leaseforge_api.field_types import Instant, Reason, instant_or_none
@@ -21,11 +22,15 @@ class GroupOf(Struct, frozen=True, forbid_unknown_fields=True):
 class BulkOperationRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """An action on all jobs that match the query `q` now. Nothing changes before the operation is run.
 
-    `stop_at_failure_rate` is for retry and requeue. The operation stops if a larger share of its jobs fails again.
+    Move needs `to_queue`, reprioritise needs `priority`, and reschedule needs `at`. The operation stops if a larger
+    share of its jobs than `stop_at_failure_rate` fails. This works for retry, requeue, promote, move and reprioritise.
     """
 
     action: BulkAction
     q: Annotated[str, Meta(min_length=1, max_length=MAX_QUERY_LENGTH, examples=["state:failed type:send_email"])]
+    to_queue: str | None = None
+    priority: Annotated[int, Meta(ge=limits.MIN_PRIORITY, le=limits.MAX_PRIORITY)] | None = None
+    at: Annotated[datetime, Meta(tz=True)] | None = None
     reason: Reason | None = None
     rate_per_second: Annotated[int, Meta(ge=1, le=limits.MAX_OPERATION_RATE)] = 1000
     stop_at_failure_rate: Annotated[float, Meta(ge=0, le=1)] | None = None
@@ -92,6 +97,9 @@ class BulkOperationShown(Struct, frozen=True):
     action: BulkAction
     q: str
     groups: list[GroupOf]
+    to_queue: str | None
+    priority: int | None
+    at: Instant | None
     state: BulkState
     reason: str | None
     created_by: str
@@ -119,6 +127,7 @@ def order_from(asked: BulkOperationRequest, *, created_by: str) -> BulkRequest:
         action=asked.action,
         query=parse_query(asked.q),
         created_by=created_by,
+        change=BulkChange(asked.to_queue, asked.priority, asked.at),
         reason=asked.reason or "",
         rate_per_second=asked.rate_per_second,
         stop_at_failure_rate=asked.stop_at_failure_rate,
@@ -142,6 +151,9 @@ def operation_shown(operation: BulkOperation) -> BulkOperationShown:
         action=order.action,
         q=str(order.query),
         groups=[GroupOf(group.queue, group.group) for group in order.groups],
+        to_queue=order.change.to_queue,
+        priority=order.change.priority,
+        at=instant_or_none(order.change.at.astimezone(UTC) if order.change.at else None),
         state=operation.state,
         reason=order.reason or None,
         created_by=order.created_by,

@@ -1,4 +1,4 @@
-"""Routes that act on one job: retry, requeue, cancel, reveal, delete, restore."""
+"""Routes that act on one job: retry, requeue, reprioritise, reschedule, cancel, reveal, delete, restore."""
 
 from functools import partial
 
@@ -9,10 +9,25 @@ from msgspec import UNSET
 
 from leaseforge.validation import check_json_depth
 from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.jobs import cancel_job, delete_kept_job, requeue_job, restore_job, retry_job
+from leaseforge_api.actions.jobs import (
+    cancel_job,
+    delete_kept_job,
+    reprioritise_job,
+    requeue_job,
+    reschedule_job,
+    restore_job,
+    retry_job,
+)
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.reader import JobReader
-from leaseforge_api.jobs.requests import ActionRequest, RetryRequest, Revealed, RevealRequest
+from leaseforge_api.jobs.requests import (
+    ActionRequest,
+    ReprioritiseRequest,
+    RescheduleRequest,
+    RetryRequest,
+    Revealed,
+    RevealRequest,
+)
 from leaseforge_api.jobs.schemas import JobShown, revealed_contents
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.server.offload import content_size, run_sized
@@ -50,6 +65,30 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobSh
 async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
     return await job.run_and_show("requeue", requeue_job)
+
+
+@post(
+    "/{job_id:str}/reprioritise",
+    summary="Reprioritise a job",
+    status_code=200,
+    dto=JsonBody[ReprioritiseRequest],
+    **permission(Permission.JOBS_WRITE, audit="job.reprioritise"),
+)
+async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[ReprioritiseRequest]) -> JobShown:
+    """Changes the priority of a ready, scheduled or retrying job. It keeps its due time."""
+    return await job.run_and_show("reprioritise", partial(reprioritise_job, priority=data.priority))
+
+
+@post(
+    "/{job_id:str}/reschedule",
+    summary="Reschedule a job",
+    status_code=200,
+    dto=JsonBody[RescheduleRequest],
+    **permission(Permission.JOBS_WRITE, audit="job.reschedule"),
+)
+async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobShown:
+    """Holds a ready, scheduled or retrying job until a time. It keeps its attempts."""
+    return await job.run_and_show("reschedule", partial(reschedule_job, at=data.at, delay=data.delay_seconds))
 
 
 @post(
@@ -106,5 +145,8 @@ async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest 
 
 
 job_actions_router = Router(
-    "/jobs", route_handlers=[retry, requeue, cancel, reveal, remove, restore], dependencies=JOB_ACTION, tags=["jobs"]
+    "/jobs",
+    route_handlers=[retry, requeue, reprioritise, reschedule, cancel, reveal, remove, restore],
+    dependencies=JOB_ACTION,
+    tags=["jobs"],
 )

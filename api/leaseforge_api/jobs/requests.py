@@ -99,6 +99,21 @@ class ActionRequest(Struct, frozen=True, forbid_unknown_fields=True):
     reason: Reason | None = None
 
 
+class ReprioritiseRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The new priority. Jobs with a higher priority run first."""
+
+    priority: Annotated[int, Meta(ge=limits.MIN_PRIORITY, le=limits.MAX_PRIORITY)]
+    reason: Reason | None = None
+
+
+class RescheduleRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The new due time. Give either `at`, a time with a time zone, or `delay_seconds`."""
+
+    at: Annotated[datetime, Meta(tz=True)] | None = None
+    delay_seconds: Annotated[float, Meta(ge=0, le=limits.MAX_DELAY_MS / 1000)] | None = None
+    reason: Reason | None = None
+
+
 class RevealRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """The reason to show masked values."""
 

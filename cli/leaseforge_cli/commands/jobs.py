@@ -38,6 +38,7 @@ COLUMNS: Columns = {
     "error": lambda job: error_text(job),
 }
 ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
+at_option = click.option("--at", metavar="TIME", help="new due time with a time zone, such as 2030-01-31T08:00:00Z")
 
 
 @click.group()
@@ -173,6 +174,27 @@ def restore(ids: tuple[str, ...], reason: str | None) -> int:
 
 
 @jobs.command()
+@ids_argument
+@click.option("--priority", type=int, required=True, help="new priority; higher runs first")
+@reason_option
+def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int:
+    """Change the priority of waiting jobs."""
+    return _act(ids, "reprioritise", reason, done=f"has priority {priority}", priority=priority)
+
+
+@jobs.command()
+@ids_argument
+@at_option
+@click.option("--delay", type=click.FloatRange(0), metavar="SECONDS", help="time from now; 0 runs the jobs now")
+@reason_option
+def reschedule(ids: tuple[str, ...], at: str | None, delay: float | None, reason: str | None) -> int:
+    """Hold waiting jobs until a time."""
+    if (at is None) == (delay is None):
+        raise click.UsageError("give either --at or --delay")
+    return _act(ids, "reschedule", reason, done="is rescheduled", at=at, delay_seconds=delay)
+
+
+@jobs.command()
 @click.argument("id")
 @limit_option("lines")
 @json_option
@@ -192,6 +214,9 @@ LOG_COLUMNS: Columns = {
 @jobs.command()
 @click.argument("action", type=click.Choice([action.value for action in BulkAction]))
 @click.argument("query")
+@click.option("--to-queue", help="new queue, for move")
+@click.option("--priority", type=int, help="new priority, for reprioritise")
+@at_option
 @click.option(
     "--rate", type=click.IntRange(1, limits.MAX_OPERATION_RATE), default=100, show_default=True, help="jobs per second"
 )
@@ -217,8 +242,8 @@ def error_text(item: Any) -> str:
     return f"{error['kind']}: {error['message']}" if error else ""
 
 
-def _act(ids: tuple[str, ...], verb: str, reason: str | None, *, done: str) -> int:
-    body = {} if reason is None else {"reason": reason}
+def _act(ids: tuple[str, ...], verb: str, reason: str | None, *, done: str, **fields: Any) -> int:
+    body = fields if reason is None else {**fields, "reason": reason}
     with api_client() as client:
         return for_each(
             ids, lambda id_: client.post(f"jobs/{segment(id_)}/{verb}", body, key=str(uuid.uuid4())), done=done

@@ -26,10 +26,14 @@ VERBS = {
     BulkAction.PROMOTE: Verb("Promote", "promoted", "promoting"),
     BulkAction.RESTORE: Verb("Restore", "restored", "restoring"),
     BulkAction.ERASE: Verb("Erase", "erased", "erasing"),
+    BulkAction.MOVE: Verb("Move", "moved", "moving"),
+    BulkAction.REPRIORITISE: Verb("Reprioritise", "reprioritised", "reprioritising"),
+    BulkAction.RESCHEDULE: Verb("Reschedule", "rescheduled", "rescheduling"),
 }
 FAILURES = {
     "unique_key_taken": "another job holds the unique key",
     "invalid_transition": "no payload is left",
+    "follows_batch": "it is the final job of a batch",
     "fault": "a fault inside Redis",
 }
 # The colour of a state's badge, and its sign.

@@ -95,6 +95,9 @@ _EFFECTS = {
     BulkAction.RESTORE: "They return to the state that they had. Waiting jobs will run.",
     BulkAction.ERASE: "This deletes them for good, with payloads and histories. You cannot undo it.",
     BulkAction.PROMOTE: "They become ready now instead of at their time.",
+    BulkAction.MOVE: "They move {change}. Attempts, history and log start again.",
+    BulkAction.REPRIORITISE: "They change {change}.",
+    BulkAction.RESCHEDULE: "Their due time changes {change}.",
 }
 
 
@@ -136,7 +139,7 @@ def build(
         searched=counts.searched,
         is_cut=operation.is_cut,
         destroys=order.action in (BulkAction.DELETE, BulkAction.ERASE, BulkAction.CANCEL),
-        effect=_EFFECTS[order.action],
+        effect=_EFFECTS[order.action].format(change=order.change),
         undo_path=undo_path(operation.id) if order.action is BulkAction.DELETE and counts.done else "",
         others=others,
         start=start_form(operation, meeting, sent or {}, problems or {}),
@@ -190,7 +193,7 @@ def _outcomes(operation: BulkOperation) -> tuple[Outcome, ...]:
         Outcome("Gone", counts.gone, "cancelled", "deleted or trimmed since"),
     ]
     found += [Outcome("Failed", count, "dead", FAILURES.get(kind, kind)) for kind, count in counts.failed.items()]
-    if operation.order.action in REPLAY_ACTIONS and operation.order.stop_at_failure_rate is not None:
+    if operation.order.stop_at_failure_rate is not None:
         found.append(Outcome("Completed", counts.well, "completed", "of those that were watched"))
         found.append(Outcome("Failed again", counts.again, "dead", "of those that were watched"))
     always = ("Left", verb.done.capitalize(), "Skipped")

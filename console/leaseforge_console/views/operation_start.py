@@ -4,13 +4,19 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from leaseforge import limits
-from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
+from leaseforge.bulk.model import (
+    REPLAY_ACTIONS,
+    WATCHED_ACTIONS,
+    BulkOperation,
+    BulkPace,
+    BulkRequest,
+    BulkState,
+)
 from leaseforge_console.filters import span
 from leaseforge_console.views.queues import TYPED_ABOVE
 
 _SLOWEST, _FASTEST, _IN_S = 20, 500, 300
 _STOP_AT = 20
-_PACED = (*REPLAY_ACTIONS, BulkAction.PROMOTE)
 """After these, jobs run: how fast is a question to ask."""
 
 
@@ -39,8 +45,8 @@ def start_form(
     stop_at = "" if order.stop_at_failure_rate is None else f"{order.stop_at_failure_rate * 100:g}"
     left = operation.counts.total - operation.counts.taken
     return StartForm(
-        rate=sent.get("rate", str(order.rate_per_second)) if order.action in _PACED else None,
-        stop_at=sent.get("stop_at", stop_at) if order.action in REPLAY_ACTIONS else None,
+        rate=sent.get("rate", str(order.rate_per_second)) if order.action in WATCHED_ACTIONS else None,
+        stop_at=sent.get("stop_at", stop_at) if order.action in WATCHED_ACTIONS else None,
         word=_word_for(operation),
         known=",".join(_going_on(meeting, operation)),
         takes=span(left / order.rate_per_second),
@@ -75,22 +81,22 @@ def _going_on(meeting: Iterable[BulkOperation], operation: BulkOperation) -> lis
 def _offered(operation: BulkOperation) -> BulkRequest:
     """The order at the pace that is offered: before its first run, one that workers and their targets can stand."""
     order = operation.order
-    if operation.run or order.action not in _PACED:
+    if operation.run or order.action not in WATCHED_ACTIONS:
         return order
     rate = min(max(-(-operation.counts.total // _IN_S), _SLOWEST), _FASTEST)
-    stop_at = _STOP_AT / 100 if order.action in REPLAY_ACTIONS else None
+    stop_at = _STOP_AT / 100 if order.action in REPLAY_ACTIONS else order.stop_at_failure_rate
     return replace(order, rate_per_second=rate, stop_at_failure_rate=stop_at)
 
 
 def _pace_sent(operation: BulkOperation, sent: dict[str, str]) -> tuple[BulkPace | None, dict[str, str]]:
     action, problems = operation.order.action, dict[str, str]()
-    if action not in _PACED:
+    if action not in WATCHED_ACTIONS:
         return None, problems
     rate, stop_at = sent.get("rate", "").replace(",", "").strip(), sent.get("stop_at", "").strip()
     if not (rate.isascii() and rate.isdigit() and len(rate) < 7 and 1 <= int(rate) <= limits.MAX_OPERATION_RATE):
         problems["rate"] = f"A whole number from 1 to {limits.MAX_OPERATION_RATE:,}."
-    share = _share(stop_at) if action in REPLAY_ACTIONS else None
-    if share is None and stop_at and action in REPLAY_ACTIONS:
+    share = _share(stop_at)
+    if share is None and stop_at:
         problems["stop_at"] = "A percentage from 0 to 100, or nothing for never."
     return (None if problems else BulkPace(int(rate), share)), problems
 

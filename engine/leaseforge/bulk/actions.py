@@ -20,7 +20,8 @@ from leaseforge.bulk.calls import (
 from leaseforge.bulk.fields import operation_from, pace_fields, request_fields
 from leaseforge.bulk.model import (
     ACTION_STATES,
-    REPLAY_ACTIONS,
+    WATCHED_ACTIONS,
+    BulkAction,
     BulkOperation,
     BulkPace,
     BulkRequest,
@@ -41,6 +42,8 @@ from leaseforge.queries.jobs import Page, check_page
 from leaseforge.queries.queues import get_queue
 from leaseforge.search.query import MAX_QUERY_LENGTH
 from leaseforge.store.call import Batch, Plan
+from leaseforge.transitions.waiting import due_time_problems, priority_problems
+from leaseforge.validation import queue_name_problem
 
 MAX_ID_BYTES = 64
 
@@ -63,13 +66,16 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
     # Excluded queues too: with a typo, the operation would change the jobs that it should leave out.
     for queue in sorted({term.value for term in order.query.terms if term.name == "queue"}):
         yield from get_queue(queue)
+    if order.change.to_queue is not None:
+        yield from get_queue(order.change.to_queue)
     answer, own = yield from create_call(operation_id, request_fields(order), user=order.created_by)
     if answer is ResultCode.REFUSED:
         refusal = TooManyOwnOperations if len(own) >= limits.MAX_OPERATIONS_OF_ONE else TooManyOperations
         raise refusal(own)
     operation = yield from get_operation(operation_id)
     existing = operation.order
-    if answer is ResultCode.DUPLICATE and (existing.action, existing.query) != (order.action, order.query):
+    is_same = (existing.action, existing.query, existing.change) == (order.action, order.query, order.change)
+    if answer is ResultCode.DUPLICATE and not is_same:
         raise IdempotencyConflict(operation_id, operation.id)
     return operation
 
@@ -208,13 +214,32 @@ def _request_problems(order: BulkRequest) -> Iterator[FieldProblem]:
     if len(order.reason) > limits.MAX_REASON:
         yield FieldProblem("reason", f"must have at most {limits.MAX_REASON} characters")
     yield from _pace_problems(order)
+    yield from _change_problems(order)
+
+
+def _change_problems(order: BulkRequest) -> Iterator[FieldProblem]:
+    change = order.change
+    for name, action in {
+        "to_queue": BulkAction.MOVE,
+        "priority": BulkAction.REPRIORITISE,
+        "at": BulkAction.RESCHEDULE,
+    }.items():
+        is_given = getattr(change, name) is not None
+        if is_given != (order.action is action):
+            yield FieldProblem(name, f"can only be used with {action}" if is_given else f"is required to {action} jobs")
+    if change.to_queue is not None and (problem := queue_name_problem(change.to_queue)):
+        yield FieldProblem("to_queue", problem)
+    if change.priority is not None:
+        yield from priority_problems(change.priority)
+    if change.at is not None:
+        yield from due_time_problems(change.at)
 
 
 def _pace_problems(order: BulkRequest) -> Iterator[FieldProblem]:
     if type(order.rate_per_second) is not int or not 1 <= order.rate_per_second <= limits.MAX_OPERATION_RATE:
         yield FieldProblem("rate_per_second", f"must be a whole number from 1 to {limits.MAX_OPERATION_RATE:,}")
     if order.stop_at_failure_rate is not None:
-        if order.action not in REPLAY_ACTIONS:
-            yield FieldProblem("stop_at_failure_rate", f"can only be used with {' and '.join(REPLAY_ACTIONS)}")
+        if order.action not in WATCHED_ACTIONS:
+            yield FieldProblem("stop_at_failure_rate", f"can only be used with {', '.join(WATCHED_ACTIONS)}")
         if not 0 <= order.stop_at_failure_rate <= 1:
             yield FieldProblem("stop_at_failure_rate", "must be from 0 to 1")

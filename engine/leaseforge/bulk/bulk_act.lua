@@ -17,22 +17,24 @@
 -- KEYS[11] deleted   zset id -> time of deletion
 -- KEYS[12] groups    hash error groups: key -> last seen
 -- KEYS[13] wake      list wake token
--- KEYS[14] progress  hash progress in this queue, see bulk_progress.lua
--- KEYS[15] chosen    list id and revision of the remaining jobs
--- KEYS[16] watched   zset watched jobs -> last check
+-- KEYS[14] outbox    hash jobs for other queues
+-- KEYS[15] progress  hash progress in this queue, see bulk_progress.lua
+-- KEYS[16] chosen    list id and revision of the remaining jobs
+-- KEYS[17] watched   zset watched jobs -> last check
 -- ARGV[1] term      int  the runner's term; an earlier one is refused
 -- ARGV[2] run       int  number of the run; a halted one is refused
 -- ARGV[3] at        int  jobs handled before this call; a repeated call does nothing
 -- ARGV[4] limit     int  number of jobs, 1 to 100
--- ARGV[5] action    text retry, requeue, cancel, delete, promote, restore, erase
+-- ARGV[5] action    text retry, requeue, cancel, delete, promote, restore, erase, move, reprioritise, reschedule
 -- ARGV[6] operation text the operation's id, stored as last_op of the jobs
 -- ARGV[7] watch     int  limit of watched jobs
 -- ARGV[8] keep_ms   int  retention of the progress
 -- ARGV[9] user      text the user who runs the operation
+-- ARGV[10] value     text the new queue, priority or due time in ms; empty for other actions
 -- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; moves if any
 -- flags allow-oom
--- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job
-local function perform(K, action, id, operation, user)
+-- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule
+local function perform(K, action, id, operation, user, value)
   if action == 'retry' then
     return retry(K, { id, operation, '0', '' })
   elseif action == 'requeue' then
@@ -43,12 +45,18 @@ local function perform(K, action, id, operation, user)
     return delete(K, { id, '', operation, user, action == 'erase' and '1' or '0' })
   elseif action == 'restore' then
     return restore(K, { id, operation })
+  elseif action == 'move' then
+    return move(K, id, operation, value)
+  elseif action == 'reprioritise' then
+    return reprioritise(K, { id, operation, value })
+  elseif action == 'reschedule' then
+    return reschedule(K, { id, operation, value, '0' })
   end
   return promote_job(K, { id, operation })
 end
 
 -- Applies the action to one job. Returns the name of the counter, and stores the text of an error in `faults`.
-local function act(K, entry, action, operation, user, faults)
+local function act(K, entry, action, operation, user, value, faults)
   local id, version = string.match(entry, '^(.*) (%S+)$')
   local values = read_record(id, 'rev', 'created_at')
   if not values then
@@ -57,13 +65,16 @@ local function act(K, entry, action, operation, user, faults)
   if version_of(values[2], values[3]) ~= version then
     return values[1] == 'deleted' and 'gone' or 'changed', id
   end
-  local is_ok, reply = pcall(perform, K, action, id, operation, user)
+  local is_ok, reply = pcall(perform, K, action, id, operation, user, value)
   if not is_ok then
     faults[1] = string.sub(type(reply) == 'table' and reply.err or reply, 1, 200)
     return 'failed:fault', id
   end
   if reply[1] == 'ok' then
     return 'done', id
+  end
+  if reply[2] == WAITS_FOR_BATCH then
+    return 'failed:follows_batch', id
   end
   if reply[1] == 'conflict' then
     return (reply[3] or '') ~= '' and 'failed:unique_key_taken' or 'failed:invalid_transition', id
@@ -92,11 +103,12 @@ local function bulk_act(K, A)
   local results, faults, watching = {}, {}, {}
   wakes_later = true
   for _, entry in ipairs(entries) do
-    local result, id = act(K, entry, A[5], A[6], A[9], faults)
+    local result, id = act(K, entry, A[5], A[6], A[9], A[10], faults)
     results[result] = (results[result] or 0) + 1
     if result == 'done' and #watching < 2 * room then
+      local failures = redis.call('HGET', record_key(id), 'failures')
       watching[#watching + 1] = NOW_TEXT
-      watching[#watching + 1] = id
+      watching[#watching + 1] = failures and id .. ' ' .. failures or id
     end
   end
   wakes_later = false

@@ -16,16 +16,18 @@ local function bulk_count_outcomes(K, A)
   if redis.call('EXISTS', K.progress) == 0 then
     return progress_reply(K, 'not_found')
   end
-  local ids = redis.call('ZRANGE', K.watched, 0, tonumber(A[2]) - 1)
+  local entries = redis.call('ZRANGE', K.watched, 0, tonumber(A[2]) - 1)
   local well, again, leaving, later = 0, 0, {}, {}
-  for _, id in ipairs(ids) do
+  for _, entry in ipairs(entries) do
+    local id, earlier_failures = string.match(entry, '^(%S*) ?(.*)$')
     local values = read_record(id, 'last_op', 'failures')
     local is_ours = values and values[2] == A[1] and values[1] ~= 'cancelled'
-    if is_ours and values[1] ~= 'completed' and values[1] ~= 'dead' and int_or_zero(values[3]) == 0 then
+    local has_failed = values and int_or_zero(values[3]) > int_or_zero(earlier_failures)
+    if is_ours and values[1] ~= 'completed' and values[1] ~= 'dead' and not has_failed then
       later[#later + 1] = NOW_TEXT
-      later[#later + 1] = id
+      later[#later + 1] = entry
     else
-      leaving[#leaving + 1] = id
+      leaving[#leaving + 1] = entry
       well = well + (is_ours and values[1] == 'completed' and 1 or 0)
       again = again + (is_ours and values[1] ~= 'completed' and 1 or 0)
     end

@@ -87,12 +87,22 @@ def collect_call(
 
 
 def act_call(
-    queue: str, operation_id: str, action: str, *, term: int, run: int, at: int, limit: int, watch: int, user: str = ""
+    queue: str,
+    operation_id: str,
+    action: str,
+    *,
+    term: int,
+    run: int,
+    at: int,
+    limit: int,
+    watch: int,
+    user: str = "",
+    value: Arg = "",
 ) -> Call[BulkReply]:
     """Changes the next jobs of a queue: ok, already_done, fenced, halted, not_found."""
     states = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
     keys = (
-        *queue_keys(queue, "meta", "counts", *states, "groups", "wake"),
+        *queue_keys(queue, "meta", "counts", *states, "groups", "wake", "outbox"),
         *_progress_keys(queue, operation_id, "chosen", "watched"),
     )
     args: tuple[tuple[str, Arg], ...] = (
@@ -105,6 +115,7 @@ def act_call(
         ("watch", watch),
         ("keep_ms", KEEP_OPERATION_MS),
         ("user", user),
+        ("value", value),
     )
     return Call(ENGINE.load("bulk_act"), keys, args, _reply)
 
@@ -113,6 +124,13 @@ def count_outcomes_call(queue: str, operation_id: str, *, limit: int) -> Call[Bu
     """Counts which jobs completed or failed again: ok, not_found."""
     keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
     return Call(ENGINE.load("bulk_count_outcomes"), keys, (("operation", operation_id), ("limit", limit)), _reply)
+
+
+def count_moved_call(queue: str, operation_id: str, counters: Mapping[str, str], *, limit: int) -> Call[list[str]]:
+    """Counts moved jobs, each as well, again or '' for neither. Returns the next `limit` jobs to check."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
+    script = ENGINE.load("bulk_count_moved")
+    return Call(script, keys, (("limit", limit),), lambda raw: [job_id.decode() for job_id in raw], _flat(counters))
 
 
 def halt_call(queue: str, operation_id: str, run: int) -> Call[BulkReply]:

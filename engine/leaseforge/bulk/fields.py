@@ -5,7 +5,16 @@ from typing import TypeVar
 
 import msgspec
 
-from leaseforge.bulk.model import BulkAction, BulkCounts, BulkGroup, BulkOperation, BulkRequest, BulkSample, BulkState
+from leaseforge.bulk.model import (
+    BulkAction,
+    BulkChange,
+    BulkCounts,
+    BulkGroup,
+    BulkOperation,
+    BulkRequest,
+    BulkSample,
+    BulkState,
+)
 from leaseforge.errors import BadInput
 from leaseforge.search.query import parse_query
 from leaseforge.store.decoding import Fields, datetime_or_none, int_or_zero
@@ -20,6 +29,7 @@ def request_fields(order: BulkRequest) -> dict[str, str]:
         "action": order.action,
         "query": str(order.query),
         "groups": msgspec.json.encode(order.groups).decode(),
+        "change": msgspec.json.encode(order.change).decode(),
         "reason": order.reason,
         "about": order.about,
         **pace_fields(order),
@@ -54,6 +64,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
             action=BulkAction(fields["action"]),
             query=parse_query(fields["query"]),
             groups=msgspec.json.decode(fields["groups"], type=tuple[BulkGroup, ...]),
+            change=msgspec.json.decode(fields["change"], type=BulkChange),
             created_by=fields.get("created_by", ""),
             reason=fields.get("reason", ""),
             about=fields.get("about", ""),

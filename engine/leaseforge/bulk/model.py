@@ -21,8 +21,12 @@ class BulkAction(StrEnum):
     RESTORE = "restore"
     ERASE = "erase"
     """Removes deleted jobs for good."""
+    MOVE = "move"
+    REPRIORITISE = "reprioritise"
+    RESCHEDULE = "reschedule"
 
 
+_WAITING = (JobState.SCHEDULED, JobState.RETRYING, JobState.READY)
 ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
     BulkAction.RETRY: (JobState.DEAD,),
     BulkAction.REQUEUE: (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD),
@@ -31,11 +35,32 @@ ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
     BulkAction.PROMOTE: (JobState.SCHEDULED, JobState.RETRYING),
     BulkAction.RESTORE: (JobState.DELETED,),
     BulkAction.ERASE: (JobState.DELETED,),
+    BulkAction.MOVE: _WAITING,
+    BulkAction.REPRIORITISE: _WAITING,
+    BulkAction.RESCHEDULE: _WAITING,
 }
 """States of the jobs that an action can change."""
 
 REPLAY_ACTIONS = (BulkAction.RETRY, BulkAction.REQUEUE)
 """Actions that run jobs again."""
+WATCHED_ACTIONS = (*REPLAY_ACTIONS, BulkAction.PROMOTE, BulkAction.MOVE, BulkAction.REPRIORITISE)
+"""Actions that can stop when too many of their jobs fail."""
+
+
+@dataclass(frozen=True, slots=True)
+class BulkChange:
+    """The new value: `to_queue` for move, `priority` for reprioritise, `at` for reschedule."""
+
+    to_queue: str | None = None
+    priority: int | None = None
+    at: datetime | None = None
+
+    def __str__(self) -> str:
+        if self.to_queue is not None:
+            return f"to queue {self.to_queue}"
+        if self.priority is not None:
+            return f"to priority {self.priority}"
+        return "" if self.at is None else f"to {self.at.isoformat(timespec='seconds')}"
 
 
 class BulkState(StrEnum):
@@ -72,7 +97,7 @@ class BulkGroup:
 class BulkRequest:
     """A request for a bulk operation. It changes at most `rate_per_second` jobs a second.
 
-    With `stop_at_failure_rate` (0 to 1, for retry and requeue), the operation stops when a larger share of the jobs
+    With `stop_at_failure_rate` (0 to 1, for WATCHED_ACTIONS), the operation stops when a larger share of the jobs
     failed again.
     """
 
@@ -86,6 +111,7 @@ class BulkRequest:
     """Description of the jobs for operators, which is still shown after the jobs are deleted."""
     groups: tuple[BulkGroup, ...] = ()
     """Limits each of these queues to its own groups. A query cannot say "group a in mail and group b in shop"."""
+    change: BulkChange = field(default_factory=BulkChange)
 
     @property
     def states(self) -> tuple[JobState, ...]:

@@ -14,18 +14,22 @@ from leaseforge.bulk.calls import (
     QueueProgress,
     act_call,
     collect_call,
+    count_moved_call,
     count_outcomes_call,
     drop_progress_call,
     read_progress_call,
 )
-from leaseforge.bulk.model import REPLAY_ACTIONS, BulkCounts, BulkOperation, BulkRequest, BulkSample, sum_progress
+from leaseforge.bulk.model import BulkChange, BulkCounts, BulkOperation, BulkRequest, BulkSample, sum_progress
+from leaseforge.jobs import JobState
 from leaseforge.observability import tracing
+from leaseforge.queries.jobs import job_call
 from leaseforge.queries.queues import list_queue_names
 from leaseforge.search.fields import read_declared_fields
 from leaseforge.search.matcher import pack_matcher
 from leaseforge.search.query import WORD
 from leaseforge.search.sets import index_names
 from leaseforge.store.call import Batch, Plan
+from leaseforge.transitions.follow_ups import forward_follow_ups
 
 SAMPLE_SIZE = 20
 MAX_WATCHED = 1000
@@ -41,6 +45,8 @@ class BulkProgress:
     by_queue: dict[str, QueueProgress] = field(default_factory=dict)
     is_cut: bool = False
     declared_fields: tuple[str, ...] = ()
+    forwarded: set[str] = field(default_factory=set)
+    """Queues whose outbox is known to hold no moved job."""
 
     @property
     def found(self) -> int:
@@ -66,7 +72,7 @@ def load_progress(operation: BulkOperation) -> Plan[BulkProgress]:
     if operation.ready_at is None:
         query = operation.order.query
         names = query.values("queue") or (yield from list_queue_names())
-        queues = [name for name in names if query.allows("queue", name)]
+        queues = [name for name in names if query.allows("queue", name) and name != operation.order.change.to_queue]
     replies = yield from Batch([read_progress_call(queue, operation.id) for queue in queues])
     progress_by_queue = {queue: progress for queue, (progress, _) in zip(queues, replies, strict=True)}
     declared = yield from read_declared_fields(operation.order.query)
@@ -128,6 +134,7 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
     The result is ok, already_done, fenced, halted, or NOT_FOUND if the collected jobs are no longer stored.
     """
     order, progress = work.operation.order, work.by_queue[queue]
+    work.forwarded.discard(queue)
     started_ns = time.time_ns()
     reply = yield from act_call(
         queue,
@@ -138,7 +145,8 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
         at=progress.at,
         limit=limit,
         user=work.operation.run_by or order.created_by,
-        watch=MAX_WATCHED if order.stop_at_failure_rate is not None and order.action in REPLAY_ACTIONS else 0,
+        watch=MAX_WATCHED if order.stop_at_failure_rate is not None else 0,
+        value=_script_value(order.change),
     )
     tracing.record_transitions(reply.moves, since_ns=started_ns)
     if reply.result == NOT_FOUND:
@@ -149,13 +157,50 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
     return reply.result, max(0, reply.progress.at - progress.at)
 
 
+def _script_value(change: BulkChange) -> str | int:
+    if change.at is not None:
+        return round(change.at.timestamp() * 1000)
+    return change.priority if change.priority is not None else change.to_queue or ""
+
+
+def forward_moved_jobs(work: BulkProgress) -> Plan[bool]:
+    """Stores moved jobs in their new queue, because the old one may have no worker. Returns whether all are there."""
+    if work.operation.order.change.to_queue is None or not work.operation.run:
+        return True
+    for queue in work.queues:
+        if queue not in work.forwarded:
+            if (yield from forward_follow_ups(queue, limit=limits.OPERATION_CHUNK)).left:
+                return False
+            work.forwarded.add(queue)
+    return True
+
+
 def count_outcomes(work: BulkProgress) -> Plan[None]:
     """Checks whether jobs that ran again completed or failed again, up to 100 in each queue."""
     queues = [queue for queue in work.queues if work.by_queue[queue].at]
+    if (to_queue := work.operation.order.change.to_queue) is not None:
+        for queue in queues:
+            yield from _count_moved(work, queue, to_queue)
+        return
     calls = [count_outcomes_call(queue, work.operation.id, limit=limits.OPERATION_CHUNK) for queue in queues]
     for queue, reply in zip(queues, (yield from Batch(calls)), strict=True):
         if reply.result == "ok":
             work.by_queue[queue] = reply.progress
+
+
+def _count_moved(work: BulkProgress, queue: str, to_queue: str) -> Plan[None]:
+    ids = yield from count_moved_call(queue, work.operation.id, {}, limit=limits.OPERATION_CHUNK)
+    jobs = yield from Batch([job_call(to_queue, job_id, content=False) for job_id in ids])
+    counters = {}
+    for job_id, job in zip(ids, jobs, strict=True):
+        if job is None or job.state in (JobState.CANCELLED, JobState.DELETED):
+            counters[job_id] = ""
+        elif job.state is JobState.COMPLETED:
+            counters[job_id] = "well"
+        elif job.state is JobState.DEAD or job.failures:
+            counters[job_id] = "again"
+    yield from count_moved_call(queue, work.operation.id, counters, limit=0)
+    work.by_queue[queue], _ = yield from read_progress_call(queue, work.operation.id)
 
 
 def drop_empty_queues(work: BulkProgress) -> Plan[None]:

@@ -5,7 +5,7 @@ import time
 import uuid
 
 from leaseforge.bulk import actions
-from leaseforge.bulk.model import BulkAction, BulkOperation, BulkRequest, BulkState
+from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S
 from leaseforge.errors import BadInput, FieldProblem
@@ -18,7 +18,14 @@ USER = "Python client"
 
 
 def prepare(
-    action: str, query: str, *, rate: int, stop_at_failure_rate: float | None, reason: str, timeout: Seconds | None
+    action: str,
+    query: str,
+    change: BulkChange,
+    *,
+    rate: int,
+    stop_at_failure_rate: float | None,
+    reason: str,
+    timeout: Seconds | None,
 ) -> Plan[BulkOperation]:
     """Creates an operation and waits for its count. Discards it after a timeout, because open ones are limited."""
     if action not in list(BulkAction):
@@ -27,7 +34,9 @@ def prepare(
         raise BadInput([FieldProblem("query", 'must be a string, such as "queue:mail state:failed"')])
     if timeout is not None:
         check_timeout(timeout)
-    request = BulkRequest(BulkAction(action), parse_query(query), USER, reason, rate, stop_at_failure_rate)
+    request = BulkRequest(
+        BulkAction(action), parse_query(query), USER, reason, rate, stop_at_failure_rate, change=change
+    )
     operation = yield from actions.create_operation(uuid.uuid4().hex, request)
     try:
         return (yield from wait(operation, timeout))

@@ -3,6 +3,7 @@
 import uuid
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from datetime import datetime
 from typing import Any, TypedDict, TypeVar
 
 from leaseforge.batches import producer
@@ -17,7 +18,7 @@ from leaseforge.search.find import JobPage, find_jobs
 from leaseforge.search.query import parse_query
 from leaseforge.store.call import Plan
 from leaseforge.tasks import AnyTask, build_job
-from leaseforge.transitions import operator
+from leaseforge.transitions import operator, waiting
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.validation import LIMIT_BOUNDS, check_action_id, encode_payload
 
@@ -173,6 +174,18 @@ def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Promotes a scheduled or retrying job."""
     job_id, queue = id_and_queue(job)
     return _try_action(operator.promote_job(job_id, queue=queue, action_id=_or_random(action_id)))
+
+
+def reprioritise(job: JobRef | str, priority: int, action_id: str | None) -> Plan[bool]:
+    """Changes the priority of a waiting job."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(waiting.reprioritise_job(job_id, priority, queue=queue, action_id=_or_random(action_id)))
+
+
+def reschedule(job: JobRef | str, at: datetime | None, delay: Seconds | None, action_id: str | None) -> Plan[bool]:
+    """Changes the due time of a waiting job."""
+    job_id, queue = id_and_queue(job)
+    return _try_action(waiting.reschedule_job(job_id, at=at, delay=delay, queue=queue, action_id=_or_random(action_id)))
 
 
 def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:

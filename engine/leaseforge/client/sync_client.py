@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
 
-from leaseforge.bulk.model import BulkAction, BulkOperation
+from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
@@ -208,6 +208,22 @@ class Client:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return self.run(plans.run_now(job, action_id))
 
+    def reprioritise(self, job: JobRef[Any] | str, priority: int, /, *, action_id: str | None = None) -> bool:
+        """Changes the priority of a waiting job. Returns False if it is running or has ended."""
+        return self.run(plans.reprioritise(job, priority, action_id))
+
+    def reschedule(
+        self,
+        job: JobRef[Any] | str,
+        /,
+        *,
+        at: datetime | None = None,
+        delay: Seconds | None = None,
+        action_id: str | None = None,
+    ) -> bool:
+        """Holds a job until `at` or for `delay`. Returns False if it is running, has ended or waits for its batch."""
+        return self.run(plans.reschedule(job, at, delay, action_id))
+
     def delete(self, job: JobRef[Any] | str, /, *, erase: bool = False) -> bool:
         """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
         return self.run(plans.delete(job, erase=erase))
@@ -224,6 +240,9 @@ class Client:
         query: str,
         /,
         *,
+        to_queue: str | None = None,
+        priority: int | None = None,
+        at: datetime | None = None,
         rate_per_second: int = 1000,
         stop_at_failure_rate: float | None = None,
         reason: str = "",
@@ -231,11 +250,13 @@ class Client:
     ) -> BulkOperation:
         """Counts the jobs that match a query now, for an action such as "retry". No job changes before `run_bulk`.
 
+        "move" needs `to_queue`, "reprioritise" needs `priority`, and "reschedule" needs `at`.
         Needs a running `leaseforge server`. After `timeout`, discards the operation and raises TimeoutError.
         """
         plan = bulk.prepare(
             action,
             query,
+            BulkChange(to_queue, priority, at),
             rate=rate_per_second,
             stop_at_failure_rate=stop_at_failure_rate,
             reason=reason,

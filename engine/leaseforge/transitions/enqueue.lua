@@ -53,6 +53,15 @@ local function enqueue(K, A)
   for i = 1, #A, 6 do
     local id = A[i]
     local extra = A[i + 5] ~= '' and cmsgpack.unpack(A[i + 5]) or NO_FIELDS
+    -- A moved job was accepted before, so only its idempotency key may make it a duplicate.
+    if extra.spare_id then
+      if seen[id] or redis.call('EXISTS', record_key(id)) == 1 then
+        id, A[i] = extra.spare_id, extra.spare_id
+      end
+      if extra.unique and (unique[extra.unique] or unique_holder(id, extra.unique)) then
+        extra.unique = nil
+      end
+    end
     local answer, first = 'created', id
     local exists = redis.call('EXISTS', record_key(id)) == 1
     if seen[id] or (exists and redis.pcall('HGET', record_key(id), 'state') ~= 'deleted') then

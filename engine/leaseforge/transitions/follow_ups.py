@@ -21,6 +21,8 @@ from leaseforge.transitions.enqueue import PackedJob, enqueue_packed_call, pack_
 from leaseforge.validation import check_queue_name
 
 _CONFLICT = "its idempotency key was used for another job"
+_MOVED = "move:"
+"""Start of the `parent` of a job that an operator moves. The rest sorts such jobs in the order of their move."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +68,7 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     done: list[tuple[str, str, str]] = []
     refused = 0
     by_queue: dict[str, list[_Waiting]] = {}
-    for entry in waiting:
+    for entry in sorted(waiting, key=lambda entry: entry.parent):
         by_queue.setdefault(entry.queue, []).append(entry)
     for target, entries in by_queue.items():
         try:
@@ -84,6 +86,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
         else:
             refusals = [_CONFLICT if job.answer is ResultCode.REFUSED else "" for job in stored.jobs]
         for entry, refusal in zip(entries, refusals, strict=True):
+            if refusal and entry.parent.startswith(_MOVED):
+                continue  # it was accepted before, so it waits until the queue takes it
             note = f"follow-up {entry.job[0]} refused: {refusal}" if refusal else ""
             done.append((entry.job[0], entry.parent, note))
             refused += bool(refusal)

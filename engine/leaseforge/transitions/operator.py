@@ -127,7 +127,7 @@ def retry_call(
             ("payload", payload or b""),
             ("search", msgspec.json.encode(search) if search else b""),
         ),
-        _read_action,
+        read_action,
     )
 
 
@@ -135,7 +135,7 @@ def requeue_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResul
     """Completed, cancelled or dead to ready: ok, already_done, not_found or conflict."""
     names = ("meta", "counts", "ready", "running", "completed", "cancelled", "dead", "wake")
     return Call(
-        ENGINE.load("requeue"), queue_keys(queue, *names), (("id", job_id), ("action_id", action_id)), _read_action
+        ENGINE.load("requeue"), queue_keys(queue, *names), (("id", job_id), ("action_id", action_id)), read_action
     )
 
 
@@ -150,7 +150,7 @@ def cancel_call(
         ENGINE.load("cancel"),
         queue_keys(queue, "counts", "ready", "scheduled", "retrying", "cancelled"),
         (("id", job_id), ("action_id", action_id), ("allowed_states", " ".join(allowed_states))),
-        _read_action,
+        read_action,
     )
 
 
@@ -158,7 +158,7 @@ def promote_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResul
     """Scheduled or retrying to ready: ok, already_done, not_found or conflict."""
     names = ("meta", "counts", "ready", "running", "scheduled", "retrying", "wake")
     args = (("id", job_id), ("action_id", action_id))
-    return Call(ENGINE.load("promote_job"), queue_keys(queue, *names), args, _read_action)
+    return Call(ENGINE.load("promote_job"), queue_keys(queue, *names), args, read_action)
 
 
 def delete_call(
@@ -166,16 +166,17 @@ def delete_call(
 ) -> Call[ActionResult]:
     """Deletes a job that has no lease: ok, not_found or conflict. Empty `allowed_states` means all states."""
     args = (("id", job_id), ("allowed_states", " ".join(allowed_states)), *options.args())
-    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES), args, _read_action)
+    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES), args, read_action)
 
 
 def restore_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
     """Deleted to the state before: ok, already_done, not_found or conflict."""
     args = (("id", job_id), ("action_id", action_id))
-    return Call(ENGINE.load("restore"), queue_keys(queue, "counts", *SIZES, "groups", "wake"), args, _read_action)
+    return Call(ENGINE.load("restore"), queue_keys(queue, "counts", *SIZES, "groups", "wake"), args, read_action)
 
 
-def _read_action(raw: Sequence[Any]) -> ActionResult:
+def read_action(raw: Sequence[Any]) -> ActionResult:
+    """Reads the reply of a script that acts on one job."""
     answer, state, *more = raw
     return ActionResult(
         ResultCode(answer.decode()), state.decode(), more[0].decode() if more else "", read_traced_transitions(raw, 3)
@@ -245,7 +246,7 @@ def retry_job(
         names = {field.name for field in fields if field.type == job.type}
         search = search_tags(payload, sorted(names | {tag.partition(":")[0] for tag in job.search}))
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
-    return (yield from _act_on_job("retry", job_id, queue, act))
+    return (yield from act_on_job("retry", job_id, queue, act))
 
 
 def requeue_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
@@ -254,7 +255,7 @@ def requeue_job(job_id: str, *, queue: str | None = None, action_id: str) -> Pla
     Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
     """
     check_action_id(action_id)
-    return (yield from _act_on_job("requeue", job_id, queue, partial(requeue_call, action_id=action_id)))
+    return (yield from act_on_job("requeue", job_id, queue, partial(requeue_call, action_id=action_id)))
 
 
 def cancel_job(
@@ -267,7 +268,7 @@ def cancel_job(
     """
     check_action_id(action_id)
     return (
-        yield from _act_on_job(
+        yield from act_on_job(
             "cancel", job_id, queue, partial(cancel_call, action_id=action_id, allowed_states=tuple(allowed_states))
         )
     )
@@ -276,7 +277,7 @@ def cancel_job(
 def promote_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
     """Runs a scheduled or retrying job now: ok or already_done. Raises JobNotFound, InvalidTransition."""
     check_action_id(action_id)
-    return (yield from _act_on_job("promote", job_id, queue, partial(promote_call, action_id=action_id)))
+    return (yield from act_on_job("promote", job_id, queue, partial(promote_call, action_id=action_id)))
 
 
 def delete_job(
@@ -293,9 +294,7 @@ def delete_job(
     """
     act = partial(delete_call, allowed_states=tuple(allowed_states), options=options)
     return (
-        yield from _act_on_job(
-            "delete", job_id, queue, act, if_gone=ResultCode.ALREADY_DONE, with_deleted=options.erase
-        )
+        yield from act_on_job("delete", job_id, queue, act, if_gone=ResultCode.ALREADY_DONE, with_deleted=options.erase)
     )
 
 
@@ -306,7 +305,7 @@ def restore_job(job_id: str, *, queue: str | None = None, action_id: str) -> Pla
     """
     check_action_id(action_id)
     act = partial(restore_call, action_id=action_id)
-    return (yield from _act_on_job("restore", job_id, queue, act, with_deleted=True))
+    return (yield from act_on_job("restore", job_id, queue, act, with_deleted=True))
 
 
 def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
@@ -334,7 +333,7 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[Resu
     )
 
 
-def _act_on_job(
+def act_on_job(
     verb: str,
     job_id: str,
     queue: str | None,

@@ -13,14 +13,18 @@ local function remove_forwarded(K, A)
   local left = 0
   for i = 1, #A, 3 do
     local entry = redis.call('HGET', K.outbox, A[i])
-    if entry then
+    local is_move = entry and string.sub(entry, 5, 9) == 'move:'
+    -- A job can be moved again under its id, so a late caller must not remove the newer entry.
+    if entry and (not is_move or struct.unpack('>I4c0', entry) == A[i + 1]) then
       local batch = batch_of_outgoing(entry)
       redis.call('HDEL', K.outbox, A[i])
       if batch then
         count_member(batch, 'open', A[i + 2] ~= '' and 'removed' or nil)
       end
       left = left + 1
-      if A[i + 2] == '' then
+      if is_move then
+        changed(A[i])
+      elseif A[i + 2] == '' then
         count('forwarded')
       else
         refuse_follow_up(A[i + 1], A[i + 2])

@@ -2,7 +2,11 @@
 
 from typing import Any
 
+import pytest
+
 from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.validation import new_job
 from leaseforge_api.background.bulk_runner import BulkRunner
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.entries import Result, Step
@@ -194,3 +198,23 @@ async def test_a_foreign_key_in_the_queue_ends_the_operation_and_says_so(
     for _ in range(2):
         await runner.turn()
     assert (await audited(store))[-1].result is Result.FAILED
+
+
+@pytest.mark.parametrize("verb", ["run", "pause", "abort"])
+async def test_move_waits_for_a_damaged_queue_and_leaves_no_job_behind(
+    client: Client, store: Store, operator: dict[str, str], runner: BulkRunner, redis_client: Any, verb: str
+) -> None:
+    await store.run(enqueue_jobs([new_job("work", b"{}", queue=queue) for queue in ("default", "other")]))
+    made = await ask(client, operator, "move", to_queue="other")
+    await runner.turn()
+    redis_client.set("lf:{other}:scheduled", "damaged")
+    await step(client, operator, made, "run")
+    await runner.turn()
+    await step(client, operator, made, verb)
+    await runner.turn()
+    assert redis_client.hlen("lf:{default}:outbox") == 1
+
+    redis_client.delete("lf:{other}:scheduled")
+    await runner.turn()
+
+    assert redis_client.zcard("lf:{other}:ready") == 2

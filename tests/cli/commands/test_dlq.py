@@ -10,6 +10,7 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
+from tests.support.bulk_steps import TOMORROW
 
 pytestmark = pytest.mark.usefixtures("api")
 
@@ -76,6 +77,22 @@ def test_jobs_of_a_query_are_changed_only_after_their_count_is_confirmed(run: Ru
 
     assert run(*command, "--yes").out.endswith("changed 1 of 1 job\n")
     assert [state(api_store, id_) for id_ in ids] == ["ready", "dead"]
+
+
+def test_waiting_job_gets_another_priority_time_and_queue(run: Run, api_store: SyncStore) -> None:
+    job_id, _ = kill(api_store, "cli.old"), kill(api_store, "cli.new")
+    query, at = f"id:{job_id}", TOMORROW.strftime("%Y-%m-%dT%H:%M:%S")
+    steps = [
+        (("retry", job_id), "status", "ready"),
+        (("reprioritise", job_id, "--priority", "-2"), "priority", "-2"),
+        (("reschedule", job_id, "--delay", "600"), "status", "scheduled"),
+        (("bulk", "reprioritise", query, "--priority", "0", "--yes"), "priority", "0"),
+        (("bulk", "reschedule", query, "--at", f"{at}Z", "--yes"), "scheduled_at", at),
+        (("bulk", "move", query, "--to-queue", "cli.new", "--yes"), "queue", "cli.new"),
+    ]
+    for command, field, expected in steps:
+        assert run("jobs", *command).code == 0
+        assert str(run("jobs", "show", job_id, "--json").json()[field]).startswith(expected)
 
 
 def largest_group(run: Run, queue: str) -> str:

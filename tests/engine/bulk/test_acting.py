@@ -21,6 +21,7 @@ LEADS_TO = {
     BulkAction.REQUEUE: JobState.READY,
     BulkAction.CANCEL: JobState.CANCELLED,
     BulkAction.PROMOTE: JobState.READY,
+    BulkAction.RESCHEDULE: JobState.SCHEDULED,
 }
 
 
@@ -33,7 +34,7 @@ def replays(line: LiveQueue, ids: list[str]) -> list[int]:
     return [line.job(job_id).replays for job_id in ids]
 
 
-@pytest.mark.parametrize("action", [action for action in BulkAction if action is not BulkAction.DELETE])
+@pytest.mark.parametrize("action", LEADS_TO)
 def test_each_action_does_what_its_single_form_does(line: LiveQueue, runner: Runner, action: BulkAction) -> None:
     states = [state for state in ACTION_STATES[action] if state is not JobState.RUNNING]
     ids = [bring(line, state)[0] for state in sorted(states, key=lambda state: state is JobState.READY)]

@@ -16,7 +16,7 @@ from leaseforge.bulk.actions import (
     run_operation,
 )
 from leaseforge.bulk.calls import save_progress_call
-from leaseforge.bulk.model import BulkOperation, BulkPace, BulkState
+from leaseforge.bulk.model import BulkChange, BulkOperation, BulkPace, BulkState
 from leaseforge.errors import (
     BadInput,
     BulkNotFound,
@@ -199,6 +199,11 @@ def test_it_is_kept_for_a_week_after_its_last_change(line: LiveQueue, runner: Ru
         ("q", "delete", {"q": "group:x state:ready"}, {}),
         ("group", "retry", {"group": [str(number) for number in range(101)]}, {}),
         ("id", "retry", {"id": [str(uuid4()) for _ in range(1001)]}, {}),
+        ("to_queue", "move", {"queue": "line"}, {"change": BulkChange()}),
+        ("to_queue", "move", {"queue": "line"}, {"change": BulkChange("no queue")}),
+        ("priority", "retry", {"queue": "line"}, {"change": BulkChange(priority=0)}),
+        ("priority", "reprioritise", {"queue": "line"}, {"change": BulkChange(priority=2**40)}),
+        ("at", "reschedule", {"queue": "line"}, {"change": BulkChange()}),
         ("rate_per_second", "retry", {"queue": "line"}, {"rate_per_second": 0}),
         ("rate_per_second", "retry", {"queue": "line"}, {"rate_per_second": 10_001}),
         ("stop_at_failure_rate", "retry", {"queue": "line"}, {"stop_at_failure_rate": 1.5}),

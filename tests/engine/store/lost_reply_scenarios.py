@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from leaseforge.bulk.actions import create_operation, pause_operation, run_operation
-from leaseforge.bulk.calls import LEADER_ROLE, save_progress_call
+from leaseforge.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
 from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, count_outcomes, drop_progress, load_progress
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.journal.changes import enable_journal, read_changes, read_records, restore_jobs, trim_changes
@@ -26,6 +26,7 @@ from leaseforge.transitions.operator import (
     restore_job,
 )
 from leaseforge.transitions.operator import promote_job as engine_promote_job
+from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.validation import new_job
 from leaseforge.workers.payload_schemas import payload_schema_call, publish_payload_schemas
@@ -135,6 +136,22 @@ async def bulk_operations(door: AnyStore, line: LiveQueue) -> None:
     assert [line.job(job_id).replays for job_id in ids] == [1, 1, 1, 1]
 
 
+async def change_waiting(door: AnyStore, line: LiveQueue) -> None:
+    job_id = line.add()
+
+    assert await door.run(reprioritise_job(job_id, 3, action_id="one")) is ResultCode.ALREADY_DONE
+    assert await door.run(reschedule_job(job_id, delay=60, action_id="two")) is ResultCode.ALREADY_DONE
+
+
+async def count_moved(door: AnyStore, line: LiveQueue) -> None:
+    line.raw.zadd(line.key("bulk:op:watched"), {"job": 0})
+
+    await door.run(count_moved_call(line.name, "op", {"job": "well"}, limit=0))
+
+    assert line.raw.hget(line.key("bulk:op"), "well") == b"1"
+    line.raw.delete(line.key("bulk:op"))
+
+
 async def promote_job(door: AnyStore, line: LiveQueue) -> None:
     job_id = line.add(delay_ms=60_000)
 
@@ -209,6 +226,8 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     add_up: {"elect_leader", "roll_up", "add_statistics"},
     command: {"command_worker"},
     reindex: {"reindex_jobs", "prune_index"},
+    change_waiting: {"reprioritise", "reschedule"},
+    count_moved: {"bulk_count_moved"},
     promote_job: {"promote_job"},
     explain: {"explain_loss"},
     purge_dead: {"purge_dead"},

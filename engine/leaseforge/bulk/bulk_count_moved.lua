@@ -1,0 +1,23 @@
+-- bulk_count_moved: counts which moved jobs completed or failed, and returns the next ones to check
+--
+-- The caller reads the outcomes, because the jobs are in another queue. Each job is counted once.
+--
+-- KEYS[1] guard    none never exists, see queue.lua
+-- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
+-- KEYS[3] watched  zset watched jobs -> last check
+-- ARGV[1] limit int number of jobs to return, 0 to 100
+-- ARGV[2...] id text | counter well, again or empty
+-- returns ids of the least recently checked jobs
+-- flags allow-oom
+local function bulk_count_moved(K, A)
+  for i = 2, #A, 2 do
+    if redis.call('ZREM', K.watched, A[i]) == 1 and A[i + 1] ~= '' then
+      redis.call('HINCRBY', K.progress, A[i + 1], 1)
+    end
+  end
+  local ids = redis.call('ZRANGE', K.watched, '-inf', '+inf', 'BYSCORE', 'LIMIT', 0, A[1])
+  for _, id in ipairs(ids) do
+    redis.call('ZADD', K.watched, NOW_TEXT, id)
+  end
+  return ids
+end

@@ -1,0 +1,54 @@
+-- Moves a waiting job to the outbox, from where it is forwarded to another queue like a follow-up.
+--
+-- The journal gets the change from remove_forwarded.lua, so that Postgres keeps the job until the other queue has it.
+-- uses waiting, enqueue
+
+-- Returns the optional arguments of `enqueue` for a job. `digest` identifies this move.
+local function moved_fields(id, digest)
+  local extra, key = {}, record_key(id)
+  for i, value in ipairs(redis.call('HMGET', key, unpack(OPTIONAL))) do
+    extra[OPTIONAL[i]] = value or nil
+  end
+  local unique_key, unique_ttl = unpack(redis.call('HMGET', key, 'unique_key', 'unique_ttl'))
+  if unique_key then
+    extra.unique, extra.unique_ttl = unique_key, int_or_zero(unique_ttl)
+  end
+  extra.idem, extra.body = digest, string.rep('0', 64)
+  extra.spare_id = string.format('%s-%s-4%s-8%s-%s', string.match(digest, '(........)(....)(...)(...)(............)'))
+  return extra
+end
+
+-- Returns ok, not_found or conflict, and the state that the job had.
+local function move(K, id, action_id, to_queue)
+  local job, reply = read_waiting(K, id, action_id)
+  if not job then
+    return reply
+  end
+  local priority, members = unpack(redis.call('HMGET', record_key(id), 'priority', 'members'))
+  if members then
+    return { 'conflict', WAITS_FOR_BATCH }
+  end
+  local payload = redis.call('GET', record_key(id) .. ':in')
+  if not payload or redis.call('HEXISTS', K.outbox, id) == 1 then
+    return { 'conflict', job.state }
+  end
+  local digest = redis.sha1hex(record_key(id) .. action_id)
+  local extra = moved_fields(id, digest)
+  if job.state ~= 'ready' and not job.waits then
+    extra.at_ms = int_or_zero(redis.call('ZSCORE', K[job.state], id))
+  end
+  local position = string.format('move:%016d:%03d', NOW_US, totals.moved or 0)
+  local entry = { position, to_queue, id, job.type or 'unknown', payload, text(int_or_zero(priority)), '0',
+    cmsgpack.pack(extra) }
+  for i, value in ipairs(entry) do
+    entry[i] = struct.pack('>I4', #value) .. value
+  end
+  redis.call('HSET', K.outbox, id, table.concat(entry))
+  redis.call('ZREM', K[job.state], job.entry)
+  if job.holds then
+    release_holds(id, job.state, 'moved')
+  end
+  delete_jobs({ id })
+  count('moved')
+  return { 'ok', job.state }
+end

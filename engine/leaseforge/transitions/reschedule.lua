@@ -1,0 +1,35 @@
+-- reschedule: ready | scheduled | retrying -> scheduled
+--
+-- Holds a job until a time. It keeps its attempts and its unique key. A job that waits for its batch is refused.
+--
+-- KEYS[1] guard     none never exists, see lib/queue.lua
+-- KEYS[2] ready     zset claimable jobs
+-- KEYS[3] scheduled zset id -> due time
+-- KEYS[4] retrying  zset id -> due time
+-- ARGV[1] id        text the job
+-- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
+-- ARGV[3] at_ms     int  the due time, or 0
+-- ARGV[4] delay_ms  int  the job is due after this delay at the earliest
+-- returns answer (ok, already_done, not_found, conflict), the job's state
+-- flags allow-oom
+-- uses waiting
+local function reschedule(K, A)
+  local id, action_id, due = A[1], A[2], text(math.max(tonumber(A[3]), NOW + tonumber(A[4])))
+  local job, reply = read_waiting(K, id, action_id)
+  if not job then
+    return reply
+  end
+  if job.waits == 'batch' then
+    return { 'conflict', WAITS_FOR_BATCH }
+  end
+  redis.call('ZREM', K[job.state], job.entry)
+  if job.holds then
+    release_holds(id, job.state, 'scheduled')
+  end
+  redis.call('HDEL', record_key(id), 'waits')
+  redis.call('HSET', record_key(id), 'state', 'scheduled', 'scheduled_at', due, 'last_op', action_id, 'rev', job.next_rev)
+  redis.call('ZADD', K.scheduled, due, id)
+  changed(id)
+  count_state(job.type, job.state, 'scheduled')
+  return { 'ok', 'scheduled' }
+end

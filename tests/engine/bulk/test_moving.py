@@ -1,0 +1,125 @@
+"""A moved job arrives in its new queue exactly once."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from leaseforge.batches.producer import create_batch
+from leaseforge.batches.reports import report_batch
+from leaseforge.bulk.actions import create_operation
+from leaseforge.bulk.model import BulkChange
+from leaseforge.bulk.steps import count_outcomes
+from leaseforge.errors import QueueNotFound
+from leaseforge.jobs import JobState
+from leaseforge.journal.changes import enable_journal, read_changes
+from leaseforge.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
+from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
+from tests.engine.bulk.test_collecting import bring
+from tests.support.bulk_steps import TOMORROW, Runner, order
+from tests.support.live_queue import LiveQueue, replies_lost
+
+
+@pytest.fixture
+def runner(line: LiveQueue) -> Runner:
+    return Runner(line)
+
+
+@pytest.fixture
+def other(redis_url: str, line: LiveQueue) -> Iterator[LiveQueue]:
+    with LiveQueue(redis_url, "other") as queue:
+        yield queue
+
+
+def move_to_outbox(runner: Runner) -> None:
+    runner.act(runner.start(runner.collect(runner.create("move"))))
+
+
+def test_job_keeps_its_id_options_and_due_time(line: LiveQueue, other: LiveQueue, runner: Runner) -> None:
+    job_id = line.add(payload=b"\xff\0", priority=-3, at=TOMORROW, tags=["a"], unique_key="u", max_attempts=9, key="k")
+    names = ("state", "priority", "scheduled_at", "tags", "unique_key", "unique_ttl", "options", "key")
+    before = [line.field(job_id, name) for name in names]
+    other.add()
+
+    assert runner.do("move", type="work").counts().total == 1
+
+    assert [other.field(job_id, name) for name in names] == before
+    assert other.job(job_id).payload == b"\xff\0"
+    assert line.raw.keys(line.key("job:*")) == line.raw.keys(line.key("unique:*")) == []
+
+
+def test_jobs_can_move_back_and_forth_and_keep_their_order(line: LiveQueue, other: LiveQueue, runner: Runner) -> None:
+    ids = line.add_many(20)
+
+    for queue in ("other", "line", "other"):
+        runner.do("move", type="work", change=BulkChange(queue))
+
+    assert (line.ready(), other.ready()) == ([], ids)
+
+
+@pytest.mark.parametrize("taken", [{}, {"unique_key": "u"}, {"id": "00000000-0000-4000-8000-000000000001"}])
+def test_job_arrives_once_even_if_its_id_or_unique_key_is_taken(
+    line: LiveQueue, other: LiveQueue, runner: Runner, taken: dict[str, str]
+) -> None:
+    other.add(payload=b"1", **taken)
+    line.add(payload=b"2", **taken)
+    move_to_outbox(runner)
+
+    line.run(replies_lost(forward_follow_ups("line")))
+
+    assert [other.job(job_id).payload for job_id in other.ready()] == [b"1", b"2"]
+
+
+def test_late_forwarder_of_an_earlier_move_removes_nothing(line: LiveQueue, runner: Runner) -> None:
+    job_id = line.add()
+    move_to_outbox(runner)
+
+    line.run(remove_forwarded_call("line", [(job_id, "move:earlier", "")]))
+
+    assert line.run(forward_follow_ups("line")).moved == 1
+
+
+def test_journal_keeps_the_job_until_it_has_arrived(line: LiveQueue, runner: Runner) -> None:
+    job_id = line.add()
+    line.run(enable_journal(max_entries=100_000, when_full="refuse"))
+    move_to_outbox(runner)
+    assert line.run(read_changes("line", "")).ids == ()
+
+    line.run(forward_follow_ups("line"))
+
+    assert line.run(read_changes("line", "")).ids == line.run(read_changes("other", "")).ids == (job_id,)
+
+
+def test_batch_waits_for_a_moved_member(line: LiveQueue, other: LiveQueue, runner: Runner) -> None:
+    then = new_job("report", b"{}", queue="line")
+    line.run(create_batch([new_job("work", b"{}", queue="line")], then))
+
+    assert runner.do("move").counts().failed == runner.do("reschedule").counts().failed == {"follows_batch": 1}
+    assert line.job(then.id).waits_for == "batch"
+
+    other.settle(other.claim_one(), Outcome.COMPLETE)
+    line.run(report_batch("other", f"line/{then.id}"))
+    assert line.job(then.id).waits_for is None
+
+
+@pytest.mark.parametrize("action", ["move", "promote"])
+def test_only_new_failures_count_for_the_automatic_stop(
+    line: LiveQueue, other: LiveQueue, runner: Runner, action: str
+) -> None:
+    ids = bring(line, JobState.RETRYING, 3)
+    line.make_due(*ids)
+    work = runner.do(action, state=JobState.RETRYING, stop_at=0.5)
+    queue = other if action == "move" else line
+    completes, fails = queue.claim(2)
+    queue.settle(completes, Outcome.COMPLETE)
+    queue.settle(fails, Outcome.FAIL, error_kind="Down", max_attempts=5)
+
+    for _ in range(2):
+        line.run(count_outcomes(work))
+
+    assert (work.counts().well, work.counts().again) == (1, 1)
+
+
+def test_unknown_queue_is_refused(line: LiveQueue) -> None:
+    with pytest.raises(QueueNotFound):
+        line.run(create_operation("a", order("move", {"type": "work"}, change=BulkChange("typo"))))

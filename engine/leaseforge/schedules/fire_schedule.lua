@@ -38,7 +38,8 @@ local function add_run(K, id, run)
 end
 
 local function fire_schedule(K, A)
-  local name, outcome, overlap, id = A[1], A[5], A[6], A[9]
+  local job = { unpack(A, 9) }
+  local name, outcome, overlap, id = A[1], A[5], A[6], job[1]
   local rev, last_id, earlier_run = unpack(redis.call('HMGET', K.schedule, 'rev', 'last_job', 'run:' .. id))
   if rev ~= A[2] then
     return { 'conflict', 0 }
@@ -54,7 +55,7 @@ local function fire_schedule(K, A)
     outcome = 'overlap'
   end
   if outcome == 'enqueued' then
-    local stored = enqueue(K, { unpack(A, 9) })
+    local stored = enqueue(K, job)
     if stored[1] == 'journal_full' then
       return { 'journal_full', 0 }
     end

@@ -11,10 +11,21 @@
 -- returns ok, conflict, or refused at the limit
 -- flags allow-oom
 -- uses records
+
+-- True for a call that is repeated after a lost reply.
+local function is_written(K, A)
+  for i = 5, #A, 2 do
+    if redis.call('HGET', K.schedule, A[i]) ~= A[i + 1] then
+      return false
+    end
+  end
+  return tonumber(redis.call('ZSCORE', K.schedules, A[1])) == tonumber(A[3])
+end
+
 local function write_schedule(K, A)
   local name, rev = A[1], A[2]
   if (redis.call('HGET', K.schedule, 'rev') or '') ~= rev then
-    return 'conflict'
+    return is_written(K, A) and 'ok' or 'conflict'
   end
   if not redis.call('ZSCORE', K.schedules, name) and redis.call('ZCARD', K.schedules) >= tonumber(A[4]) then
     return 'refused'

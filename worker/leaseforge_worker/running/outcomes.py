@@ -197,7 +197,7 @@ def _own_frame(error: BaseException, task: AnyTask | None) -> str:
 
     The package of the task is the application's code even if it is installed in site-packages.
     """
-    own_package = task.__module__.partition(".")[0] if task else ""
+    own_package = task.__module__.partition(".")[0] if task and task.__module__ else ""
     for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
         module, code = str(frame.f_globals.get("__name__", "")), frame.f_code
         package = module.partition(".")[0]

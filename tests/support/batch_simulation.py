@@ -16,7 +16,7 @@ from leaseforge.transitions.enqueue import register_queue
 from leaseforge.transitions.follow_ups import forward_follow_ups
 from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
 
-QUEUES = ("reports", "mail", "pdf")
+QUEUES = ("reports", "pages", "invoices")
 HOME = QUEUES[0]
 
 

@@ -39,7 +39,7 @@ def test_a_producer_killed_at_any_step_can_continue(client: Client) -> None:
             break
 
 
-@pytest.mark.parametrize(("source", "target"), [("reports", "mail"), ("mail", "reports"), ("mail", "pdf")])
+@pytest.mark.parametrize(("source", "target"), [("reports", "pages"), ("pages", "reports"), ("pages", "invoices")])
 @pytest.mark.parametrize("runs_before_restart", [True, False])
 def test_a_forwarder_killed_at_any_step_loses_no_member(
     client: Client, source: str, target: str, runs_before_restart: bool

@@ -125,8 +125,10 @@ local function read_meta()
   if not meta then
     local values = ignore_damage(redis.pcall('HMGET', PREFIX .. 'meta', unpack(META)))
     meta = { fault = values.err }
-    for i, name in ipairs(META) do
-      meta[name] = values[i] or nil
+    for i = 1, #META do
+      if values[i] then
+        meta[META[i]] = values[i]
+      end
     end
   end
   return meta

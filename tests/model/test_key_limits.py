@@ -8,7 +8,7 @@ import pytest
 
 from leaseforge.errors import InvalidTransition, JobNotFound
 from leaseforge.jobs import JobState
-from leaseforge.transitions import operator
+from leaseforge.transitions import operator, waiting
 from leaseforge.transitions.claim import Claim
 from leaseforge.transitions.worker import Outcome
 from tests.support.audit import audit_all
@@ -67,6 +67,8 @@ class Scenario:
             operator.promote_job(job, action_id=action_id),
             operator.requeue_job(job, action_id=action_id),
             operator.restore_job(job, action_id=action_id),
+            waiting.reprioritise_job(job, self.random.randrange(2), action_id=action_id),
+            waiting.reschedule_job(job, delay=60, action_id=action_id),
             operator.delete_job(job),
             operator.purge_queue(self.line.name, sequence=len(self.keys) // 2, as_of_ms=self.line.now_ms()),
         ]

@@ -72,6 +72,17 @@ def test_a_job_whose_cancellation_was_under_way_is_cancelled(line: LiveQueue) ->
     assert line.state(job_id) == "cancelled"
 
 
+def test_a_held_job_does_not_wait_for_a_slot_that_was_lost(line: LiveQueue) -> None:
+    _, *held = line.add_many(3, key="acme", key_limit=1)
+    line.claim(3)
+    copies = copy(line, *held)
+    lose_everything(line, restored=2)
+
+    restore(line, copies)
+
+    assert [job.id for job in line.claim(3)] == held[:1]
+
+
 def test_a_unique_key_is_taken_again_unless_a_new_job_has_it(line: LiveQueue) -> None:
     keeper, loser = line.add(unique_key="one"), line.add(unique_key="two")
     copies = copy(line, keeper, loser)

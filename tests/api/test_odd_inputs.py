@@ -5,6 +5,7 @@ What is refused field by field is in test_bad_input.py; here it is bytes, encodi
 
 import base64
 import json
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 from urllib.parse import quote
@@ -230,7 +231,8 @@ TAKES_NAME = [
     for route in ROUTES
     if route.opt.get(AUTH) == "bearer" and "{" in route.template and not route.template.endswith("path}")
 ]
-_CHANGES = {"name": "{}", "username": '{"disabled": false}'}
+SCHEDULE_NAMES = [name for name in NAMES if re.fullmatch(r"[a-z./:]+", name) and name not in (".", "..")]
+_CHANGES = {"name": "{}", "username": '{"disabled": false}', "schedule": '{"every_seconds": 60}'}
 # No such thing is what is said of an id that nothing can have, too; a name no queue can have is said to be wrong.
 MISSING = {
     "job_id": "job-not-found",
@@ -247,20 +249,29 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
     route: Route, client: Client, admin: dict[str, str], kept: str
 ) -> None:
     [*others, parameter] = [part[1:-1] for part in route.template.split("/") if part.startswith("{")]
-    assert parameter in MISSING or parameter == "name"
+    assert parameter in MISSING or parameter in ("name", "schedule")
     for name in NAMES:
         encoded = "".join(f"%{byte:02X}" for byte in name.encode())
         path = Route(route.method, route.template.replace(f"{{{parameter}}}", encoded), route.opt).path
         if others:
             path = path.replace("nobody", "admin")
         body = (
-            '{"reason": "odd"}' if route.method == "POST" else _CHANGES[parameter] if route.method == "PATCH" else None
+            '{"reason": "odd"}'
+            if route.method == "POST"
+            else _CHANGES[parameter]
+            if route.method in ("PATCH", "PUT")
+            else None
         )
         headers = admin | (JSON if body else {})
         answer = await client.request(route.method, path, content=body, headers=headers)
         if route.template.startswith(("/jobs", "/dlq")):
             assert answer.status_code in (400, 404), name
             assert answer.json()["error"], name
+        elif parameter == "schedule":
+            if name in SCHEDULE_NAMES and route.method != "PUT":
+                assert is_problem(answer, 404, "schedule-not-found"), name
+            else:
+                assert is_problem(answer, 400, "invalid-request"), name
         elif parameter == "name":
             assert is_problem(answer, 400, "invalid-request"), name
         else:

@@ -221,6 +221,8 @@ def _search(name: str, queue: str | None) -> Plan[dict[str, Snapshot]]:
 def _check_name(name: object) -> None:
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise BadInput([FieldProblem("name", f"must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")])
+    if name in (".", ".."):
+        raise BadInput([FieldProblem("name", "must not be . or .., which cannot be part of a URL")])
 
 
 def _cause(verb: str, action_id: str | None) -> str:

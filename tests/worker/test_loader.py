@@ -190,10 +190,11 @@ def test_tasks_that_join_an_authors_later_are_left_alone(write: Write, tmp_path:
     write(
         "author_hooks.py", HOOKS + "    async def after(self, ctx, result): ...\napp = App(middleware=[Hooks('a')])\n"
     )
-    write("author_tasks.py", "from leaseforge import task\n@task\nasync def t(ctx): ...\n")
+    write("author_tasks.py", "from leaseforge import task\n@task\nasync def t(ctx, payload): ...\n")
 
     registry = load_tasks(["author_hooks", "author_tasks"], folder=tmp_path)
     for one in DEMO:
         registry.add(one, with_app_middleware=False)
 
-    assert [one.name for one in registry if registry.handler(one.name) is not one.function] == ["t"]
+    wrapped = [one.name for one in registry if registry.handler(one.name) is not one.function]
+    assert wrapped == ["t", "demo_report"]  # a task without a payload always has a wrapper

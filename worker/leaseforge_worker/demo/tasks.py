@@ -7,6 +7,7 @@ import msgspec
 
 from leaseforge.context import Context
 from leaseforge.registry import Registry
+from leaseforge.schedules.timing import Schedule
 from leaseforge.tasks import task
 from leaseforge_worker.demo.pdf import one_page
 
@@ -61,4 +62,10 @@ def generate_pdf(ctx: Context, payload: PdfPayload | None) -> bytes:
     return one_page(page.title, [*page.lines, f"Job {ctx.job_id}, attempt {ctx.attempt}"])
 
 
-TASKS = Registry([echo, sleep, fail, generate_pdf])
+@task(max_attempts=3, retry_delay=1, schedule=Schedule("30 7 * * mon"))
+def demo_report(ctx: Context) -> bytes:
+    """Returns a PDF every Monday at 07:30 UTC."""
+    return one_page("Weekly report", [f"Job {ctx.job_id}"])
+
+
+TASKS = Registry([echo, sleep, fail, generate_pdf, demo_report])

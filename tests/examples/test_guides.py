@@ -1,4 +1,4 @@
-"""The programs in docs/quickstart.md and docs/frameworks.md run as printed."""
+"""The programs in docs/quickstart.md, docs/schedules.md and docs/frameworks.md run as printed."""
 
 import importlib
 import json
@@ -8,13 +8,14 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from typing import Any
 
 import django
 import httpx
 import pytest
 
 from leaseforge import Client
-from tests.support import free_port
+from tests.support import eventually_sync, free_port
 from tests.support.processes import StartProcess
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -69,7 +70,9 @@ def payments_url() -> Iterator[str]:
         server.shutdown()
 
 
-def test_quick_start_charges_an_order(project: Path, payments_url: str, processes: StartProcess) -> None:
+def test_quick_start_charges_an_order_and_a_batch(
+    project: Path, payments_url: str, processes: StartProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
     env = {
         "PAYMENTS_URL": payments_url,
         "LEASEFORGE_API_ADDR": f"127.0.0.1:{free_port()}",
@@ -81,6 +84,28 @@ def test_quick_start_charges_an_order(project: Path, payments_url: str, processe
     shop = processes([sys.executable, "shop.py"], cwd=project)
 
     assert (shop.wait(within_s=70), shop.output()) == (0, "pay-7-call-2\n"), dev.output()
+
+    monkeypatch.chdir(project)
+    [run_nightly] = re.findall(r'^python -c "(.*)"$', GUIDES, re.MULTILINE)
+    with Client() as client:
+        eventually_sync(lambda: any(info.name == "nightly" for info in client.schedules()))
+        assert processes([sys.executable, "-c", run_nightly], cwd=project).wait() == 0
+        client.result(client.get_schedule("nightly").runs[-1].id, timeout=30)
+        batch, *_ = eventually_sync(lambda: list(client.jobs("type:all_charged")))
+        client.result(batch.id, timeout=60)
+
+        assert "acme: Members(open=0, completed=20, dead=0" in eventually_sync(lambda: client.job_log(batch.id))[0].text
+
+
+def test_schedules_guide_runs(redis_url: str) -> None:
+    names: dict[str, Any] = {}
+    for block in re.findall(r"```python\n(.*?)```", (DOCS / "schedules.md").read_text("utf-8"), re.DOTALL):
+        exec(block, names)
+
+    with Client(redis_url) as client:
+        names["subscribe"](client, "acme", "Asia/Tokyo")
+
+        assert client.get_schedule("digest:acme").queue == "mail"
 
 
 def test_quick_start_test_passes(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:

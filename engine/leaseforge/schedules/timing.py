@@ -64,7 +64,7 @@ class Schedule:
 
     def next_runs(self, count: int = 5, *, after: datetime | None = None, name: str = "") -> list[datetime]:
         """Returns up to 100 due times after now, or after `after`. With the schedule's `name` they include jitter."""
-        if not isinstance(count, int) or not 1 <= count <= MAX_PREVIEW:
+        if not 1 <= count <= MAX_PREVIEW:
             raise BadInput([FieldProblem("count", f"must be a whole number from 1 to {MAX_PREVIEW}")])
         after_ms = int(time.time() * 1000) if after is None else to_unix_ms(after, "after")
         zone = _zone(self.timezone)
@@ -113,7 +113,7 @@ def latest_due_time(when: Schedule, name: str, due_ms: int, now_ms: int) -> int:
     return due_ms
 
 
-def to_unix_ms(instant: datetime, field: str) -> int:
+def to_unix_ms(instant: object, field: str) -> int:
     """Converts a time that a user gave. Raises BadInput, which names `field`."""
     if not isinstance(instant, datetime) or instant.tzinfo is None or not 1971 <= instant.year <= 2200:
         raise BadInput([FieldProblem(field, "must be a time with a time zone, from 1971 to 2200")])

@@ -28,7 +28,7 @@ LEFT_OUT = (
 # Schemathesis takes optional fields of a job for required ones and expects a refusal when they are missing.
 CONFIG = """
 [[operations]]
-include-path = ["/api/jobs", "/api/jobs/bulk"]
+include-path = ["/api/jobs", "/api/jobs/bulk", "/api/batches", "/api/batches/{job_id}/jobs"]
 checks.negative_data_rejection.enabled = false
 """
 

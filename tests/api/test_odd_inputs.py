@@ -262,6 +262,8 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
             if route.method in ("PATCH", "PUT")
             else None
         )
+        if route.template.startswith("/api/batches"):
+            body = '{"jobs": []}'
         headers = admin | (JSON if body else {})
         answer = await client.request(route.method, path, content=body, headers=headers)
         if route.template.startswith(("/jobs", "/dlq")):

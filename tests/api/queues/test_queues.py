@@ -140,6 +140,7 @@ async def test_a_purge_without_a_moment_removes_what_is_ready_now(
 
 LIMITS = {
     "max_running": 20,
+    "key_limit": 4,
     "rate_per_second": 2.5,
     "burst": 10,
     "keep_seconds": 3600.0,

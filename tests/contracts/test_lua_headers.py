@@ -66,7 +66,7 @@ def keys_touched(library: ScriptLibrary, name: str) -> set[str]:
             known
             for known in shared
             if known not in reachable
-            and any(re.search(rf"\b{known}\(|\bpart\({known},", code) for code in reachable.values())
+            and any(re.search(rf"\b{known}\(|\bpart\({known},", code) for code in reachable.values() if known in code)
         }
         if not called:
             break

@@ -10,7 +10,7 @@ from leaseforge.search.counts import count_jobs
 from leaseforge.search.fields import publish_search_fields
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import parse_query
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import PIPELINE_CALLS, Batch, Plan
 from leaseforge.store.sync_store import SyncStore
 
 QUERIES = (
@@ -24,8 +24,6 @@ QUERIES = (
     "state:failed type:type-3",
     "state:waiting type:rare",
 )
-_PIPELINE = 100
-"""Calls that a store sends in one round trip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,5 +70,5 @@ def _with_round_trips(plan: Plan[Any]) -> Plan[tuple[Any, int]]:
             step = plan.send(reply)
         except StopIteration as end:
             return end.value, trips
-        trips += len(step.calls[::_PIPELINE]) if isinstance(step, Batch) else 1
+        trips += len(step.calls[::PIPELINE_CALLS]) if isinstance(step, Batch) else 1
         reply = yield step

@@ -3,8 +3,20 @@
 -- KEYS[1] guard none never exists, see lib/queue.lua
 -- KEYS[2] type_counts hash number of jobs by <state>:<type>
 -- ARGV[1] limit int maximum number of fields
--- returns fields and values; or nil if there are more than `limit`
+-- ARGV[2...] field text reads only these fields, if any are given
+-- returns fields and values, joined by the byte 255; or nil if there are more than `limit`
 -- flags no-writes
 local function count_by_type(K, A)
-  return redis.call('HLEN', K.type_counts) <= tonumber(A[1]) and redis.call('HGETALL', K.type_counts)
+  local counts = {}
+  if #A > 1 then
+    for i, n in ipairs(redis.call('HMGET', K.type_counts, unpack(A, 2))) do
+      counts[2 * i - 1], counts[2 * i] = A[i + 1], n or '0'
+    end
+  elseif redis.call('HLEN', K.type_counts) <= tonumber(A[1]) then
+    counts = redis.call('HGETALL', K.type_counts)
+  else
+    return false
+  end
+  -- One text is cheaper to send than a list. UTF-8 never has this byte.
+  return table.concat(counts, '\255')
 end

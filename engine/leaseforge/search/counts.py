@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from leaseforge import limits
 from leaseforge.jobs import JobState
@@ -43,8 +42,10 @@ def count_jobs(query: JobQuery) -> Plan[JobCounts]:
 def _read_counters(query: JobQuery) -> Plan[JobCounts | None]:
     """Adds up the counters of the queues. Returns None if one is damaged or has too many types."""
     sums: Counter[bytes] = Counter()
-    for reply in (yield from read_each((yield from select_queues(query)), counters_call, lambda *_: None)):
-        if reply is None:
+    fields = [f"{state}:{job_type}" for state in query.states for job_type in query.values("type")]
+    queues = yield from select_queues(query)
+    for reply in (yield from read_each(queues, lambda queue: counters_call(queue, fields), lambda *_: None)):
+        if reply is None or len(reply) % 2:
             return None
         for field, count in zip(reply[::2], reply[1::2], strict=True):
             sums[field] += int(count) if count.isdigit() else 0
@@ -111,10 +112,16 @@ def _compare_sets(query: JobQuery, selection: Selection) -> Plan[dict[JobState, 
     return {state: by_state[state] for state in states if by_state[state] > 0}
 
 
-def counters_call(queue: str) -> Call[Sequence[Any] | None]:
-    """Reads the fields and values of `type_counts`, or None if there are too many."""
+def counters_call(queue: str, fields: Sequence[str] = ()) -> Call[list[bytes] | None]:
+    """Reads these fields of `type_counts` with their values, by default all. None if there are too many."""
+
+    def read(raw: bytes | None) -> list[bytes] | None:
+        if raw is None:
+            return None
+        return raw.split(b"\xff") if raw else []
+
     keys = queue_keys(queue, "type_counts")
-    return Call(ENGINE.load("count_by_type"), keys, (("limit", limits.MAX_SEARCHED),), lambda raw: raw)
+    return Call(ENGINE.load("count_by_type"), keys, (("limit", limits.MAX_SEARCHED),), read, fields)
 
 
 def common_call(queue: str, names: Sequence[str]) -> Call[int]:

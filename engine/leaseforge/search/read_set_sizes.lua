@@ -27,7 +27,8 @@ local function read_set_sizes(K, A)
     if kind == 'job' then
       size = redis.call('EXISTS', PREFIX .. A[i])
     elseif kind == 'index' or not lacks_types(K, A[i], types) then
-      size = redis.call('ZCOUNT', PREFIX .. A[i], A[i + 1], A[i + 2])
+      local key, low, high = PREFIX .. A[i], A[i + 1], A[i + 2]
+      size = low == '-inf' and high == 'inf' and redis.call('ZCARD', key) or redis.call('ZCOUNT', key, low, high)
     end
     reply[#reply + 1] = size
   end

@@ -9,7 +9,7 @@ from typing import Any, Self, TypeVar, cast, overload
 from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
-from leaseforge.store.call import KNOWN_QUEUE_S, Batch, Call, Pause, Plan, Replicated, Step
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.connections import ASYNCIO, Client, open_client
 from leaseforge.store.keys import queue_key
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
@@ -70,8 +70,8 @@ class Store:
         if self.address.kind == "cluster":
             return list(await asyncio.gather(*(self._call(call) for call in calls)))
         replies: list[T] = []
-        for start in range(0, len(calls), 100):
-            replies += await self._pipeline(calls[start : start + 100])
+        for start in range(0, len(calls), PIPELINE_CALLS):
+            replies += await self._pipeline(calls[start : start + PIPELINE_CALLS])
         return replies
 
     @property

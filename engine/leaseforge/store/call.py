@@ -15,6 +15,8 @@ from leaseforge.store.scripts import Script
 
 T = TypeVar("T")
 Arg = str | bytes | int
+PIPELINE_CALLS = 250
+"""Calls of a batch that a store sends in one round trip."""
 KNOWN_QUEUE_S = 30.0
 """A store remembers for this long that a queue is registered."""
 

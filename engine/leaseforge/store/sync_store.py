@@ -8,7 +8,7 @@ from typing import Any, Self, TypeVar, cast, overload
 from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
-from leaseforge.store.call import KNOWN_QUEUE_S, Batch, Call, Pause, Plan, Replicated, Step
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call
@@ -64,8 +64,8 @@ class SyncStore:
         if self.address.kind == "cluster":
             return [self._call(call) for call in calls]
         replies: list[T] = []
-        for start in range(0, len(calls), 100):
-            replies += self._pipeline(calls[start : start + 100])
+        for start in range(0, len(calls), PIPELINE_CALLS):
+            replies += self._pipeline(calls[start : start + PIPELINE_CALLS])
         return replies
 
     def ping(self) -> None:

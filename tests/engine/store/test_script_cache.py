@@ -60,7 +60,7 @@ async def test_flushes_in_the_middle_of_everything_lose_and_double_nothing(door:
 
 
 async def test_more_calls_than_one_pipeline_takes_answer_in_order(door: AnyStore, line: LiveQueue) -> None:
-    ids = line.add_many(250)
+    ids = line.add_many(520)
 
     found = await door.run_many([job_call(line.name, job_id) for job_id in ids])
 

@@ -86,6 +86,8 @@ class Registered:
     command_id: str
     command: str
     consumers: dict[str, int]
+    is_new: bool = False
+    """Redis did not know this worker: it has just started, was silent for long, or Redis lost its data."""
 
 
 @dataclass(frozen=True, slots=True)

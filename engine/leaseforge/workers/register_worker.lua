@@ -10,11 +10,11 @@
 -- ARGV[3] ttl_ms  int     without another report within this time the worker is lost
 -- ARGV[4] heard  text    id of the last command it received, or empty
 -- ARGV[5...] queue text
--- returns id of the command or empty, command or empty, then per queue the number of live workers
+-- returns id of the command or empty, command or empty, 1 if the worker was not listed, then per queue the number of live workers
 -- flags allow-oom
 local function register_worker(K, A)
   local id, ttl = A[1], tonumber(A[3])
-  redis.call('ZADD', K.workers, NOW, id)
+  local added = redis.call('ZADD', K.workers, NOW, id)
   -- A lost worker stays in the list for a while, so that operators notice it.
   redis.call('ZREMRANGEBYSCORE', K.workers, '-inf', text(NOW - 20 * ttl))
   redis.call('SET', K.worker, A[2], 'PX', text(20 * ttl))
@@ -23,7 +23,7 @@ local function register_worker(K, A)
     redis.call('DEL', K.command)
     command, word = nil, nil
   end
-  local reply = { command or '', word or '' }
+  local reply = { command or '', word or '', added }
   for i = 5, #A do
     local key = 'lf:{sys}:consumers:' .. A[i]
     redis.call('ZADD', key, NOW, id)

@@ -19,7 +19,8 @@ def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered
     """Stores a worker's report and returns its pending command. `heard` confirms the last command by its id."""
 
     def read(raw: Sequence[Any]) -> Registered:
-        return Registered(raw[0].decode(), raw[1].decode(), dict(zip(report.queues, raw[2:], strict=True)))
+        consumers = dict(zip(report.queues, raw[3:], strict=True))
+        return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]))
 
     return Call(
         ENGINE.load("register_worker"),

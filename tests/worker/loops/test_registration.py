@@ -3,10 +3,12 @@
 from typing import Any
 
 from leaseforge.errors import StoreUnavailable
+from leaseforge.search.fields import list_search_fields
 from leaseforge.workers.model import Registered, WorkerState
 from leaseforge_worker.loops.registration import WorkerRegistration
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
+from tests.support.live_queue import LiveQueue
 from tests.worker.builders import Clock, ScriptedSyncStore
 
 NOTHING = Registered("", "", {"default": 3})
@@ -16,12 +18,14 @@ QUIET = Registered("1", "quiet", {"default": 3})
 class Desk:
     """A worker's registration over a scripted store, and the commands it was given."""
 
-    def __init__(self, *answers: Any, payloads: dict[str, bytes] | None = None) -> None:
+    def __init__(
+        self, *answers: Any, payloads: dict[str, bytes] | None = None, fields: Any = None, store: Any = None
+    ) -> None:
         self.store = ScriptedSyncStore(*answers)
         self.commands: list[str] = []
         self.redis_status = RedisStatus()
         self.registration = WorkerRegistration(
-            store=self.store,
+            store=store or self.store,
             run_id="w1",
             version="1",
             types=("echo",),
@@ -34,7 +38,7 @@ class Desk:
             redis_status=self.redis_status,
             meters=WorkerMetrics(),
             payloads=payloads or {},
-            search_fields={},
+            search_fields=fields or {},
             clock=Clock(),
         )
 
@@ -102,3 +106,13 @@ def test_redis_being_away_costs_a_report_and_nothing_else() -> None:
     desk.report()
 
     assert not desk.redis_status.degraded
+
+
+def test_search_fields_come_back_after_redis_lost_its_data(line: LiveQueue) -> None:
+    desk = Desk(fields={"echo": ["order"]}, store=line)
+    desk.report()
+    line.raw.flushdb()
+
+    desk.report()
+
+    assert [field.name for field in line.run(list_search_fields())] == ["order"]

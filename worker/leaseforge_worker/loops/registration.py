@@ -41,7 +41,8 @@ class WorkerRegistration:
     """The entry of one worker in the registry.
 
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
-    counts as alive. `payloads` (JSON Schemas) and `search_fields` are published once, after the first report.
+    counts as alive. `payloads` (JSON Schemas) and `search_fields` are published after the first report, and again
+    after Redis has lost its data.
     `command` is called with quiet, resume or stop when an operator sends this command.
     """
 
@@ -81,9 +82,10 @@ class WorkerRegistration:
         self._redis_status = redis_status
         self._meters = meters
         self._clock = clock
-        self._unpublished = [publish_search_fields(search_fields)] if search_fields else []
+        self._publications = [publish_search_fields(search_fields)] if search_fields else []
         if payloads:
-            self._unpublished.append(publish_payload_schemas(payloads))
+            self._publications.append(publish_payload_schemas(payloads))
+        self._unpublished = list(self._publications)
         self._last_command_id = ""
         self._started_ms = int(time.time() * 1000)
         self._host = socket.gethostname()
@@ -101,6 +103,8 @@ class WorkerRegistration:
             self._last_command_id = registered.command_id
             log.info(log_events.WORKER_COMMAND, command=registered.command)
             self._command(registered.command)
+        if registered.is_new:
+            self._unpublished = list(self._publications)
         self._publish()
 
     def _publish(self) -> None:

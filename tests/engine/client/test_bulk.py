@@ -67,3 +67,22 @@ async def test_bad_arguments_create_no_operation(client: Any, line: LiveQueue) -
             await client.prepare_bulk(action, query, **options)
 
     assert line.raw.keys("*bulk*") == []
+
+
+async def test_deleted_jobs_are_restored_or_erased(client: Any, line: LiveQueue) -> None:
+    single, restored, erased = (line.add(tags=(tag,)) for tag in ("single", "restore", "erase"))
+    assert await client.purge(line.name, action_id="cleanup") == 3
+    live = line.add(tags=("erase",))
+
+    assert await client.restore(single)
+    assert not await client.restore(live)
+    async with connect(line.url) as store:
+        runner = BulkRunner(store, AuditTrail(store, Chain([SECRET]), keep=1000))
+        for action, query in (("erase", "tag:erase"), ("restore", "operation:cleanup")):
+            operation = await with_runner(runner, client.prepare_bulk(action, query))
+            await client.run_bulk(operation)
+            counts = (await with_runner(runner, client.wait_bulk(operation, timeout=30))).counts
+            assert (counts.total, counts.done) == (1, 1)
+
+    assert [line.field(job_id, "state") for job_id in (single, restored, live)] == ["ready"] * 3
+    assert line.raw.keys(f"*{erased}*") == []

@@ -15,7 +15,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.background.wakeup import WakeupEvent
-from leaseforge_auth.access.bulk import check_bulk_permission
+from leaseforge_auth.access.bulk import check_bulk_permission, limit_restore
 
 MAX_ABOUT = 200
 MAX_AUDITED_QUERY = 500
@@ -30,6 +30,7 @@ async def create_operation(
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
     engine.check_request(request)
+    request = limit_restore(context.identity, request)
     check_bulk_permission(context.identity, request)
     request = replace(request, about=await describe_error(context.store, request.query))
     about = {"about": request.about} if request.about else {}

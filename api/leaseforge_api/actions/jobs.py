@@ -8,12 +8,16 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from leaseforge.errors import JobNotFound
-from leaseforge.jobs import JobState, ResultCode
+from leaseforge.jobs import Job, JobState, ResultCode
 from leaseforge.observability import log_events
+from leaseforge.queries.jobs import get_job
 from leaseforge.store.call import Plan
 from leaseforge.transitions import operator, waiting
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.jobs.reader import JobReader
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.errors import NotPermitted
 
 
 async def retry_job(context: ActionContext, job_id: str, *, action_id: str, payload: bytes | None = None) -> ResultCode:
@@ -57,8 +61,16 @@ async def cancel_job(
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
 
 
+def check_restore_permission(identity: Identity, job: Job) -> None:
+    """Raises NotPermitted unless the caller could have deleted this job."""
+    was_dead = (job.deletion.previous_state if job.deletion else job.state) == JobState.DEAD
+    if not identity.can(Permission.JOBS_WRITE) and not (was_dead and identity.can(Permission.DLQ_WRITE)):
+        raise NotPermitted(Permission.JOBS_WRITE)
+
+
 async def restore_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
-    """Returns a deleted job to the state that it had. Raises UniqueKeyTaken."""
+    """Returns a deleted job to the state that it had. Raises NotPermitted, UniqueKeyTaken."""
+    check_restore_permission(context.identity, await context.store.run(get_job(job_id, with_deleted=True)))
     return await _run(context, log_events.JOB_RESTORED, job_id, operator.restore_job(job_id, action_id=action_id))
 
 

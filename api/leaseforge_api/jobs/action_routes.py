@@ -137,7 +137,7 @@ async def remove(
     summary="Restore a deleted job",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.restore"),
+    **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"),
 )
 async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Returns a deleted job to its previous state. Fails with 409 if another job has taken its unique key."""

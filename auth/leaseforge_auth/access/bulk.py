@@ -1,5 +1,7 @@
 """Permissions for bulk operations: the same as for the action on a single job."""
 
+from dataclasses import replace
+
 from leaseforge.bulk.model import BulkAction, BulkRequest
 from leaseforge.jobs import JobState
 from leaseforge_auth.access.identity import Identity
@@ -14,9 +16,19 @@ def permissions_for(request: BulkRequest) -> set[Permission]:
     """Returns the permissions that the requested action needs, by the states of the selected jobs."""
     if request.action is BulkAction.PROMOTE:
         return {Permission.DELAYED_WRITE}
+    if request.action is BulkAction.RESTORE and request.query.values("was") == (JobState.DEAD,):
+        return {Permission.DLQ_WRITE}
     states = request.states
     needed = {Permission.DLQ_WRITE} if JobState.DEAD in states else set()
     return needed | ({Permission.JOBS_WRITE} if any(state is not JobState.DEAD for state in states) else set())
+
+
+def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:
+    """Limits a restore to jobs that were dead, if the caller may delete only those."""
+    is_limited = identity.can(Permission.DLQ_WRITE) and not identity.can(Permission.JOBS_WRITE)
+    if is_limited and request.action is BulkAction.RESTORE:
+        return replace(request, query=request.query.narrow(was=JobState.DEAD))
+    return request
 
 
 def check_bulk_permission(identity: Identity, request: BulkRequest) -> None:

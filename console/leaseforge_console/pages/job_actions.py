@@ -142,15 +142,16 @@ async def delete_job(
     return await redirect_after_delete(visit, f"/console/queues/{job.queue}?state={job.state.value}", job)
 
 
-@get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE))
 async def confirm_restore(visit: NamedDependency[Visit], job_id: FromPath[str]) -> Response[str]:
     """Shows the state that the job would return to."""
     snapshot = await visit.snapshot()
     job = await visit.store.run(get_job(job_id, with_deleted=True))
+    actions.check_restore_permission(visit.identity, job)
     return _question(visit, job_asks.restore(job, snapshot.now), snapshot)
 
 
-@post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, audit="job.restore"))
+@post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"))
 async def restore_job(visit: NamedDependency[Visit], job_id: FromPath[str], data: FromForm[Answered]) -> Response[Any]:
     """Returns a deleted job to the state that it had."""
     action = actions.restore_job(visit.context, job_id, action_id=f"restore-{data.operation}")

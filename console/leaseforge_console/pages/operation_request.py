@@ -22,7 +22,7 @@ from leaseforge.errors import BadInput, BulkNotFound, FieldProblem, IdempotencyC
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.bulk import create_operation, describe_error
 from leaseforge_api.background.wakeup import WakeupEvent
-from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission
+from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission, limit_restore
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import htmx
 from leaseforge_console.console import Place
@@ -50,7 +50,7 @@ async def ask_anew(
     """Where links lead that act on many: says what would be counted. Nothing is frozen yet."""
     chosen = _chosen(action, of_list, asked)
     snapshot = await visit.snapshot()
-    order = chosen.order(visit.user, snapshot.now)
+    order = limit_restore(visit.identity, chosen.order(visit.user, snapshot.now))
     check_bulk_permission(visit.identity, order)
     check_request(order)
     page = view.build(chosen, replace(order, about=await describe_error(visit.store, order.query)))

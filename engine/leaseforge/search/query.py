@@ -11,7 +11,7 @@ from leaseforge.jobs import ENDED, JobState
 from leaseforge.search.ranges import RANGE_NAMES, format_time, parse_range
 from leaseforge.validation import is_job_id, queue_name_problem, truncate
 
-_SINGLE_VALUED = frozenset({"id", "queue", "state", "type", "creator", "batch", "family", "group", "operation"})
+_SINGLE_VALUED = frozenset({"id", "queue", "state", "was", "type", "creator", "batch", "family", "group", "operation"})
 RESERVED_NAMES = _SINGLE_VALUED | RANGE_NAMES | {"tag", "error"}
 """Any other name is a declared field, or the start of a tag such as `order:4711`."""
 WORD = ""
@@ -122,10 +122,12 @@ class JobQuery:
         """The states that a matching job can have. Deleted jobs match only by state, tag, field or an id."""
         names = {condition.name for condition in self.conditions if not condition.is_negated}
         states = {state for state in JobState if self.allows("state", state)}
-        if not names & {"state", "tag", "id", "family", "batch", "operation", WORD}:
+        if not names & {"state", "was", "tag", "id", "family", "batch", "operation", WORD}:
             states -= {JobState.DELETED}
         if "group" in names:
             states &= {JobState.DEAD}
+        if "was" in names:
+            states &= {JobState.DELETED}
         if "finished" in names:
             states &= {*ENDED, JobState.DELETED}
         return tuple(state for state in JobState if state in states)
@@ -168,7 +170,7 @@ def word_tags(word: str, declared: Iterable[str]) -> tuple[str, ...]:
 
 
 def _canonical(name: str, value: str) -> str:
-    return _STATE_LABELS.get(value, value) if name == "state" else value
+    return _STATE_LABELS.get(value, value) if name in ("state", "was") else value
 
 
 def _is_required(term: Term) -> bool:
@@ -185,7 +187,7 @@ def _term_problem(term: Term) -> str | None:
         return queue_name_problem(term.value)
     if not term.value or truncate(term.value, max_bytes) != term.value:
         return f"must be text of 1 to {max_bytes} bytes"
-    if term.name == "state" and term.value not in tuple(JobState):
+    if term.name in ("state", "was") and term.value not in tuple(JobState):
         return f"must be one of {', '.join([*JobState, *_STATE_LABELS])}"
     if term.name in RANGE_NAMES:
         try:

@@ -297,3 +297,24 @@ async def test_live_jobs_are_cancelled_and_waiting_ones_promoted(
     assert states == [JobState.CANCELLED, JobState.CANCELLED, JobState.RUNNING]
     assert (await store.run(get_job(running))).cancel_requested
     assert (await store.run(get_operation(cancelling["id"]))).counts.done == 3
+
+
+async def test_permission_for_dead_jobs_restores_only_jobs_that_were_dead(
+    client: Client, store: Store, admin: dict[str, str], runner: BulkRunner
+) -> None:
+    single, purged = await kill_many(store, 2)
+    waiting = new_job("echo")
+    await store.run(enqueue_jobs([waiting]))
+    for job_id in (single, purged, waiting.id):
+        await store.run(delete_job(job_id))
+    headers = await limited(client, admin, "dlq:write")
+
+    assert (await client.post(f"/api/jobs/{single}/restore", headers=headers)).status_code == 200
+    assert (await client.post(f"/api/jobs/{waiting.id}/restore", headers=headers)).status_code == 403
+    made = await ask(client, headers, "restore", q="queue:default")
+    await runner.turn()
+    await step(client, headers, made, "run")
+    await runner.turn()
+
+    jobs = [await store.run(get_job(job_id, with_deleted=True)) for job_id in (single, purged, waiting.id)]
+    assert [job.state for job in jobs] == ["dead", "dead", "deleted"]

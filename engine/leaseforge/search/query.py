@@ -81,7 +81,7 @@ class JobQuery:
         for name, value in values.items():
             if value is not None:
                 listed = [value] if isinstance(value, str | int) else value
-                query = query._require(name, [_canonical(name, str(item)) for item in listed])
+                query = _require(query, name, [_canonical(name, str(item)) for item in listed])
         return query
 
     def between(self, name: str, since: datetime | int | None, before: datetime | int | None) -> "JobQuery":
@@ -132,18 +132,19 @@ class JobQuery:
             states &= {*ENDED, JobState.DELETED}
         return tuple(state for state in JobState if state in states)
 
-    def _require(self, name: str, values: list[str]) -> "JobQuery":
-        if not values:
-            raise BadInput([FieldProblem(name, "must have at least one value")])
-        added = JobQuery(tuple(Term(name, value) for value in dict.fromkeys(values))).terms
-        choices = {term for term in self.terms if term.name == name and not term.sign and not _is_required(term)}
-        if not choices:
-            return JobQuery((*self.terms, *added))
-        if name in _SINGLE_VALUED and (common := choices.intersection(added)):
-            return JobQuery(tuple(term for term in self.terms if term not in choices or term in common))
-        if name not in _SINGLE_VALUED and len(added) > 1:
-            raise BadInput([FieldProblem(name, "is already in the query: add one value at a time")])
-        return JobQuery((*self.terms, Term(name, values[0], "+")))
+
+def _require(query: JobQuery, name: str, values: list[str]) -> JobQuery:
+    if not values:
+        raise BadInput([FieldProblem(name, "must have at least one value")])
+    added = JobQuery(tuple(Term(name, value) for value in dict.fromkeys(values))).terms
+    choices = {term for term in query.terms if term.name == name and not term.sign and not _is_required(term)}
+    if not choices:
+        return JobQuery((*query.terms, *added))
+    if name in _SINGLE_VALUED and (common := choices.intersection(added)):
+        return JobQuery(tuple(term for term in query.terms if term not in choices or term in common))
+    if name not in _SINGLE_VALUED and len(added) > 1:
+        raise BadInput([FieldProblem(name, "is already in the query: add one value at a time")])
+    return JobQuery((*query.terms, Term(name, values[0], "+")))
 
 
 def parse_query(text: str) -> JobQuery:

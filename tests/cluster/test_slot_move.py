@@ -6,12 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import ResultCode
+from leaseforge.jobs import JobState, ResultCode
 from leaseforge.limits import CHUNK
+from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import get_queue
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.transitions.enqueue import enqueue_job
+from leaseforge.transitions.operator import delete_job
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import Node, OwnCluster
@@ -36,6 +38,8 @@ async def test_a_slot_moves_under_load(cluster: OwnCluster, total: int) -> None:
     async with connect(cluster.url, retry_s=90) as store:
         load = Load(store, QUEUE)
         await load.fill(total)
+        [job] = (await store.run(list_jobs(QUEUE, JobState.READY, limit=1))).items
+        await store.run(delete_job(job.id, queue=QUEUE))
         before = audit_all(source.client, QUEUE)
         assert all(before.sets.values()), "a state holds no job"
 

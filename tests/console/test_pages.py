@@ -91,7 +91,7 @@ async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) ->
 
     assert "Lease" in page
     assert str(claimed.fence) in page
-    assert "Retry" not in page
+    assert "Retry" not in page.replace("Retry delay", "")
 
 
 async def test_workers_are_listed_and_their_absence_explained(operator: Visitor, store: Store) -> None:

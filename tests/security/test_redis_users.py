@@ -12,7 +12,7 @@ import redis
 from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
-from leaseforge import Client
+from leaseforge import Client, Schedule
 from leaseforge.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.store import keys
 from leaseforge.store.async_store import connect
@@ -148,7 +148,7 @@ def test_server_worker_and_producer_do_all_their_work_as_their_own_users(
     assert refusals(admin) == []
 
 
-def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str], admin: Any) -> None:
+def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, str], admin: Any) -> None:
     with Client(urls[PRODUCER]) as client:
         job_id = client.enqueue("work", queue="mail").id
         calls: dict[str, Callable[[], Any]] = {
@@ -181,6 +181,14 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             "purge_dead": lambda: client.purge_dead("mail"),
             "requeue": lambda: client.requeue(job_id, action_id="2"),
             "delete": lambda: client.delete(job_id),
+            "schedule": lambda: client.schedule("daily", new_job("work", queue="mail"), Schedule("0 8 * * *")),
+            "schedules": lambda: client.schedules(),
+            "get_schedule": lambda: client.get_schedule("daily"),
+            "pause_schedule": lambda: client.pause_schedule("daily"),
+            "resume_schedule": lambda: client.resume_schedule("daily"),
+            "skip_next_run": lambda: client.skip_next_run("daily"),
+            "run_schedule": lambda: client.run_schedule("daily"),
+            "delete_schedule": lambda: client.delete_schedule("daily"),
         }
         for call in calls.values():
             call()
@@ -190,10 +198,14 @@ def test_a_producer_may_call_every_method_of_the_client(urls: Mapping[str, str],
             client.result(job_id)
         with pytest.raises(ErrorGroupNotFound):
             client.mark_error_known("mail", "missing")
+        assert client.restore(job_id)
+        assert refusals(admin) == []
+        with pytest.raises(StoreError):
+            client.prepare_bulk("delete", "queue:mail", timeout=0)
 
     methods = {name for name in dir(Client) if not name.startswith("_")} - {"run", "close"}
-    assert methods == calls.keys() | {"retry", "result", "mark_error_known"}
-    assert refusals(admin) == []
+    bulk = {name for name in methods if "bulk" in name}
+    assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore"}
 
 
 def test_a_worker_may_make_every_transition(urls: Mapping[str, str], admin: Any) -> None:

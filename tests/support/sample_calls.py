@@ -142,7 +142,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "scan_set": SetScanner(sets.JobSet(queue, "ready", 1), b"").next_call(5),
         "read_matches": matches_call(sets.JobSet(queue, "ready", 1), [b"x"], pack_matcher(JobQuery(), now_ms=0)),
         "count_common": common_call(queue, ["dead", "index:tag:vip"]),
-        "count_by_type": counters_call(queue),
+        "count_by_type": counters_call(queue, ["ready:work"]),
         "read_queue": _first(get_queue(queue)),
         "read_queues": _first(list_queue_names()),
         "read_statistics": _first(get_throughput(queue=queue)),

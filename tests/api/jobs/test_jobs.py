@@ -123,15 +123,18 @@ async def test_two_callers_may_use_the_same_key(client: Client, bearer: Bearer) 
     assert [answer.status_code for answer in answers] == [201, 201]
 
 
-async def test_a_repeat_after_the_job_is_gone_still_answers_its_id(client: Client, admin: dict[str, str]) -> None:
+@pytest.mark.parametrize(("erase", "status"), [(False, "deleted"), (True, "gone")])
+async def test_a_repeat_after_the_job_is_gone_still_answers_its_id(
+    client: Client, admin: dict[str, str], erase: bool, status: str
+) -> None:
     headers = admin | {"Idempotency-Key": "order 17"}
     first = (await client.post("/api/jobs", json=JOB, headers=headers)).json()
-    await client.delete(f"/api/jobs/{first['id']}", headers=admin)
+    await client.delete(f"/api/jobs/{first['id']}", params={"erase": erase}, headers=admin)
 
     again = await client.post("/api/jobs", json=JOB, headers=headers)
 
     assert again.status_code == 200
-    assert (again.json()["id"], again.json()["status"]) == (first["id"], "gone")
+    assert (again.json()["id"], again.json()["status"]) == (first["id"], status)
 
 
 @pytest.mark.parametrize(

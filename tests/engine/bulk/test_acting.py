@@ -53,11 +53,12 @@ def test_running_jobs_are_asked_to_stop(line: LiveQueue, runner: Runner) -> None
     assert line.job(job_id).cancel_requested
 
 
-def test_deleted_jobs_are_gone_whatever_state_they_were_in(line: LiveQueue, runner: Runner) -> None:
+def test_jobs_of_every_state_are_deleted_restored_and_erased(line: LiveQueue, runner: Runner) -> None:
     for state in sorted(ACTION_STATES[BulkAction.DELETE], key=lambda state: state is JobState.READY):
         bring(line, state, 3)
 
-    assert runner.do("delete", queue=line.name).counts().done == 18
+    for action in ("delete", "restore", "delete", "erase"):
+        assert runner.do(action, queue=line.name).counts().done == 18
 
     assert line.raw.keys("lf:{line}:job:*") == []
 
@@ -122,20 +123,18 @@ def test_a_job_without_payload_fails_alone(line: LiveQueue, runner: Runner) -> N
 
 def test_a_fault_at_one_job_stops_no_other(line: LiveQueue, runner: Runner) -> None:
     broken, whole = bring(line, JobState.DEAD, 2)
-    ready = runner.collect(runner.create("delete", queue=line.name))
-    group = line.field(broken, "fp")
-    line.raw.hset(line.record_key(broken), "fp", "foreign")
-    line.raw.set(line.key("index:error:foreign"), b"no group")
+    ready = runner.collect(runner.create("retry", queue=line.name))
+    line.raw.hset(line.record_key(broken), "unique_key", "foreign")
+    line.raw.rpush(line.key("unique:foreign"), b"no job id")
 
     work = runner.finish(runner.start(ready))
 
     assert work.counts().failed == {"fault": 1}
     assert work.counts().done == 1
     assert "WRONGTYPE" in work.fault()
-    line.raw.delete(line.key("index:error:foreign"))
-    line.raw.hset(line.record_key(broken), "fp", group)
-    line.run(delete_job(broken))
-    assert not line.raw.exists(line.record_key(whole))
+    line.raw.delete(line.key("unique:foreign"))
+    line.raw.hdel(line.record_key(broken), "unique_key")
+    assert (line.state(broken), line.state(whole)) == ("dead", "ready")
 
 
 def test_foreign_keys_among_the_queues_own_are_noticed_before_anything_is_done(line: LiveQueue, runner: Runner) -> None:

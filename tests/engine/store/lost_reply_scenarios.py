@@ -186,7 +186,7 @@ async def purge_dead(door: AnyStore, line: LiveQueue) -> None:
 
     assert (await door.run(purge_dead_jobs(line.name, before_ms=line.now_ms() + 1))).removed == 0
 
-    assert not line.raw.exists(line.record_key(job_id))
+    assert line.field(job_id, "state") == "deleted"
 
 
 async def publish_fields(door: AnyStore, line: LiveQueue) -> None:

@@ -108,11 +108,12 @@ def test_redis_being_away_costs_a_report_and_nothing_else() -> None:
     assert not desk.redis_status.degraded
 
 
-def test_search_fields_come_back_after_redis_lost_its_data(line: LiveQueue) -> None:
-    desk = Desk(fields={"echo": ["order"]}, store=line)
-    desk.report()
-    line.raw.flushdb()
+def test_search_fields_come_back_after_redis_lost_its_data(redis_url: str) -> None:
+    with LiveQueue(redis_url) as line:
+        desk = Desk(fields={"echo": ["order"]}, store=line)
+        desk.report()
+        line.raw.flushdb()
 
-    desk.report()
+        desk.report()
 
-    assert [field.name for field in line.run(list_search_fields())] == ["order"]
+        assert [field.name for field in line.run(list_search_fields())] == ["order"]

@@ -116,9 +116,15 @@ async def read_query(
         .narrow(creator=created_by, error=error, operation=operation)
         .narrow(priority=None if priority_from is None else f">={priority_from}")
         .narrow(priority=None if priority_to is None else f"<={priority_to}")
-        .between("created", unix_ms(created_since), unix_ms(created_until))
-        .between("finished", unix_ms(finished_since), unix_ms(finished_until))
+        .between("created", _bound_ms(created_since), _bound_ms(created_until))
+        .between("finished", _bound_ms(finished_since), _bound_ms(finished_until))
     )
+
+
+def _bound_ms(at: datetime | None) -> int | None:
+    """Limits a time to the years 1970 to 9999. Its zone can move it beyond the years that a query accepts."""
+    ms = unix_ms(at)
+    return None if ms is None else min(max(ms, 0), 253_402_300_799_999)
 
 
 JOB_QUERY = {"job_query": Provide(read_query)}

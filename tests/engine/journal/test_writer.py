@@ -62,7 +62,7 @@ async def test_a_writer_killed_between_any_two_steps_loses_nothing(
         ended, removed, ready = line.add_many(3, priority=step)
         line.settle(line.claim_one(), Outcome.COMPLETE)
         line.run(delete_job(removed))
-        expected |= {ended: "completed", ready: "ready"}
+        expected |= {ended: "completed", removed: "removed", ready: "ready"}
         line.raw.delete(system_key("leader:journal"))
         env = {"LEASEFORGE_REDIS_URL": line.url, "LEASEFORGE_PG_DSN": journal_dsn, "LAST_STEP": str(step)}
         writer = processes([sys.executable, "-m", "tests.engine.journal.dying_writer"], env=env, cwd=ROOT)

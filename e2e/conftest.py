@@ -105,7 +105,7 @@ def visit(
         console.open(path)
         if login is not None and known is None:
             console.log_in(*login)
-            expect(console.heading()).not_to_have_text("Log in")
+            expect(console.heading()).not_to_have_text("Sign in to Leaseforge")
             page.wait_for_load_state()  # keys work once the scripts have run
             if not anew:
                 sessions[url, login[0]] = context.storage_state()

@@ -21,9 +21,9 @@ class Console:
         """Fills in the login form, wherever it is asked for."""
         if "/login" not in self.page.url:
             self.open("/login")
-        self.page.get_by_label("Name").fill(username)
+        self.page.get_by_label("Username").fill(username)
         self.page.get_by_label("Password").fill(password)
-        self.page.get_by_role("button", name="Log in").click()
+        self.page.get_by_role("button", name="Sign in").click()
 
     def go_to(self, page: str) -> None:
         """Through the rail."""

@@ -100,7 +100,11 @@ class Watch:
 
     def _on_failure(self, request: Request) -> None:
         # A stream that ends because the page was left, or hidden, is no failure.
-        if self._may_break or "/console/live/" in request.url or request.failure == "net::ERR_ABORTED":
+        if (
+            self._may_break
+            or request.headers.get("accept") == "text/event-stream"
+            or request.failure == "net::ERR_ABORTED"
+        ):
             return
         self.problems.append(f"failed: {request.method} {request.url}: {request.failure}")
 

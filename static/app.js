@@ -1,29 +1,9 @@
-// Comfort on top of pages that work without it: dialogs, the focus, menus, copying, the theme.
+// Focus, menus, copy buttons, self-submitting fields and the theme switch.
 "use strict";
 (() => {
   const byId = (id) => document.getElementById(id);
-  const dialog = byId("dialog");
 
-  // A confirmation fetched by a link opens as a dialog; an answer that worked closes it.
-  document.addEventListener("htmx:after:swap", (event) => {
-    const { ctx } = event.detail;
-    if (ctx.target === dialog && dialog.childElementCount) {
-      if (!dialog.open) dialog.showModal();
-      dialog.querySelector("[autofocus]")?.focus();
-    } else if (dialog.open && ctx.response?.raw.ok && dialog.contains(ctx.sourceElement)) {
-      dialog.close();
-    }
-  });
-  dialog?.addEventListener("close", () => dialog.replaceChildren());
-  document.addEventListener("click", (event) => {
-    const open = event.target.closest("dialog[open]");
-    if (open && (event.target === open || event.target.closest("[data-close]"))) {
-      event.preventDefault();
-      open.close();
-    }
-  });
-
-  // A row that leaves the page takes the focus along: it goes to the row that followed, else to the page itself.
+  // When an update removes the focused row, the next row gets the focus.
   let focused = null;
   let following = "";
   document.addEventListener("focusin", (event) => {
@@ -50,6 +30,12 @@
       if (!menu.contains(event.target)) menu.open = false;
     });
   });
+  document.addEventListener("htmx:before:request", (event) => {
+    const menu = event.target.closest?.("details.menu");
+    if (!menu) return;
+    menu.open = false;
+    menu.querySelector("summary").focus();
+  });
   document.addEventListener("keydown", (event) => {
     if (event.key !== "Escape") return;
     document.querySelectorAll("details.menu[open]").forEach((menu) => {
@@ -58,10 +44,12 @@
     });
   });
 
+  document.addEventListener("change", ({ target }) => target.matches("[data-submit]") && target.form.requestSubmit());
+
   // On a narrow screen the open tab may be out of sight.
   document.querySelector(".tabs [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
 
-  // The theme changes at once; the form only has to be remembered.
+  // The theme changes at once; the form only has to be saved.
   document.querySelector("[data-theme-form]")?.addEventListener("submit", (event) => {
     const chosen = event.submitter;
     if (!chosen) return;
@@ -70,7 +58,7 @@
     for (const button of chosen.parentElement.children) button.setAttribute("aria-pressed", String(button === chosen));
     const body = new URLSearchParams(new FormData(event.target, chosen));
     fetch(event.target.action, { method: "POST", body, redirect: "manual" }).catch(() =>
-      toast("bad", "The theme could not be remembered."),
+      toast("bad", "The theme could not be saved."),
     );
   });
 })();

@@ -1,15 +1,14 @@
-// Single keys: `g` and a letter for a page, j and k for rows, `?` for the list of them all. Never while somebody
-// types, with a modifier, or in a dialog; and not at all where the user switched them off.
+// Single-key shortcuts. They are off in fields and dialogs, and users can turn them off.
 "use strict";
 (() => {
   const SECOND_KEY_MS = 2000;
   const help = document.getElementById("keys");
   if (!help) return;
   const areOn = document.querySelector(".frame").dataset.keys === "on";
-  const ROW = "[data-row]";
+  const ROW = "#main tr:has(a.row)";
   let goingUntil = 0;
 
-  const seen = (element) => element.checkVisibility();
+  const isVisible = (element) => element.checkVisibility();
   const label = (element) => (element.getAttribute("aria-label") || element.textContent).replace(/\s+/g, " ").trim();
 
   function isTyping(target) {
@@ -17,28 +16,26 @@
     return target.matches("input:not([type=checkbox], [type=radio], [type=button], [type=submit])");
   }
 
-  // What the page at hand has no use for is left out of its list; what it has of its own is put in.
+  // Lists only the shortcuts that work on this page.
   function showHelp() {
     for (const part of help.querySelectorAll("[data-if]")) part.hidden = !document.querySelector(part.dataset.if);
     const own = help.querySelector("#own-keys");
     own.replaceChildren();
     for (const element of document.querySelectorAll("#main [data-key]")) {
-      const line = document.createElement("div");
       const key = document.createElement("dt");
       const what = document.createElement("dd");
       key.append(document.createElement("kbd"));
       key.firstChild.textContent = element.dataset.key;
       what.textContent = label(element);
-      line.append(key, what);
-      own.append(line);
+      own.append(key, what);
     }
     help.showModal();
   }
 
-  const open = (row) => row.querySelector("[data-open]") ?? row.querySelector("a[href]");
+  const open = (row) => row.querySelector("a.row");
 
   function move(step) {
-    const rows = [...document.querySelectorAll(ROW)].filter((row) => seen(row) && open(row));
+    const rows = [...document.querySelectorAll(ROW)].filter((row) => isVisible(row) && open(row));
     const here = rows.indexOf(document.activeElement.closest(ROW));
     const next = here < 0 ? rows[step > 0 ? 0 : rows.length - 1] : rows[here + step];
     if (!next) return;
@@ -47,7 +44,7 @@
   }
 
   function search() {
-    const field = [...document.querySelectorAll("#search, #q")].find(seen);
+    const field = [...document.querySelectorAll("#search, #q")].findLast(isVisible);
     if (field) {
       field.focus();
       field.select();
@@ -60,7 +57,7 @@
     "?": showHelp,
     j: () => move(1),
     k: () => move(-1),
-    x: () => row()?.querySelector("[data-pick]")?.click(),
+    x: () => row()?.querySelector(".pick")?.click(),
     o: () => row() && open(row())?.click(),
     g: () => {
       goingUntil = performance.now() + SECOND_KEY_MS;

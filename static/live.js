@@ -1,88 +1,101 @@
-// The state of live updates: how old the data is, whether the server is still there, whether the user holds them.
+// Reads the page's event stream, updates its live regions, and shows the state of the connection.
+// It uses fetch because EventSource hides the status code, which reveals an expired session.
 "use strict";
 (() => {
-  const live = document.getElementById("live");
-  if (!live) return;
-  const LATE_MS = 6000;
-  const LOST_MS = 12000;
-  const word = document.getElementById("live-word");
-  const aged = document.getElementById("live-age");
-  const news = document.getElementById("live-news");
-  const hold = document.getElementById("hold");
-  const holdWord = hold.querySelector("span");
-  let dataFrom = performance.now();
+  const RETRY_MS = 2000;
+  const STALE_MS = 9000;
+  const SILENT_MS = 30000;
+  const frame = document.querySelector(".frame");
+  const button = document.getElementById("live");
+  const notice = document.getElementById("live-notice");
+  let connection, timer;
+  let updatedAt = Date.now();
   let trouble = "";
-  let cut = false;
-  let held = false;
-  const leave = () => document.dispatchEvent(new Event("leave"));
+  let isPaused = false;
+  let isLeaving = false;
 
-  const age = (ms) => {
-    const seconds = Math.max(Math.round(ms / 1000), 0);
-    return seconds < 60 ? `${seconds} s` : `${Math.floor(seconds / 60)} min`;
-  };
+  function reload() {
+    if (!isLeaving) location.reload();
+    isLeaving = true;
+  }
 
-  function show() {
-    const old = performance.now() - dataFrom;
-    let state = "live";
-    let words = "Live · ";
-    if (held) {
-      state = "held";
-      words = "Paused · ";
-    } else if (trouble) {
-      state = "lost";
-      words = "No data · ";
-    } else if (cut || old > LOST_MS) {
-      state = old > LATE_MS ? "lost" : "late";
-      if (state === "lost") words = "Offline · ";
-    } else if (old > LATE_MS) {
-      state = "late";
+  function connectIn(ms) {
+    clearTimeout(timer);
+    timer = setTimeout(connect, ms);
+  }
+
+  async function connect() {
+    connection?.abort();
+    if (document.hidden || isLeaving) return;
+    const { signal } = (connection = new AbortController());
+    connectIn(SILENT_MS);
+    try {
+      const headers = { Accept: "text/event-stream" };
+      const response = await fetch(frame.dataset.stream || location.href, { headers, signal, cache: "no-store" });
+      if ([401, 403].includes(response.status)) return reload();
+      if (response.headers.get("content-type")?.startsWith(headers.Accept)) await read(response.body);
+    } catch {
+      // showState() reports a connection that stays lost.
     }
-    if (live.dataset.state !== state) announce(live.dataset.state, state);
-    live.dataset.state = state;
-    live.title = trouble || "";
-    word.textContent = words;
-    aged.textContent = age(old);
+    if (!signal.aborted) connectIn(RETRY_MS);
   }
 
-  function announce(before, now) {
-    if (now === "lost") news.textContent = trouble || "Connection to the server lost. Trying again.";
-    else if (before === "lost" && now === "live") news.textContent = "Connected again.";
+  async function read(body) {
+    const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+    let rest = "";
+    for (let chunk; !(chunk = await reader.read()).done; ) {
+      connectIn(SILENT_MS);
+      const events = (rest + chunk.value).split("\n\n");
+      rest = events.pop();
+      for (const lines of events.map((event) => event.split("\n"))) {
+        const field = (prefix) => lines.filter((line) => line.startsWith(prefix)).map((line) => line.slice(prefix.length)).join("\n");
+        if (!isPaused) await handle(field("event: "), field("data: "));
+      }
+    }
   }
 
-  // While held, parts of the page are not replaced; how old they are is still told.
-  live.addEventListener("htmx:sse:before:message", (event) => {
-    if (held && !event.detail.message.event) event.detail.cancelled = true;
-  });
-  live.addEventListener("beat", (event) => {
-    trouble = "";
-    cut = false;
-    if (!held) dataFrom = performance.now() - JSON.parse(event.detail.data).age_ms;
-    show();
-  });
-  live.addEventListener("trouble", (event) => {
-    trouble = JSON.parse(event.detail.data).text;
-    show();
-  });
-  // What the page shows was deleted or trimmed: its address answers with what is known now.
-  live.addEventListener("gone", () => {
-    if (!document.querySelector("dialog[open]")) leave();
-  });
-  // The page was empty and is not any more: it looks quite different now.
-  live.addEventListener("htmx:sse:after:message", () => {
-    if (document.querySelector("[data-reload]")) leave();
-  });
-  for (const lost of ["htmx:sse:error", "htmx:sse:close", "unreachable"]) {
-    live.addEventListener(lost, () => {
-      cut = true;
-      show();
-    });
+  async function handle(name, data) {
+    if (name === "beat") {
+      trouble = "";
+      updatedAt = Date.now() - JSON.parse(data).age_ms;
+    } else if (name === "trouble") {
+      trouble = JSON.parse(data).text;
+    } else if (name === "gone") {
+      if (!document.querySelector("dialog:modal")) reload();
+    } else if (data) {
+      await htmx.swap({ text: data, sourceElement: frame, target: frame, swap: "none" });
+    }
+    showState();
   }
 
-  hold.addEventListener("click", () => {
-    held = !held;
-    holdWord.textContent = held ? "Resume updates" : "Pause updates";
-    hold.setAttribute("aria-label", holdWord.textContent);
-    show();
+  function showState() {
+    if (!button) return;
+    const age = Date.now() - updatedAt;
+    const isLost = !isPaused && !document.hidden && (trouble !== "" || age > STALE_MS);
+    button.dataset.state = isLost ? "lost" : isPaused ? "paused" : "live";
+    button.lastElementChild.textContent = isLost ? "Offline" : isPaused ? "Paused" : "Live";
+    button.title = `Updated ${Math.round(age / 1000)} s ago. Press to ${isPaused ? "resume" : "pause"}.`;
+    button.setAttribute("aria-pressed", String(!isPaused));
+    const text = `Live updates stopped${trouble && `: ${trouble}`}. Numbers on this page may be old. Reconnecting…`;
+    const message = notice.querySelector("div");
+    if (message.textContent !== text) message.textContent = text;
+    notice.hidden = !isLost;
+  }
+
+  // A new stream starts with all regions, so nothing that was skipped stays old.
+  function restart() {
+    if (!isPaused) updatedAt = Date.now();
+    connect();
+    showState();
+  }
+
+  button?.addEventListener("click", () => {
+    isPaused = !isPaused;
+    restart();
   });
-  setInterval(show, 1000);
+  document.addEventListener("visibilitychange", restart);
+  document.addEventListener("live:restart", restart);
+  document.addEventListener("htmx:after:swap", (event) => event.detail.ctx.target?.id === "main" && restart());
+  setInterval(showState, 1000);
+  connect();
 })();

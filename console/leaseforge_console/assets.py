@@ -1,8 +1,16 @@
-"""Templates and static files: where they lie, and under which address a browser may keep them for ever."""
+"""Finds templates and static files, and serves static files under cacheable URLs."""
 
 import hashlib
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
+
+from litestar import Request, Response, get
+from litestar.exceptions import NotFoundException
+from litestar.handlers import HTTPRouteHandler
+from litestar.params import FromPath
+
+from leaseforge_auth.access.route_access import public
 
 _HERE = Path(__file__).resolve().parent
 _MEDIA_TYPES = {
@@ -49,3 +57,22 @@ class StaticFiles:
     def url(self, name: str) -> str:
         """The address templates use; an unknown name is a defect of the template and raises KeyError."""
         return f"{self._root_path}/static/{self._files[name].digest}/{name}"
+
+
+def static_route(files: StaticFiles) -> HTTPRouteHandler:
+    """Serves the files. A URL with an outdated digest still works but is not cached."""
+
+    @get("/static/{digest:str}/{name:path}", **public())
+    async def send_static(
+        request: Request[Any, Any, Any], digest: FromPath[str], name: FromPath[str]
+    ) -> Response[bytes]:
+        file = files.get(name.lstrip("/"))
+        if file is None:
+            raise NotFoundException("no such file")
+        caching = "public, max-age=31536000, immutable" if digest == file.digest else "no-cache"
+        headers = {"Cache-Control": caching, "ETag": f'"{file.digest}"'}
+        if request.headers.get("if-none-match") == headers["ETag"]:
+            return Response(b"", status_code=304, headers=headers, media_type=file.media_type)
+        return Response(file.content, headers=headers, media_type=file.media_type)
+
+    return send_static

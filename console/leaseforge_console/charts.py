@@ -110,7 +110,7 @@ def _moment(at: datetime, times: Sequence[datetime], *, seconds: bool = False) -
     """The time of day, and the day where the chart shows more than one."""
     if times[-1] - times[0] > timedelta(hours=12):
         return f"{at.day} {at:%b %H:%M}"
-    return clock(at)[: 8 if seconds else 5]
+    return clock(at, "seconds")[: 8 if seconds else 5]
 
 
 def scale(peak: float) -> tuple[float, float]:

@@ -12,42 +12,40 @@ from leaseforge import errors
 from leaseforge.observability import log_events
 from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_of
 from leaseforge_auth import errors as auth
+from leaseforge_auth.access.route_access import is_event_stream
 from leaseforge_auth.oidc.errors import SsoError
 from leaseforge_auth.sessions.csrf import SAFE_METHODS
 from leaseforge_console import htmx
 from leaseforge_console.console import Console, ConsoleRequest
+from leaseforge_console.login.views import sso_error_page
 from leaseforge_console.moved_on import MovedOn
 from leaseforge_console.paths import HOME, local_path, login_path
-from leaseforge_console.views.sso import refusal
 
 log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class ErrorPage:
-    """The page. `advice` says what to do, `reference` is the id the log has for a fault of ours.
-
-    `to_account` offers the page everybody may read, where it says what their roles allow.
-    """
+    """An error page. `advice` says what to do; `reference` is the request id in the log."""
 
     status: int
     title: str
     subject: str
     advice: str
     reference: str
-    again: str | None
-    to_account: bool = False
+    can_retry: bool
+    is_forbidden: bool = False
 
 
 def respond(console: Console, request: ConsoleRequest, error: Exception, reference: str) -> Response[Any]:
-    """Answers any exception of a console path. Somebody without a session is led to the login page and back."""
-    if isinstance(error, auth.NotAuthenticated):
+    """Renders any exception of a console route. Without a session, redirects to the login page."""
+    if isinstance(error, auth.NotAuthenticated) and not is_event_stream(request):
         return _to_login(console, request)
     if isinstance(error, MovedOn) and error.answer is not None:
         return error.answer
     if isinstance(error, SsoError):
-        shown_refusal = refusal(error, reference)
-        refused = console.lone(request, "pages/sso_refused.html", shown_refusal, status=shown_refusal.status)
+        sso_page = sso_error_page(error, reference)
+        refused = console.render_plain(request, "login/sso_error.html", sso_page, status=sso_page.status)
         refused.headers.update(error_headers(error))
         return refused
     kind = kind_of(error)
@@ -55,16 +53,18 @@ def respond(console: Console, request: ConsoleRequest, error: Exception, referen
     if status == HTTPStatus.INTERNAL_SERVER_ERROR:
         log.error(log_events.CONSOLE_PAGE_FAILED, request_id=reference, exc_info=error)
     headers = error_headers(error)
-    if request.scope["path"].startswith(f"{HOME}/live/"):
-        # The page shows by itself that its stream is cut, and asks again.
+    if is_event_stream(request):
+        # live.js shows the state of the connection and retries.
         return Response(b"", status_code=status, headers=headers)
     if htmx.is_htmx(request):
-        return console.toast("bad", _sentence(title, advice, reference), status=status, headers=headers)
-    again = request.scope["path"] if request.method == "GET" and status == HTTPStatus.SERVICE_UNAVAILABLE else None
+        return console.render_error_toast(_sentence(title, advice, reference), status=status, headers=headers)
+    can_retry = request.method == "GET" and status == HTTPStatus.SERVICE_UNAVAILABLE
     subject = error.job_id if isinstance(error, errors.JobNotFound) else ""
     shown = reference if status >= HTTPStatus.INTERNAL_SERVER_ERROR else ""
-    page = ErrorPage(status, title, subject, advice, shown, again, to_account=isinstance(error, auth.NotPermitted))
-    response = console.lone(request, "pages/error.html", page, status=status)
+    page = ErrorPage(
+        status, title, subject, advice, shown, can_retry, is_forbidden=isinstance(error, auth.NotPermitted)
+    )
+    response = console.render_plain(request, "layouts/error.html", page, status=status)
     response.headers.update(headers)
     return response
 
@@ -82,18 +82,15 @@ def _sentence(title: str, advice: str, reference: str) -> str:
 
 
 def _to_login(console: Console, request: ConsoleRequest) -> Response[Any]:
-    """A page asked for is the one to come back to; for anything else, the page the request was sent from.
-
-    Where an action was sent, the login page says that it was not carried out.
-    """
+    """Redirects to the login page, which returns to the current page and reports an action that was not run."""
     root_path = console.settings.root_path
     undone = request.method not in SAFE_METHODS and request.scope["path"] != f"{HOME}/logout"
     if htmx.is_htmx(request):
-        target = root_path + login_path(htmx.page_on_screen(request, root_path), undone=undone)
+        target = root_path + login_path(htmx.current_page(request, root_path), undone=undone)
         return Response(b"", status_code=401, headers={"HX-Redirect": target})
     query = request.url.query
-    asked = request.scope["path"] + (f"?{query}" if query else "")
-    back = local_path(asked) if request.method == "GET" else htmx.page_on_screen(request, root_path)
+    requested = request.scope["path"] + (f"?{query}" if query else "")
+    back = local_path(requested) if request.method == "GET" else htmx.current_page(request, root_path)
     if back and back.startswith(f"{HOME}/live"):
         back = HOME
     return Redirect(root_path + login_path(back, undone=undone), status_code=htmx.SEE_OTHER)

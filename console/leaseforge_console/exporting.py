@@ -22,7 +22,7 @@ from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_console.exports import SessionOver, while_standing
-from leaseforge_console.filters import machine
+from leaseforge_console.filters import iso
 
 MOST = 100_000
 MOST_WHOLE = 10_000
@@ -159,4 +159,4 @@ def _harmless(text: str) -> str:
 
 
 def _instant(moment: datetime | None) -> str | None:
-    return None if moment is None else machine(moment)
+    return None if moment is None else iso(moment)

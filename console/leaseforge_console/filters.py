@@ -1,12 +1,15 @@
 """Numbers, sizes, times and ids as an operator reads them. Templates format with these and nothing else."""
 
-from datetime import UTC, datetime
+from contextvars import ContextVar
+from datetime import UTC, datetime, tzinfo
 
 from leaseforge_console.payloads import visible
 
+TIME_ZONE: ContextVar[tzinfo] = ContextVar("time_zone", default=UTC)
+"""The time zone of the user who sent the current request."""
 _SPANS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 NOTHING = "\N{EN DASH}"
-"""Stands where there is no value."""
+"""Shown for a missing value."""
 
 
 def number(value: float) -> str:
@@ -36,11 +39,11 @@ def rate(value: float) -> str:
 
 
 def percent(part: float) -> str:
-    """A share of 0 to 1: `0 %`, `0.3 %`, `18 %`; never 0 or 100 that is not."""
+    """A share of 0 to 1: `0%`, `0.3%`, `18%`; never 0 or 100 that is not."""
     value = part * 100
     if value in (0, 100):
-        return f"{value:.0f} %"
-    return f"{value:.0f} %" if 10 <= value < 99.5 else f"{min(max(value, 0.1), 99.9):.1f} %"
+        return f"{value:.0f}%"
+    return f"{value:.0f}%" if 10 <= value < 99.5 else f"{min(max(value, 0.1), 99.9):.1f}%"
 
 
 def size(count: int) -> str:
@@ -55,7 +58,7 @@ def size(count: int) -> str:
     return f"{amount:.1f} {unit}"
 
 
-def span(seconds: float) -> str:
+def duration(seconds: float) -> str:
     """A length of time in at most two units: `110 ms`, `1.2 s`, `38 s`, `4 min 12 s`, `3 d 4 h`."""
     seconds = max(seconds, 0.0)
     if seconds < 0.9995:
@@ -74,27 +77,44 @@ def span(seconds: float) -> str:
 
 
 def relative(moment: datetime, now: datetime) -> str:
-    """`12 s ago`, `in 4 min 12 s`, `now` within a second."""
-    seconds = (now - moment).total_seconds()
-    if abs(seconds) < 1:
+    """`12 s ago`, `in 4 min`, `3 h ago`; `now` within a second."""
+    seconds = abs((now - moment).total_seconds())
+    if seconds < 1:
         return "now"
-    text = span(round(abs(seconds)))
-    return f"{text.replace('.0 ', ' ')} ago" if seconds > 0 else f"in {text.replace('.0 ', ' ')}"
+    length, unit = next((each for each in _SPANS if round(seconds) >= each[0]), (1, "s"))
+    text = f"{round(seconds / length):,} {unit}"
+    return f"{text} ago" if moment < now else f"in {text}"
+
+
+def local(moment: datetime) -> datetime:
+    """Converts to the user's time zone."""
+    return moment.astimezone(TIME_ZONE.get())
 
 
 def exact(moment: datetime) -> str:
-    """`2026-11-29 03:38:18.204 UTC`."""
-    at = moment.astimezone(UTC)
-    return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03d} UTC"
+    """`2026-11-29 03:38:18.204 CET`."""
+    at = local(moment)
+    return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03d} {at:%Z}"
 
 
-def clock(moment: datetime) -> str:
-    """The time of day to the millisecond, UTC: `03:38:18.204`."""
-    at = moment.astimezone(UTC)
-    return f"{at:%H:%M:%S}.{at.microsecond // 1000:03d}"
+def clock(moment: datetime, precision: str = "minutes") -> str:
+    """`03:38`. With "seconds" `03:38:18`, with "milliseconds" `03:38:18.204`."""
+    return local(moment).time().isoformat(precision)
 
 
-def machine(moment: datetime) -> str:
+def day(moment: datetime, now: datetime) -> str:
+    """`3 Sep`, or `3 Sep 2025` in another year."""
+    at = local(moment)
+    return f"{at.day} {at:%b}" + ("" if at.year == local(now).year else f" {at.year}")
+
+
+def when(moment: datetime, now: datetime) -> str:
+    """`03:38` today, otherwise `3 Sep, 03:38`."""
+    is_today = local(moment).date() == local(now).date()
+    return clock(moment) if is_today else f"{day(moment, now)}, {clock(moment)}"
+
+
+def iso(moment: datetime) -> str:
     """RFC 3339 in UTC with milliseconds, for a `datetime` attribute."""
     return f"{moment.astimezone(UTC).isoformat(timespec='milliseconds').removesuffix('+00:00')}Z"
 
@@ -111,5 +131,21 @@ def plural(count: int, one: str, many: str | None = None) -> str:
 
 FILTERS = {
     filter_.__name__: filter_
-    for filter_ in (number, compact, rate, percent, size, span, relative, exact, clock, machine, short, plural, visible)
+    for filter_ in (
+        number,
+        compact,
+        rate,
+        percent,
+        size,
+        duration,
+        relative,
+        exact,
+        clock,
+        day,
+        when,
+        iso,
+        short,
+        plural,
+        visible,
+    )
 }

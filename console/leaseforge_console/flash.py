@@ -1,57 +1,75 @@
-"""What an action did, told on the page that follows: a cookie that lives for one page.
-
-It is sealed with the session's form token, so nobody else can put words into the console's mouth.
-"""
+"""Flash messages: a cookie carries them to the next page, signed with the session's CSRF token."""
 
 import base64
 import binascii
 import hmac
+from dataclasses import dataclass, replace
 
 import msgspec
 from litestar.datastructures import Cookie
-
-from leaseforge_console.views.frame import Flash, Link
 
 COOKIE = "leaseforge-flash"
 _MAX_TEXT = 600
 _MAX_LABEL = 60
 _LIFETIME_S = 60
-_Content = tuple[str, str, tuple[str, str] | None, tuple[str, str] | None]
 
 
-def cookie(flash: Flash, *, seal: str, path: str, secure: bool) -> Cookie:
-    """The cookie that carries `flash` to the next page; `seal` is the session's form token."""
-    content = msgspec.json.encode([flash.tone, flash.text[:_MAX_TEXT], _words(flash.link), _words(flash.entry)])
-    value = base64.urlsafe_b64encode(_sign(content, seal) + content).decode().rstrip("=")
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A button in a toast, such as Undo. `path` is relative to /console. With `is_post`, the button posts to it."""
+
+    label: str
+    path: str
+    is_post: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Flash:
+    """A message shown once, as a toast. `tone` is "good" or "bad". The console adds the link to the audit `entry`."""
+
+    tone: str
+    text: str
+    link: Link | None = None
+    entry: Link | None = None
+
+    @property
+    def links(self) -> tuple[Link, ...]:
+        """All buttons of the toast."""
+        return tuple(link for link in (self.link, self.entry) if link is not None)
+
+
+def cookie(flash: Flash, *, csrf_token: str, path: str, secure: bool) -> Cookie:
+    """Builds the cookie for a message."""
+    content = msgspec.json.encode(replace(flash, text=flash.text[:_MAX_TEXT], link=_truncate(flash.link)))
+    value = base64.urlsafe_b64encode(_sign(content, csrf_token) + content).decode().rstrip("=")
     return _cookie(value, _LIFETIME_S, path=path, secure=secure)
 
 
 def removed(*, path: str, secure: bool) -> Cookie:
-    """The cookie that takes the told message away."""
+    """Builds the cookie that deletes the message."""
     return _cookie("", 0, path=path, secure=secure)
 
 
-def read(value: str | None, *, seal: str) -> tuple[Flash, ...]:
-    """The message, if there is one and the console itself wrote it for this session."""
+def read(value: str | None, *, csrf_token: str) -> tuple[Flash, ...]:
+    """Returns the message if its signature is valid for this session."""
     if not value or len(value) > 4_000:
         return ()
     try:
         raw = base64.urlsafe_b64decode(value + "=" * (-len(value) % 4))
         signature, content = raw[:32], raw[32:]
-        if not hmac.compare_digest(signature, _sign(content, seal)):
+        if not hmac.compare_digest(signature, _sign(content, csrf_token)):
             return ()
-        tone, text, link, entry = msgspec.json.decode(content, type=_Content)
+        return (msgspec.json.decode(content, type=Flash),)
     except (binascii.Error, msgspec.MsgspecError, ValueError):
         return ()
-    return (Flash("bad" if tone == "bad" else "good", text, link and Link(*link), entry and Link(*entry)),)
 
 
-def _words(link: Link | None) -> tuple[str, str] | None:
-    return None if link is None else (link.label[:_MAX_LABEL], link.path[:_MAX_TEXT])
+def _truncate(link: Link | None) -> Link | None:
+    return link and replace(link, label=link.label[:_MAX_LABEL], path=link.path[:_MAX_TEXT])
 
 
-def _sign(content: bytes, seal: str) -> bytes:
-    return hmac.digest(seal.encode(), b"flash:" + content, "sha256")
+def _sign(content: bytes, csrf_token: str) -> bytes:
+    return hmac.digest(csrf_token.encode(), b"flash:" + content, "sha256")
 
 
 def _cookie(value: str, max_age: int, *, path: str, secure: bool) -> Cookie:

@@ -1,8 +1,4 @@
-"""The only place that knows how a browser with htmx differs from one without.
-
-A form posts and is answered by a redirect, with or without script. With htmx the browser follows the redirect and
-takes the new page's content into the old one; where the answer leads to another page, it is told to go there.
-"""
+"""Request and response headers of htmx. Forms answer with a redirect, with or without JavaScript."""
 
 from typing import Any, Final
 
@@ -20,24 +16,24 @@ def is_htmx(request: Request[Any, Any, Any]) -> bool:
     return request.headers.get("hx-request") == "true"
 
 
-def page_on_screen(request: Request[Any, Any, Any], root_path: str) -> str | None:
+def current_page(request: Request[Any, Any, Any], root_path: str) -> str | None:
     """The console page the request comes from, for htmx and plain browsers alike."""
     return of_url(request.headers.get("hx-current-url") or request.headers.get("referer"), root_path)
 
 
-def go(request: Request[Any, Any, Any], root_path: str, path: str, cookies: list[Cookie]) -> Response[Any]:
-    """Leads on to `path`. The page on screen is refreshed in place; any other one is opened."""
+def redirect(request: Request[Any, Any, Any], root_path: str, path: str, cookies: list[Cookie]) -> Response[Any]:
+    """Redirects to `path`. With htmx, the current page is refreshed in place."""
     target = root_path + path
-    if is_htmx(request) and page_on_screen(request, root_path) != path:
+    if is_htmx(request) and current_page(request, root_path) != path:
         return Response(b"", status_code=200, headers={"HX-Redirect": target}, cookies=cookies)
     return Redirect(target, status_code=SEE_OTHER, cookies=cookies)
 
 
 def toast_headers() -> dict[str, str]:
-    """Puts the answer, one toast, among the messages instead of where the request wanted its answer."""
+    """Makes htmx show the response as a toast."""
     return {"HX-Retarget": "#toasts", "HX-Reswap": "beforeend", "HX-Reselect": ".toast"}
 
 
-def ask_again_headers(part: str = "#confirm") -> dict[str, str]:
-    """Puts that part of the answer, a confirmation if not told otherwise, in the place of the one that was sent."""
+def replace_headers(part: str = "#confirm") -> dict[str, str]:
+    """Makes htmx replace one element, by default the dialog, with the same element of the response."""
     return {"HX-Retarget": part, "HX-Reselect": part, "HX-Reswap": "outerMorph"}

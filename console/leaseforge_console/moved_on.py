@@ -8,8 +8,8 @@ from litestar import Response
 from leaseforge.errors import InvalidTransition
 from leaseforge.jobs import Job, ResultCode
 from leaseforge.queries.jobs import get_job
+from leaseforge_console.context import RequestContext
 from leaseforge_console.views.job_asks import late
-from leaseforge_console.visit import Visit
 
 
 class MovedOn(InvalidTransition):
@@ -29,18 +29,18 @@ class MovedOn(InvalidTransition):
         return self.told
 
 
-Otherwise = Callable[[Visit, MovedOn], Awaitable[Response[Any] | None]]
+Otherwise = Callable[[RequestContext, MovedOn], Awaitable[Response[Any] | None]]
 """How it is answered that a job has moved on."""
 
 
-async def refuse(visit: Visit, moved: MovedOn, otherwise: Otherwise | None) -> NoReturn:
+async def refuse(ctx: RequestContext, moved: MovedOn, otherwise: Otherwise | None) -> NoReturn:
     """Raises it with its answer: exception handlers cannot wait for one."""
-    moved.answer = await otherwise(visit, moved) if otherwise else None
+    moved.answer = await otherwise(ctx, moved) if otherwise else None
     raise moved
 
 
 async def carried_out(
-    visit: Visit, job_id: str, action: Awaitable[ResultCode], *, undone: str, otherwise: Otherwise | None = None
+    ctx: RequestContext, job_id: str, action: Awaitable[ResultCode], *, undone: str, otherwise: Otherwise | None = None
 ) -> bool:
     """Runs an action of `leaseforge_api.actions.jobs`. Returns False if the same form did it before.
 
@@ -49,7 +49,7 @@ async def carried_out(
     try:
         answer = await action
     except InvalidTransition as error:
-        job = await visit.store.run(get_job(job_id))
-        moved = MovedOn(job, error.action, late(job, (await visit.snapshot()).now, undone))
-        await refuse(visit, moved, otherwise)
+        job = await ctx.store.run(get_job(job_id))
+        moved = MovedOn(job, error.action, late(job, (await ctx.snapshot()).now, undone))
+        await refuse(ctx, moved, otherwise)
     return answer is not ResultCode.ALREADY_DONE

@@ -8,25 +8,25 @@ from leaseforge.errors import JobNotFound
 from leaseforge.jobs import Job
 from leaseforge.queries.jobs import get_job
 from leaseforge_api.queues.schemas import PurgeAnswer
-from leaseforge_console.views.frame import Flash, Link
+from leaseforge_console.context import RequestContext
+from leaseforge_console.flash import Flash, Link
 from leaseforge_console.views.operation import undo_path
-from leaseforge_console.visit import Visit
 
 
-async def redirect_after_delete(visit: Visit, path: str, job: Job) -> Response[Any]:
+async def redirect_after_delete(ctx: RequestContext, path: str, job: Job) -> Response[Any]:
     """Redirects to `path`, and offers to restore the job if Redis has kept it."""
     text = f"Deleted job {job.id} ({job.type})."
     try:
-        await visit.store.run(get_job(job.id, queue=job.queue, with_deleted=True))
+        await ctx.store.run(get_job(job.id, queue=job.queue, with_deleted=True))
     except JobNotFound:
-        return visit.go(path, f"{text} It cannot be restored.")
+        return ctx.redirect(path, f"{text} It cannot be restored.")
     link = Link(label="Undo", path=f"/jobs/{job.id}/restore")
-    return visit.console.go(visit.request, path, Flash("good", text, link))
+    return ctx.redirect(path, Flash("good", text, link))
 
 
-def redirect_after_purge(visit: Visit, path: str, text: str, purge: PurgeAnswer) -> Response[Any]:
+def redirect_after_purge(ctx: RequestContext, path: str, text: str, purge: PurgeAnswer) -> Response[Any]:
     """Redirects to `path`, and offers to restore the jobs that Redis has kept."""
     if erased := purge.removed - purge.restorable:
         text += f" {erased:,} cannot be restored."
     link = Link(label="Undo", path=undo_path(purge.operation)) if purge.restorable else None
-    return visit.console.go(visit.request, path, Flash("good", text, link))
+    return ctx.redirect(path, Flash("good", text, link))

@@ -22,7 +22,7 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
     with console.watch.server_may_be_away(), live.watch.expecting(401), still.watch.expecting(401):
         product.store.run(change_account(OPERATOR[0], everywhere=True))
         for other in (live, still):
-            expect(other.heading()).to_have_text("Log in")
+            expect(other.heading()).to_have_text("Sign in to Leaseforge")
         console.dialog.get_by_role("button", name="Purge 2 jobs").click()
         expect(console.page.get_by_role("alert")).to_contain_text("What you just sent was not carried out")
     console.page.unroute("**/console/live/**")
@@ -34,7 +34,7 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
 
     # After a logout the browser shows nothing from its history.
     still.page.locator("#user-menu summary").click()
-    still.page.get_by_role("button", name="Log out").click()
-    expect(still.heading()).to_have_text("Log in")
+    still.page.get_by_role("button", name="Sign out").click()
+    expect(still.heading()).to_have_text("Sign in to Leaseforge")
     still.page.go_back()
-    expect(still.heading()).to_have_text("Log in")
+    expect(still.heading()).to_have_text("Sign in to Leaseforge")

@@ -72,7 +72,7 @@ def test_users_log_in_and_out_at_the_provider(company: Product, visit: Callable[
 
     with console.watch.server_may_be_away():
         page.locator("#user-menu summary").click()
-        page.get_by_role("button", name="Log out").click()
+        page.get_by_role("button", name="Sign out").click()
         page.get_by_role("button", name="Yes, sign me out").click()
         expect(page).to_have_url(f"{console.url}/console/login")
         page.wait_for_load_state()

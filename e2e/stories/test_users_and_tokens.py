@@ -27,7 +27,7 @@ def test_a_new_user_logs_in_and_loses_permissions_at_once(
         admin.page.get_by_label("operator").uncheck()
         admin.page.get_by_label("viewer").check()
         admin.page.get_by_role("button", name="Save roles").click()
-        expect(dora.heading()).to_have_text("Log in")
+        expect(dora.heading()).to_have_text("Sign in to Leaseforge")
     dora.log_in("dora", password)
     expect(dora.queue_row(queue)).to_be_visible()
     expect(purge).to_have_count(0)

@@ -33,5 +33,5 @@ def test_a_failed_job_is_found_retried_and_deleted(
     page.get_by_role("button", name="Dark").click()
     expect(page.locator("html")).to_have_attribute("data-theme", "dark")
     page.locator("#user-menu summary").click()
-    page.get_by_role("button", name="Log out").click()
-    expect(console.heading()).to_have_text("Log in")
+    page.get_by_role("button", name="Sign out").click()
+    expect(console.heading()).to_have_text("Sign in to Leaseforge")

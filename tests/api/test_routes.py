@@ -55,7 +55,7 @@ class Route:
 
     @property
     def is_stream(self) -> bool:
-        return "/live/" in self.template or self.template == "/api/events"
+        return self.template == "/api/events"
 
     def is_open_to(self, role: Role) -> bool:
         wanted: tuple[Permission, ...] = self.opt.get(PERMISSION, ())

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 
 import httpx
 
+from leaseforge_console.live import find_regions
+
 _TOKEN = re.compile(r'name="_csrf" value="([0-9a-f]+)"')
 _TAGS = re.compile(r"<(script|style|svg|template)\b.*?</\1>|<[^>]+>", re.DOTALL)
 
@@ -42,6 +44,18 @@ class Visitor:
         headers = self._headers(htmx=htmx) | {"sec-fetch-site": origin}
         return await self.client.post(path, data=data, headers=headers)
 
+    async def text(self, path: str) -> str:
+        """Opens a page, expects status 200, and returns its visible text."""
+        answer = await self.get(path)
+        assert answer.status_code == 200, words(answer.text)
+        return words(answer.text)
+
+    async def submit(self, page: str, action: str = "", **fields: str) -> httpx.Response:
+        """Opens a page, submits its form with the hidden fields and `fields`, and follows the redirect."""
+        action = action or page.partition("?")[0]
+        answer = await self.post(action, hidden_fields((await self.get(page)).text, action) | fields)
+        return await self.get(answer.headers["location"]) if answer.is_redirect else answer
+
     def _headers(self, *, htmx: bool) -> dict[str, str]:
         here = f"http://127.0.0.1{self.page}"
         return {"referer": here} | ({"hx-request": "true", "hx-current-url": here} if htmx else {})
@@ -58,3 +72,8 @@ def hidden_fields(page: str, action: str) -> dict[str, str]:
     assert form is not None, f"no form posts to {action}"
     pairs = re.findall(r'<input type="hidden"\s+name="([^"]+)"\s+value="([^"]*)"', form[0])
     return {name: html.unescape(value) for name, value in pairs if name != "_csrf"}
+
+
+def live_regions(page: str) -> dict[str, str]:
+    """The text of each live region of a page, by id."""
+    return {name: words(content) for name, content in find_regions(page).items()}

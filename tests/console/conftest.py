@@ -81,15 +81,27 @@ async def another(app: Litestar) -> AsyncIterator[Callable[[], Visitor]]:
 async def visit(stranger: Visitor, store: Store) -> Callable[[Role], Any]:
     """Logs somebody with a role in: `await visit(Role.OPERATOR)`."""
 
-    async def log_in(role: Role) -> Visitor:
-        await store.run(declare_account(role, password_hash=PASSWORD_HASH, roles=[role]))
-        answer = await stranger.post("/console/login", username=role.value, password=PASSWORD)
-        assert answer.status_code == 303, answer.text
-        return stranger
-
-    return log_in
+    return lambda role: sign_in(stranger, store, role)
 
 
 @pytest.fixture
 async def operator(visit: Callable[[Role], Any]) -> Visitor:
     return cast(Visitor, await visit(Role.OPERATOR))
+
+
+@pytest.fixture
+async def viewer(another: Callable[[], Visitor], store: Store) -> Visitor:
+    return await sign_in(another(), store, Role.VIEWER)
+
+
+@pytest.fixture
+async def admin(another: Callable[[], Visitor], store: Store) -> Visitor:
+    return await sign_in(another(), store, Role.ADMIN)
+
+
+async def sign_in(visitor: Visitor, store: Store, role: Role) -> Visitor:
+    """Creates an account named after the role and signs in with it."""
+    await store.run(declare_account(role, password_hash=PASSWORD_HASH, roles=[role]))
+    answer = await visitor.post("/console/login", username=role.value, password=PASSWORD)
+    assert answer.status_code == 303, answer.text
+    return visitor

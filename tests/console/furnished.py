@@ -208,7 +208,6 @@ async def walk(visitor: Visitor, *, near: str = "") -> AsyncIterator[tuple[str, 
                 link not in waiting
                 and kinds.get(kind, 0) < (MOST_JOBS if "/jobs/*" in kind or "/operations/*" in kind else 1)
                 and "/export" not in link
-                and "/live/" not in link
             ):
                 kinds[kind] = kinds.get(kind, 0) + 1
                 waiting[link] = None

@@ -114,9 +114,7 @@ async def test_jobs_are_narrowed_by_queue_type_and_words_of_the_error(operator: 
     assert address not in by_words
     assert other not in by_words
     assert "<span>1 job</span>" in by_words
-    assert (
-        'hx-sse:connect="/console/live/still?section=dead"' in by_words
-    )  # its figures stand, only its session is watched
+    assert 'hx-sse:connect="/console/live?section=dead"' in by_words  # its figures stand, only its session is watched
     assert "No dead job matches" in words(by_type)
     assert "<span>0 jobs</span>" in by_type
 
@@ -228,7 +226,7 @@ def test_pages_of_groups_keep_the_queue() -> None:
 
     assert page.pages.text == "51\N{EN DASH}100 of 120 groups"
     assert page.pages.previous == "/dead?queue=billing"
-    assert page.pages.following == "/dead?queue=billing&offset=100"
+    assert page.pages.next == "/dead?queue=billing&offset=100"
 
 
 def test_more_than_a_thousand_ask_for_the_word() -> None:

@@ -24,7 +24,7 @@ NOW = datetime(2026, 11, 29, 3, 38, 18, 204_000, tzinfo=UTC)
     ],
 )
 def test_a_length_of_time_has_at_most_two_units(seconds: float, text: str) -> None:
-    assert filters.span(seconds) == text
+    assert filters.duration(seconds) == text
 
 
 @pytest.mark.parametrize(
@@ -43,12 +43,12 @@ def test_large_counts_are_shortened(count: int, text: str) -> None:
 
 def test_times_are_relative_and_exact() -> None:
     assert filters.relative(NOW - timedelta(seconds=4), NOW) == "4 s ago"
-    assert filters.relative(NOW + timedelta(seconds=252), NOW) == "in 4 min 12 s"
+    assert filters.relative(NOW + timedelta(seconds=252), NOW) == "in 4 min"
     assert filters.relative(NOW + timedelta(seconds=0.4), NOW) == "now"
     assert filters.exact(NOW) == "2026-11-29 03:38:18.204 UTC"
-    assert filters.machine(NOW) == "2026-11-29T03:38:18.204Z"
+    assert filters.iso(NOW) == "2026-11-29T03:38:18.204Z"
     elsewhere = NOW.astimezone(timezone(timedelta(hours=9)))
-    assert filters.clock(elsewhere) == "03:38:18.204"
+    assert filters.clock(elsewhere, "milliseconds") == "03:38:18.204"
 
 
 def test_ids_are_shortened_and_short_ones_left_alone() -> None:

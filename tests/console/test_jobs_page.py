@@ -43,7 +43,7 @@ async def test_all_jobs_are_listed_running_first_ended_last(operator: Visitor, s
     places = [page.index(f'id="job-{job_id}"') for job_id in (running, ready, waits, dead)]
     assert places == sorted(places)
     assert "4 jobs kept" in words(page)
-    assert "/console/live/jobs" in page
+    assert "/console/jobs" in page
 
 
 async def test_the_address_narrows_by_queue_state_type_and_tag(operator: Visitor, store: Store) -> None:
@@ -70,7 +70,7 @@ async def test_a_search_is_counted_and_not_refreshed(operator: Visitor, store: S
 
     assert "0 jobs" in words(page)
     assert "No job matches" in words(page)
-    assert 'hx-sse:connect="/console/live/still?section=jobs"' in page  # its figures stand, only its session is watched
+    assert 'hx-sse:connect="/console/live?section=jobs"' in page  # its figures stand, only its session is watched
 
 
 @pytest.mark.parametrize(
@@ -79,7 +79,7 @@ async def test_a_search_is_counted_and_not_refreshed(operator: Visitor, store: S
 async def test_searches_are_not_watched(operator: Visitor, store: Store, path: str) -> None:
     await enqueue(store)
 
-    assert (await operator.get(f"/console/live/{path}")).status_code == 400
+    assert (await operator.get(f"/console/{path}")).status_code == 400
 
 
 async def test_a_search_stops_after_five_thousand_jobs_and_goes_on_from_there(operator: Visitor, store: Store) -> None:

@@ -177,7 +177,7 @@ def test_pages_of_a_list_know_where_they_are() -> None:
 
     assert page.pages.text == "51\N{EN DASH}100 of 120 jobs"
     assert page.pages.previous == "/queues/billing?state=dead"
-    assert page.pages.following == "/queues/billing?state=dead&offset=100"
+    assert page.pages.next == "/queues/billing?state=dead&offset=100"
 
 
 def test_lost_workers_come_first() -> None:

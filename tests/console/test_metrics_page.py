@@ -8,10 +8,10 @@ import redis
 from leaseforge.statistics.history import DURATION_CLASSES, Point, Throughput, TypeStatistics
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key
-from leaseforge_console import recently as recently_module
+from leaseforge_console import cache as recently_module
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.charts import line_chart
 from leaseforge_console.filters import percent
-from leaseforge_console.recently import Recently
 from leaseforge_console.views import figures, metrics
 from tests.api.support import kill_job
 from tests.console import sample
@@ -129,7 +129,7 @@ def test_a_share_is_never_rounded_to_nothing_or_all(part: float, text: str) -> N
 
 
 async def test_a_dear_reading_is_made_once_for_all_who_ask(monkeypatch: pytest.MonkeyPatch) -> None:
-    recently, times = Recently(), 0
+    recently, times = TimedCache(), 0
 
     async def read() -> int:
         nonlocal times
@@ -137,16 +137,16 @@ async def test_a_dear_reading_is_made_once_for_all_who_ask(monkeypatch: pytest.M
         await asyncio.sleep(0)
         return times
 
-    assert set(await asyncio.gather(*(recently.get("a", read, for_s=60) for _ in range(20)))) == {1}
-    assert await recently.get("b", read, for_s=0) == 2
-    assert await recently.get("b", read, for_s=0) == 3
+    assert set(await asyncio.gather(*(recently.get("a", read, ttl_s=60) for _ in range(20)))) == {1}
+    assert await recently.get("b", read, ttl_s=0) == 2
+    assert await recently.get("b", read, ttl_s=0) == 3
     monkeypatch.setattr(recently_module, "MOST", 2)
-    assert await recently.get("c", read, for_s=60) == 4
-    assert len(recently._kept) == 1
+    assert await recently.get("c", read, ttl_s=60) == 4
+    assert len(recently._entries) == 1
 
 
 async def test_a_reading_that_failed_is_made_again() -> None:
-    recently = Recently()
+    recently = TimedCache()
 
     async def broken() -> int:
         raise ValueError
@@ -155,8 +155,8 @@ async def test_a_reading_that_failed_is_made_again() -> None:
         return 1
 
     with pytest.raises(ValueError, match=r"^$"):
-        await recently.get("a", broken, for_s=60)
-    assert await recently.get("a", sound, for_s=60) == 1
+        await recently.get("a", broken, ttl_s=60)
+    assert await recently.get("a", sound, ttl_s=60) == 1
 
 
 async def test_the_page_shows_types_and_queues(operator: Visitor, store: Store, redis_url: str) -> None:

@@ -170,7 +170,7 @@ async def test_without_redis_pages_say_so_and_offer_another_try(
 
     page = await operator.get("/console/queues")
     fragment = await operator.post("/console/queues/mail/pause", htmx=True)
-    stream = await operator.get("/console/live/queues", htmx=True)
+    stream = await operator.get("/console/queues", htmx=True)
 
     assert page.status_code == 503
     assert "Redis is not available" in words(page.text)

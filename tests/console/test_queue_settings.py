@@ -16,7 +16,7 @@ from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
-from leaseforge_console.forms import Sent
+from leaseforge_console.forms import FormData
 from leaseforge_console.views import queue_settings as view
 from tests.api.support import claim_job, settle
 from tests.console import sample
@@ -25,8 +25,8 @@ from tests.console.browsing import Visitor, hidden_fields, words
 SETTINGS = "/console/queues/mail/settings"
 
 
-def typed(**fields: str) -> Sent:
-    return Sent(list(fields.items()))
+def typed(**fields: str) -> FormData:
+    return FormData(list(fields.items()))
 
 
 async def make_queue(store: Store, **limits: float | None) -> None:
@@ -88,7 +88,7 @@ def test_the_form_reads_back_what_it_shows() -> None:
         for field in fields:
             shown[field.setting.name] = field.text
             if field.units:
-                shown[f"{field.setting.name}_unit"] = next(unit.value for unit in field.units if unit.is_chosen)
+                shown[f"{field.setting.name}_unit"] = next(unit.value for unit in field.units if unit.is_selected)
 
     assert view.changed(info, view.read_form(typed(**shown))) == {}
 

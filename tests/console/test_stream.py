@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, cast
 
 import pytest
+import redis
 from litestar import Litestar
 
 from leaseforge.store.async_store import Store
@@ -15,7 +16,7 @@ from leaseforge_api.live.poller import MAX_STREAMS_PER_USER, Live
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import change_account, delete_account
 from leaseforge_auth.sessions.store import public_id, revoke_session
-from leaseforge_console.stream import event
+from leaseforge_console.live import event
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor
 from tests.support import eventually
@@ -51,7 +52,7 @@ class Stream:
             "headers": [
                 (b"host", b"127.0.0.1"),
                 (b"cookie", f"leaseforge={cookie}".encode()),
-                (b"hx-request", b"true"),
+                (b"accept", b"text/event-stream"),
             ],
             "asgi": {"version": "3.0"},
             "state": {},
@@ -115,7 +116,7 @@ async def test_a_stream_begins_with_the_page_as_it_is_and_tells_its_age(
     operator: Visitor, store: Store, app: Litestar
 ) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
-    stream = opened(operator, app, "/console/live/queues")
+    stream = opened(operator, app, "/console/queues")
 
     text = await stream.wait_for(r"event: beat\ndata: .*\n")
 
@@ -130,9 +131,9 @@ async def test_a_stream_begins_with_the_page_as_it_is_and_tells_its_age(
 
 async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, store: Store, app: Litestar) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail", delay_ms=60_000)))
-    stream = opened(operator, app, "/console/live/queues")
+    stream = opened(operator, app, "/console/queues")
     await stream.wait_for("event: beat")
-    assert "#rail-items" in stream.text
+    assert "#sidebar" in stream.text
     stream.text = ""
 
     await operator.get("/console/queues")
@@ -146,10 +147,10 @@ async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, sto
 @pytest.mark.parametrize(
     ("path", "part"),
     [
-        ("/console/live/overview?seconds=3600", "#notices"),
-        ("/console/live/queues/default?state=dead&offset=0", "#jobs"),
-        ("/console/live/jobs/{job}", "#job-head"),
-        ("/console/live/workers", "#workers"),
+        ("/console?seconds=3600", "#notices"),
+        ("/console/queues/default?state=dead&offset=0", "#jobs"),
+        ("/console/jobs/{job}", "#job-head"),
+        ("/console/workers", "#workers"),
     ],
 )
 async def test_every_page_has_its_stream(operator: Visitor, store: Store, app: Litestar, path: str, part: str) -> None:
@@ -166,7 +167,7 @@ async def test_the_stream_of_a_job_that_is_gone_says_so_and_ends(
     operator: Visitor, store: Store, app: Litestar
 ) -> None:
     job_id = await kill_job(store)
-    stream = opened(operator, app, f"/console/live/jobs/{job_id}")
+    stream = opened(operator, app, f"/console/jobs/{job_id}")
     await stream.wait_for("event: beat")
 
     await operator.get(f"/console/jobs/{job_id}")
@@ -181,7 +182,7 @@ async def test_a_stream_shows_each_role_what_it_may_see(
 ) -> None:
     job_id = await kill_job(store)
     viewer: Visitor = await visit(Role.VIEWER)
-    stream = opened(viewer, app, f"/console/live/jobs/{job_id}")
+    stream = opened(viewer, app, f"/console/jobs/{job_id}")
 
     text = await stream.wait_for("event: beat")
 
@@ -191,7 +192,7 @@ async def test_a_stream_shows_each_role_what_it_may_see(
 
 
 async def test_no_stream_without_a_session(stranger: Visitor) -> None:
-    answer = await stranger.get("/console/live/queues", htmx=True)
+    answer = await stranger.get("/console/queues", htmx=True)
 
     assert answer.status_code == 401
     assert answer.headers["hx-redirect"] == "/console/login"
@@ -212,7 +213,7 @@ ENDINGS: dict[str, Callable[[Store, str], Any]] = {
 }
 
 
-@pytest.mark.parametrize("path", ["/console/live/queues", "/console/live/still?section=account"])
+@pytest.mark.parametrize("path", ["/console/queues", "/console/live?section=account"])
 @pytest.mark.parametrize("ending", ENDINGS)
 async def test_the_open_streams_of_a_session_that_was_ended_end_and_are_refused(
     operator: Visitor, store: Store, app: Litestar, ending: str, path: str
@@ -238,7 +239,7 @@ async def test_whose_session_has_ended_is_asked_once_for_all_tabs(
         return cast("frozenset[str]", await ended(sessions))
 
     monkeypatch.setattr(app.state.live, "_sessions_ended", count)
-    streams = [opened(operator, app, "/console/live/queues") for _ in range(20)]
+    streams = [opened(operator, app, "/console/queues") for _ in range(20)]
     for stream in streams:
         await stream.wait_for("event: beat")
 
@@ -253,7 +254,7 @@ async def test_of_eighty_tabs_that_are_opened_at_once_sixty_have_a_stream(
     operator: Visitor, store: Store, app: Litestar
 ) -> None:
     live: Live = app.state.live
-    streams = [opened(operator, app, f"/console/live/{page}") for page in ("queues", "workers") for _ in range(40)]
+    streams = [opened(operator, app, f"/console/{page}") for page in ("queues", "workers") for _ in range(40)]
     await asyncio.gather(*(stream.answered() for stream in streams))
 
     assert Counter(stream.status for stream in streams) == {200: MAX_STREAMS_PER_USER, 503: 80 - MAX_STREAMS_PER_USER}
@@ -267,10 +268,22 @@ async def test_who_is_gone_before_the_first_byte_leaves_no_place_taken(
 ) -> None:
     live: Live = app.state.live
     cookie = operator.client.cookies["leaseforge"]
-    gone = [Stream(app, "/console/live/queues", cookie, is_gone=True) for _ in range(80)]
+    gone = [Stream(app, "/console/queues", cookie, is_gone=True) for _ in range(80)]
     await asyncio.gather(*(stream.close() for stream in gone))
 
     await eventually(lambda: live.streams_of("operator") == live.topics == 0)
-    stream = opened(operator, app, "/console/live/queues")
+    stream = opened(operator, app, "/console/queues")
     await stream.wait_for("event: beat")
     await stream.close()
+
+
+async def test_a_stream_does_not_keep_the_session_alive(operator: Visitor, app: Litestar, redis_url: str) -> None:
+    with redis.Redis.from_url(redis_url) as raw:
+        [session] = raw.scan_iter("*:session:*")
+        raw.expire(session, 100)
+
+        stream = opened(operator, app, "/console/queues")
+        await stream.wait_for("event: beat")
+        await stream.close()
+
+        assert raw.ttl(session) in range(101)

@@ -8,8 +8,8 @@ from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.validation import new_job
 from leaseforge.workers.model import WorkerState
+from leaseforge_console.tables import TableQuery
 from leaseforge_console.views import queues, workers
-from leaseforge_console.views.tables import Look
 from tests.api.support import report_worker
 from tests.console import sample
 from tests.console.browsing import Visitor, words
@@ -27,20 +27,20 @@ SNAPSHOT = sample.snapshot(
 @pytest.mark.parametrize(
     ("look", "names"),
     [
-        (Look(), ["billing", "mail", "mail-bulk"]),
-        (Look(sort="-name"), ["mail-bulk", "mail", "billing"]),
-        (Look(sort="ready"), ["mail-bulk", "mail", "billing"]),
-        (Look(sort="-ready"), ["billing", "mail", "mail-bulk"]),
-        (Look(sort="oldest"), ["mail-bulk", "mail", "billing"]),
-        (Look(find="AIL-"), ["mail-bulk"]),
-        (Look(only="paused"), ["mail-bulk"]),
-        (Look(only="unserved"), ["mail"]),
-        (Look(only="dead"), ["billing"]),
-        (Look(find="x"), []),
-        (Look(only="nonsense", sort="nonsense", offset=500), ["billing", "mail", "mail-bulk"]),
+        (TableQuery(), ["billing", "mail", "mail-bulk"]),
+        (TableQuery(sort="-name"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(sort="ready"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(sort="-ready"), ["billing", "mail", "mail-bulk"]),
+        (TableQuery(sort="oldest"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(search="AIL-"), ["mail-bulk"]),
+        (TableQuery(only="paused"), ["mail-bulk"]),
+        (TableQuery(only="unserved"), ["mail"]),
+        (TableQuery(only="dead"), ["billing"]),
+        (TableQuery(search="x"), []),
+        (TableQuery(only="nonsense", sort="nonsense", offset=500), ["billing", "mail", "mail-bulk"]),
     ],
 )
-def test_queues_are_narrowed_and_sorted(look: Look, names: list[str]) -> None:
+def test_queues_are_narrowed_and_sorted(look: TableQuery, names: list[str]) -> None:
     snapshot = sample.snapshot(*SNAPSHOT.queues, sample.worker("billing"))
 
     assert [row.name for row in queues.build(snapshot, look).rows] == names
@@ -49,36 +49,36 @@ def test_queues_are_narrowed_and_sorted(look: Look, names: list[str]) -> None:
 @pytest.mark.parametrize(
     ("look", "ids"),
     [
-        (Look(), ["rack/9", "w1", "w2"]),
-        (Look(sort="worker"), ["w1", "w2", "rack/9"]),
-        (Look(sort="busy"), ["w2", "rack/9", "w1"]),
-        (Look(sort="-memory"), ["w2", "w1", "rack/9"]),
-        (Look(find="RACK"), ["rack/9"]),
-        (Look(find="billing"), ["w1"]),
-        (Look(only="lost"), ["rack/9"]),
+        (TableQuery(), ["rack/9", "w1", "w2"]),
+        (TableQuery(sort="worker"), ["w1", "w2", "rack/9"]),
+        (TableQuery(sort="busy"), ["w2", "rack/9", "w1"]),
+        (TableQuery(sort="-memory"), ["w2", "w1", "rack/9"]),
+        (TableQuery(search="RACK"), ["rack/9"]),
+        (TableQuery(search="billing"), ["w1"]),
+        (TableQuery(only="lost"), ["rack/9"]),
     ],
 )
-def test_workers_are_narrowed_and_sorted(look: Look, ids: list[str]) -> None:
+def test_workers_are_narrowed_and_sorted(look: TableQuery, ids: list[str]) -> None:
     assert [row.id for row in workers.build(SNAPSHOT, look).rows] == ids
 
 
 def test_heads_lead_to_their_order_and_back() -> None:
-    table = queues.build(SNAPSHOT, Look(find="m", sort="ready")).table
+    table = queues.build(SNAPSHOT, TableQuery(search="m", sort="ready")).table
 
     assert (table.heads["ready"].path, table.heads["ready"].order) == ("/queues?q=m&sort=-ready", "descending")
     assert (table.heads["name"].path, table.heads["name"].order) == ("/queues?q=m&sort=name", "")
-    assert queues.build(SNAPSHOT, Look(sort="-ready")).table.heads["ready"].order == "ascending"
-    assert [choice.value for choice in table.sorts if choice.is_chosen] == ["ready"]
+    assert queues.build(SNAPSHOT, TableQuery(sort="-ready")).table.heads["ready"].order == "ascending"
+    assert [choice.value for choice in table.sorts if choice.is_selected] == ["ready"]
 
 
 def test_a_table_is_shown_a_page_at_a_time() -> None:
     snapshot = sample.snapshot(*(sample.queue(f"q{number:03}") for number in range(200)))
 
-    first, last = (queues.build(snapshot, Look(offset=offset)).table for offset in (0, 150))
+    first, last = (queues.build(snapshot, TableQuery(offset=offset)).table for offset in (0, 150))
 
-    assert first.pages.text == "1\N{EN DASH}75 of 200 queues"
-    assert (first.pages.previous, first.pages.following) == (None, "/queues?offset=75")
-    assert (len(last.rows), last.pages.previous, last.pages.following) == (50, "/queues?offset=75", None)
+    assert first.pager.text == "1\N{EN DASH}75 of 200 queues"
+    assert (first.pager.previous, first.pager.next) == (None, "/queues?offset=75")
+    assert (len(last.rows), last.pager.previous, last.pager.next) == (50, "/queues?offset=75", None)
 
 
 async def test_many_queues_and_workers_stay_small_pages(operator: Visitor, store: Store) -> None:
@@ -100,7 +100,7 @@ async def test_many_queues_and_workers_stay_small_pages(operator: Visitor, store
 async def test_nonsense_in_the_address_shows_a_list(operator: Visitor, store: Store, query: str) -> None:
     await store.run(enqueue_job(new_job("echo", {}, queue="mail")))
 
-    for path in ("/console/queues", "/console/workers", "/console/live/nothing"):
+    for path in ("/console/queues", "/console/workers", "/console/nothing"):
         answer = await operator.get(f"{path}?{query}")
         assert answer.status_code == (404 if "live" in path else 200)
 
@@ -111,4 +111,4 @@ async def test_the_stream_looks_like_its_page(operator: Visitor, store: Store) -
 
     page: Any = await operator.get("/console/queues?q=med&sort=ready&offset=0")
 
-    assert 'hx-sse:connect="/console/live/queues?q=med&amp;sort=ready"' in page.text
+    assert 'hx-sse:connect="/console/queues?q=med&amp;sort=ready"' in page.text

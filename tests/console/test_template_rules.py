@@ -36,8 +36,8 @@ def nothing_evaluated(_name: str, text: str) -> list[str]:
 def tokens_in_forms(_name: str, text: str) -> list[str]:
     """Every form that changes something carries the session's token."""
     forms = re.findall(r"<form\b.*?</form>", text, re.DOTALL)
-    posting = [form for form in forms if 'method="post"' in form or "posts_to(" in form]
-    return [form[:80] for form in posting if "token(frame)" not in form and "link('/login')" not in form]
+    posting = [form for form in forms if 'method="post"' in form or re.search(r"posts?_to", form)]
+    return [form[:80] for form in posting if "token(" not in form and "link('/login')" not in form]
 
 
 def labelled_controls(_name: str, text: str) -> list[str]:
@@ -54,7 +54,7 @@ def labelled_controls(_name: str, text: str) -> list[str]:
 def permitted_actions(name: str, text: str) -> list[str]:
     """What changes something stands behind a question for the permission."""
     acts = re.search(r"\{\{ action\(|asks_at\(", text)
-    is_checked = "frame.can(" in text or name.startswith(_OWN) or name == "macros/ui.html"
+    is_checked = "layout.can(" in text or name.startswith(_OWN) or name == "macros/ui.html"
     return [acts[0]] if acts and not is_checked else []
 
 
@@ -65,7 +65,7 @@ def addresses_with_prefix(_name: str, text: str) -> list[str]:
 
 def nothing_timed(name: str, text: str) -> list[str]:
     """No page goes away under whoever reads it; the one that leads to the provider has nothing else to show."""
-    return [] if name == "pages/logged_out.html" else re.findall(r"http-equiv=[\"']?refresh", text, re.IGNORECASE)
+    return [] if name == "login/signed_out.html" else re.findall(r"http-equiv=[\"']?refresh", text, re.IGNORECASE)
 
 
 RULES: dict[Rule, tuple[str, ...]] = {
@@ -93,15 +93,15 @@ RULES: dict[Rule, tuple[str, ...]] = {
         '<label for="a">A</label><select id="b"></select>',
         "<textarea></textarea>",
     ),
-    permitted_actions: ('{{ action(frame, "/x", "Do it") }}', '<a {{ asks_at("/x") }}>Do it…</a>'),
+    permitted_actions: ('{{ action(layout, "/x", "Do it") }}', '<a {{ asks_at("/x") }}>Do it…</a>'),
     addresses_with_prefix: (
         '<a href="/console/jobs">',
         '<form action="https://elsewhere/">',
         '<a href="{{ job.url }}">',
     ),
 }
-GOOD = """<form {{ posts_to("/x") }}>{{ token(frame) }}<label for="a">A</label><input id="a" name="a"></form>
-{% if frame.can("jobs:write") %}{{ action(frame, "/x", "Do it") }}{% endif %}
+GOOD = """<form {{ posts_to("/x") }}>{{ token(layout) }}<label for="a">A</label><input id="a" name="a"></form>
+{% if layout.can("jobs:write") %}{{ action(layout, "/x", "Do it") }}{% endif %}
 <a href="{{ link('/x') }}">{{ text }}</a>"""
 
 

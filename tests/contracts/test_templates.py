@@ -24,9 +24,9 @@ def test_there_are_templates() -> None:
 
 def test_htmx_attributes_of_forms_and_links_come_from_macros() -> None:
     for name in NAMES:
-        if name != "macros/ui.html":
+        if not name.startswith(("ui/", "macros/ui.html")):
             found = re.findall(r"\bhx-(?:get|post|put|delete|patch)\b", read(name))
-            assert not found, f"{name} uses {found}: let a macro of macros/ui.html write it"
+            assert not found, f"{name} uses {found}: let a macro of ui/ write it"
 
 
 def test_nothing_comes_from_another_host() -> None:
@@ -48,7 +48,7 @@ def test_tables_have_headers_with_a_scope() -> None:
 
 def test_partials_extend_nothing_and_pages_extend_a_frame() -> None:
     for name in NAMES:
-        is_page = name.startswith(("pages/", "layouts/")) or name in ("frame.html", "lone.html")
+        is_page = not name.startswith(("ui/", "macros/", "partials/", "layouts/base")) and "/_" not in name
         assert ("{% extends" in read(name)) == is_page, name
 
 
@@ -66,7 +66,7 @@ def test_every_template_is_used() -> None:
 
 
 def test_every_icon_that_is_used_exists() -> None:
-    drawn = set(re.findall(r'<symbol id="i-([a-z]+)"', read("partials/shared/icons.html")))
+    drawn = set(re.findall(r'<symbol id="([a-z]+)"', (STATIC / "icons.svg").read_text(encoding="utf-8")))
     used = {icon for name in NAMES for icon in re.findall(r'(?:icon\("|#i-)([a-z]+)', read(name))}
     assert used <= drawn
 

@@ -197,9 +197,9 @@ async def test_streams_are_not_held_back(site: Site, topic: str) -> None:
     if topic == "console":
         await log_in(site)
     client = site.browser if topic == "console" else site.program
-    path = site.at("/console/live/queues" if topic == "console" else "/api/events?topics=queues")
+    path = site.at("/console/queues" if topic == "console" else "/api/events?topics=queues")
 
-    async with client.stream("GET", path) as stream:
+    async with client.stream("GET", path, headers={"Accept": "text/event-stream"}) as stream:
         assert stream.headers["content-type"].startswith("text/event-stream")
         heard = ""
         is_told = False

@@ -99,7 +99,9 @@ class Authenticate(ASGIMiddleware):
             )
         session_id = request.cookies.get(self.sessions.cookie.name, "")
         identity = (
-            await self.sessions.read(session_id, extend=not opt.get(route_access.PASSIVE)) if session_id else None
+            await self.sessions.read(session_id, extend=not route_access.is_event_stream(request))
+            if session_id
+            else None
         )
         if identity is None:
             raise NotAuthenticated("log in first", had_credential=bool(session_id))

@@ -6,6 +6,8 @@ declarations. A route without one refuses every request.
 
 from typing import Any, TypedDict
 
+from litestar import Request
+
 from leaseforge_auth.access.permissions import Permission
 
 PERMISSION = "permission"
@@ -19,8 +21,6 @@ A public route begins its action itself, once it knows the caller.
 """
 LOGGED_IN = "logged_in"
 """For routes that manage the caller's own credentials: they refuse API tokens."""
-PASSIVE = "passive"
-"""For routes that pages poll in the background: such requests do not keep the session alive."""
 
 MAX_PUBLIC_BODY_BYTES = 16 * 1024
 """Small, because parsing a form takes 0.2 s per MB and anybody can send one to a public route."""
@@ -51,3 +51,8 @@ def any_identity(**opt: Any) -> Declaration:
 def public(**opt: Any) -> PublicDeclaration:
     """Allows requests without authentication. The body is limited, and console forms still need the same origin."""
     return {"opt": {PUBLIC: True, **opt}, "request_max_body_size": MAX_PUBLIC_BODY_BYTES}
+
+
+def is_event_stream(request: Request[Any, Any, Any]) -> bool:
+    """Whether a page asks for its live updates. Such requests do not keep a session alive."""
+    return request.method == "GET" and request.headers.get("accept") == "text/event-stream"

@@ -227,3 +227,9 @@ def _account_info(
         int(last_login) if last_login else None,
         int(epoch or 0),
     )
+
+
+def set_time_zone(username: str, time_zone: str) -> Call[ResultCode]:
+    """Sets the time zone in which the console shows times to this user. Returns ok or not_found."""
+    account = keys.named(account=keys.account(username))
+    return Call(SCRIPTS.load("account_time_zone"), account, (("time_zone", time_zone),), read_result_code)

@@ -76,8 +76,10 @@ class Sessions:
         )
         if found is None:
             return None
-        username, roles = found
-        return Identity(username, roles, permissions_of(roles), "session", csrf.token_for(session_id))
+        username, roles, time_zone = found
+        return Identity(
+            username, roles, permissions_of(roles), "session", csrf.token_for(session_id), time_zone=time_zone
+        )
 
     async def ended(self, session_ids: Sequence[str]) -> frozenset[str]:
         """Returns those sessions that have ended. The check does not keep sessions alive."""

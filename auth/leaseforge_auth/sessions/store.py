@@ -50,11 +50,11 @@ def open_session(
 
 def read_session(
     session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool
-) -> Call[tuple[str, tuple[Role, ...]] | None]:
-    """Returns username and current roles of the session's account, or None if the session has ended."""
+) -> Call[tuple[str, tuple[Role, ...], str] | None]:
+    """Returns username, current roles and time zone of the session's account, or None if the session has ended."""
 
-    def read(raw: Sequence[bytes]) -> tuple[str, tuple[Role, ...]] | None:
-        return (raw[0].decode(), decode_roles(raw[1].decode())) if raw else None
+    def read(raw: Sequence[bytes]) -> tuple[str, tuple[Role, ...], str] | None:
+        return (raw[0].decode(), decode_roles(raw[1].decode()), raw[2].decode()) if raw else None
 
     args: tuple[tuple[str, Arg], ...] = (("idle_ms", idle_ms), ("absolute_ms", absolute_ms), ("extend", int(extend)))
     return Call(SCRIPTS.load("session_read"), keys.named(session=keys.session(session_id)), args, read)

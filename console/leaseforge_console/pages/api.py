@@ -8,14 +8,14 @@ from litestar.di import NamedDependency
 from leaseforge_api.openapi.routes import openapi_json
 from leaseforge_api.server.edge import INLINE_IMAGES
 from leaseforge_auth.access.route_access import any_identity
-from leaseforge_console.console import Place
-from leaseforge_console.visit import Visit
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
 
 
 @get("/api", **any_identity(**{INLINE_IMAGES: True}))
-async def show_api(visit: NamedDependency[Visit]) -> Response[str]:
+async def show_api(ctx: NamedDependency[RequestContext]) -> Response[str]:
     """Shows the API's description. What is tried from there goes to the API with a bearer token, never the session."""
-    return visit.page("pages/api.html", None, Place("API", "api"), await visit.rail_counts())
+    return await ctx.render("pages/api.html", None, PageInfo("API", "api"), await ctx.layout_snapshot())
 
 
 @get("/api/openapi.json", sync_to_thread=True, **any_identity())

@@ -15,11 +15,11 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUDIT, permission
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Filter, export, search
-from leaseforge_console.console import Place
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
 from leaseforge_console.views import audit as view
-from leaseforge_console.visit import Visit
 
-PLACE = Place("Audit", "audit")
+PLACE = PageInfo("Audit", "audit")
 _MAX_SEQUENCE = 2**53
 ActionId = Annotated[str, QueryParameter(name="id")]
 Before = Annotated[int | None, QueryParameter(name="before", ge=1, le=_MAX_SEQUENCE)]
@@ -27,7 +27,7 @@ Before = Annotated[int | None, QueryParameter(name="before", ge=1, le=_MAX_SEQUE
 
 @get("/audit", **permission(Permission.AUDIT_READ))
 async def show_audit(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     action_id: ActionId = "",
     user: FromQuery[str] = "",
     action: FromQuery[str] = "",
@@ -43,11 +43,11 @@ async def show_audit(
     )
     found = None
     if not query.problems:
-        found = await search(visit.store, query.wanted, before=before, limit=view.PAGE_SIZE)
-    page = view.build(query, found, known_actions(visit.request.app), is_first=before is None)
+        found = await search(ctx.store, query.wanted, before=before, limit=view.PAGE_SIZE)
+    page = view.build(query, found, known_actions(ctx.request.app), is_first=before is None)
     status = 400 if query.problems else 200
-    snapshot = await visit.snapshot()
-    return visit.page("pages/audit/index.html", page, PLACE, snapshot, status=status)
+    snapshot = await ctx.snapshot()
+    return await ctx.render("pages/audit/index.html", page, PLACE, snapshot, status=status)
 
 
 @get("/audit/export", **permission(Permission.AUDIT_READ))

@@ -18,11 +18,11 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_console.context import RequestContext
 from leaseforge_console.exporting import MEDIA_TYPES, Format, lines
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.chosen import JobList
 from leaseforge_console.views.list_tools import wanted
-from leaseforge_console.visit import Visit
 
 log = structlog.get_logger()
 
@@ -32,13 +32,13 @@ log = structlog.get_logger()
     **permission(Permission.JOBS_READ, audit="jobs.export"),
 )
 async def export_jobs(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     sessions: NamedDependency[Sessions],
     asked: NamedDependency[Asked],
     payloads: FromQuery[bool] = False,
 ) -> Stream:
     """All jobs that match."""
-    return await _file(_Content(visit, sessions, JobList.JOBS, asked, payloads))
+    return await _file(_Content(ctx, sessions, JobList.JOBS, asked, payloads))
 
 
 @get(
@@ -46,13 +46,13 @@ async def export_jobs(
     **permission(Permission.DELAYED_READ, audit="delayed.export"),
 )
 async def export_delayed(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     sessions: NamedDependency[Sessions],
     asked: NamedDependency[Asked],
     payloads: FromQuery[bool] = False,
 ) -> Stream:
     """The delayed jobs that match, next due first."""
-    return await _file(_Content(visit, sessions, JobList.DELAYED, asked, payloads))
+    return await _file(_Content(ctx, sessions, JobList.DELAYED, asked, payloads))
 
 
 @get(
@@ -60,20 +60,20 @@ async def export_delayed(
     **permission(Permission.DLQ_READ, audit="dlq.export"),
 )
 async def export_dead(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     sessions: NamedDependency[Sessions],
     asked: NamedDependency[Asked],
     payloads: FromQuery[bool] = False,
 ) -> Stream:
     """The dead jobs that match, newest first."""
-    return await _file(_Content(visit, sessions, JobList.DEAD, asked, payloads))
+    return await _file(_Content(ctx, sessions, JobList.DEAD, asked, payloads))
 
 
 @dataclass(frozen=True, slots=True)
 class _Content:
     """What is asked for, and what it is made with. `whole` is with payloads."""
 
-    visit: Visit
+    ctx: RequestContext
     sessions: Sessions
     list: JobList
     asked: Asked
@@ -82,18 +82,18 @@ class _Content:
 
 async def _file(content: _Content) -> Stream:
     """Whatever is wrong is found before the first byte leaves: later it could only be told by a broken file."""
-    visit, list_, asked, whole = content.visit, content.list, content.asked, content.whole
-    if whole and not visit.identity.can(Permission.PAYLOADS_READ):
+    ctx, list_, asked, whole = content.ctx, content.list, content.asked, content.whole
+    if whole and not ctx.identity.can(Permission.PAYLOADS_READ):
         raise NotPermitted(Permission.PAYLOADS_READ)
     now = datetime.now(UTC)
     jobs = wanted(list_, asked, now)
     for queue in jobs.values("queue"):
-        await visit.store.run(get_queue(queue))
-    seat = visit.console.exports.take(visit.user)
-    form = Format(visit.request.scope["path"].rpartition(".")[2])
+        await ctx.store.run(get_queue(queue))
+    seat = ctx.console.exports.take(ctx.user)
+    form = Format(ctx.request.scope["path"].rpartition(".")[2])
     filter_ = asked.at("").query().removeprefix("?")
-    visit.note(filter=filter_, format=form.value, payloads=whole)
-    log.info(log_events.JOBS_EXPORTED, list=list_.value, format=form.value, whole=whole, user=visit.user)
+    ctx.audit(filter=filter_, format=form.value, payloads=whole)
+    log.info(log_events.JOBS_EXPORTED, list=list_.value, format=form.value, whole=whole, user=ctx.user)
     name = f"{list_.value}-{now:%Y%m%d-%H%M%S}.{form.value}"
     headers = {"Content-Disposition": f'attachment; filename="{name}"', "Cache-Control": "no-store"}
     pieces = _pieces(content, jobs, form, seat)
@@ -101,11 +101,11 @@ async def _file(content: _Content) -> Stream:
 
 
 async def _pieces(content: _Content, jobs: JobQuery, form: Format, seat: Reservation) -> AsyncIterator[bytes]:
-    session: str = content.visit.request.auth
+    session: str = content.ctx.request.auth
 
     async def has_ended() -> bool:
         return session in await content.sessions.ended([session])
 
     with seat:
-        async for piece in lines(content.visit.store, jobs, form=form, whole=content.whole, has_ended=has_ended):
+        async for piece in lines(content.ctx.store, jobs, form=form, whole=content.whole, has_ended=has_ended):
             yield piece

@@ -17,10 +17,10 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.stream import Watched
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
 from leaseforge_console.views import job as view
-from leaseforge_console.visit import Visit
 
 
 async def load(
@@ -33,7 +33,7 @@ async def load(
     return job, contents, await store.run(get_job_log(job.queue, job_id)), family
 
 
-def watched(visit: Visit, job_id: str) -> Watched:
+def watched(ctx: RequestContext, job_id: str) -> LivePage:
     """The page's live side."""
 
     def build(snapshot: Snapshot, read: Any) -> view.JobPage:
@@ -41,28 +41,28 @@ def watched(visit: Visit, job_id: str) -> Watched:
         return view.build(
             job,
             snapshot.now,
-            may_read_payload=visit.identity.can(Permission.PAYLOADS_READ),
+            may_read_payload=ctx.identity.can(Permission.PAYLOADS_READ),
             contents=contents,
             log=log,
             family=family,
             workers={worker.id for worker in snapshot.workers},
         )
 
-    place = Place(f"Job {job_id[:8]}", "jobs", f"/live/jobs/{job_id}")
-    return Watched(Topic(load, (job_id,)), "live/job.html", place, build)
+    place = PageInfo(f"Job {job_id[:8]}", "jobs")
+    return LivePage(Topic(load, (job_id,)), place, build)
 
 
 @get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
 async def show_job(
-    visit: NamedDependency[Visit], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[str]:
     """One job from top to bottom. The page of a job that only the Postgres journal still has gets no updates."""
     try:
-        return await visit.show("pages/job/show.html", watched(visit, job_id))
+        return await ctx.render_live("pages/job/show.html", watched(ctx, job_id))
     except JobNotFound:
         job = await job_reader.get_job(job_id)
     contents = await run_sized(content_size(job), view.contents_of, job)
-    snapshot = await visit.snapshot()
-    may_read_payload = visit.identity.can(Permission.PAYLOADS_READ)
+    snapshot = await ctx.snapshot()
+    may_read_payload = ctx.identity.can(Permission.PAYLOADS_READ)
     page = view.build(job, snapshot.now, may_read_payload=may_read_payload, contents=contents)
-    return visit.page("pages/job/show.html", page, Place(f"Job {job_id[:8]}", "jobs"), snapshot)
+    return await ctx.render("pages/job/show.html", page, PageInfo(f"Job {job_id[:8]}", "jobs"), snapshot)

@@ -11,8 +11,8 @@ from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.paging import PageRequest
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.visit import Visit
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
 
 PATH = "/jobs/history"
 
@@ -30,10 +30,10 @@ class HistoryPage:
 
 @get(PATH, **permission(Permission.JOBS_READ))
 async def show_history(
-    visit: NamedDependency[Visit], job_reader: NamedDependency[JobReader], page: NamedDependency[PageRequest]
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], page: NamedDependency[PageRequest]
 ) -> Response[str]:
     """A page of ended jobs, newest first."""
-    query = visit.request.query_params
+    query = ctx.request.query_params
     filters = {name: query.get(name, "") for name in ("queue", "type", "state", "tag", "created_by")}
     jobs: tuple[Job, ...] = ()
     older = None
@@ -54,4 +54,4 @@ async def show_history(
             older = f"{PATH}?{urlencode([*kept, ('cursor', page.at(found.next))])}"
     states = tuple(state.value for state in ENDED)
     shown = HistoryPage(jobs, filters, states, older, is_on=job_reader.history is not None)
-    return visit.page("pages/jobs/history.html", shown, Place("Job history", "jobs"), await visit.snapshot())
+    return await ctx.render("pages/jobs/history.html", shown, PageInfo("Job history", "jobs"), await ctx.snapshot())

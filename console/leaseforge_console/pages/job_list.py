@@ -7,11 +7,11 @@ from leaseforge.search.find import JobPage, find_jobs
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.accounts.saved_views import list_views
+from leaseforge_console.context import RequestContext
 from leaseforge_console.views import listing
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.chosen import JobList
 from leaseforge_console.views.list_tools import ListTools, tools, wanted
-from leaseforge_console.visit import Visit
 
 
 async def found_jobs(store: Store, snapshot: Snapshot, list_: JobList, asked: Asked) -> JobPage:
@@ -27,6 +27,6 @@ def live_path(path: str, asked: Asked) -> str | None:
     return None if asked.looks else f"/live{path}{asked.query()}"
 
 
-async def list_tools(visit: Visit, list_: JobList, asked: Asked) -> ListTools:
+async def list_tools(ctx: RequestContext, list_: JobList, asked: Asked) -> ListTools:
     """What stands above a list, with the views of whoever looks at it."""
-    return tools(list_, asked, await list_views(visit.store, visit.user))
+    return tools(list_, asked, await list_views(ctx.store, ctx.user))

@@ -14,14 +14,14 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.pages.job_list import found_jobs, list_tools, live_path
-from leaseforge_console.stream import Watched
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.pages.job_list import found_jobs, list_tools
 from leaseforge_console.views import jobs as view
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.chosen import JobList
 from leaseforge_console.views.list_tools import ListTools, wanted
-from leaseforge_console.visit import Visit
 
 
 async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[JobPage, JobCounts | None]:
@@ -37,19 +37,19 @@ async def load_jobs(store: Store, snapshot: Snapshot, asked: Asked) -> tuple[Job
     return page, replace(counts, total=sum(counts.by_state.get(state, 0) for state in query.states))
 
 
-def watched(asked: Asked, tools: ListTools | None = None) -> Watched:
+def watched(asked: Asked, tools: ListTools | None = None) -> LivePage:
     """The page's live side, and the page itself with the tools above the list."""
 
     def build(snapshot: Snapshot, data: Any) -> view.Jobs:
         found, matches = data
         return view.build(found, asked, snapshot, tools, matches)
 
-    place = Place("Jobs", "jobs", live_path("/jobs", asked))
-    return Watched(Topic(load_jobs, (asked,)), "live/jobs.html", place, build)
+    place = PageInfo("Jobs", "jobs")
+    return LivePage(Topic(load_jobs, (asked,)), place, build)
 
 
 @get("/jobs", **permission(Permission.JOBS_READ))
-async def show_jobs(visit: NamedDependency[Visit], asked: NamedDependency[Asked]) -> Response[str]:
+async def show_jobs(ctx: NamedDependency[RequestContext], asked: NamedDependency[Asked]) -> Response[str]:
     """A page of the jobs that match."""
-    tools = await list_tools(visit, JobList.JOBS, asked)
-    return await visit.show("pages/jobs/index.html", watched(asked, tools))
+    tools = await list_tools(ctx, JobList.JOBS, asked)
+    return await ctx.render_live("pages/jobs/index.html", watched(asked, tools))

@@ -25,13 +25,13 @@ from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission, limit_restore
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import htmx
-from leaseforge_console.console import Place
-from leaseforge_console.forms import Sent
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import FormData
+from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.views import new_operation as view
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.chosen import Chosen, JobList
-from leaseforge_console.visit import Visit
 
 COUNT_WAIT_S = 2.5
 """An answer is held back so long for the counting to end."""
@@ -42,47 +42,49 @@ _SAME_S = 10
 
 @get("/operations/new", **permission(*BULK_PERMISSIONS))
 async def ask_anew(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     asked: NamedDependency[Asked],
     action: FromQuery[str],
     of_list: Annotated[str, QueryParameter(name="list")] = "",
 ) -> Response[str]:
     """Where links lead that act on many: says what would be counted. Nothing is frozen yet."""
     chosen = _chosen(action, of_list, asked)
-    snapshot = await visit.snapshot()
-    order = limit_restore(visit.identity, chosen.order(visit.user, snapshot.now))
-    check_bulk_permission(visit.identity, order)
+    snapshot = await ctx.snapshot()
+    order = limit_restore(ctx.identity, chosen.order(ctx.user, snapshot.now))
+    check_bulk_permission(ctx.identity, order)
     check_request(order)
-    page = view.build(chosen, replace(order, about=await describe_error(visit.store, order.query)))
-    return visit.page("pages/operations/new.html", page, Place(page.title, "operations"), snapshot)
+    page = view.build(chosen, replace(order, about=await describe_error(ctx.store, order.query)))
+    return await ctx.render("pages/operations/new.html", page, PageInfo(page.title, "operations"), snapshot)
 
 
 @post("/operations", **permission(*BULK_PERMISSIONS, audit="bulk.create"))
-async def ask_for_operation(visit: NamedDependency[Visit], bulk_wakeup: NamedDependency[WakeupEvent]) -> Response[Any]:
+async def ask_for_operation(
+    ctx: NamedDependency[RequestContext], bulk_wakeup: NamedDependency[WakeupEvent]
+) -> Response[Any]:
     """Freezes the chosen jobs and leads to the confirmation. Sent twice it asks for one operation.
 
     Who has too many that are not over is led to them.
     """
-    sent = await visit.sent()
+    sent = await ctx.form()
     chosen = _chosen_by(sent)
     if not chosen.ids and not chosen.groups and not sent.text("all"):
-        return visit.refuse(visit.page_on_screen(), "Tick at least one job or group, or all that match.")
-    order = chosen.order(visit.user, (await visit.snapshot()).now)
-    operation_id, order = await _deduplicate(visit.store, order, chosen)
+        return ctx.refuse(ctx.current_page(), "Tick at least one job or group, or all that match.")
+    order = chosen.order(ctx.user, (await ctx.snapshot()).now)
+    operation_id, order = await _deduplicate(ctx.store, order, chosen)
     try:
-        operation = await create_operation(visit.context, operation_id, order, wakeup=bulk_wakeup)
+        operation = await create_operation(ctx.action, operation_id, order, wakeup=bulk_wakeup)
     except IdempotencyConflict:  # the same form, sent at the same moment
-        operation = await visit.store.run(get_operation(operation_id))
-        visit.note(operation=operation.id)
+        operation = await ctx.store.run(get_operation(operation_id))
+        ctx.audit(operation=operation.id)
     except TooManyOwnOperations as refusal:
         told = f"{len(refusal.own)} of your operations are not over: run or abort one of them first."
-        return visit.refuse(f"{HOME}/operations?state=open", told)
+        return ctx.refuse(f"{HOME}/operations?state=open", told)
     path = f"/operations/{operation.id}"
-    operation = await _counted(visit.store, operation)
-    if htmx.is_htmx(visit.request) and operation.state is not BulkState.COLLECTING:
+    operation = await _counted(ctx.store, operation)
+    if htmx.is_htmx(ctx.request) and operation.state is not BulkState.COLLECTING:
         # The confirmation opens as a dialog on the page it was asked for on.
-        return Redirect(f"{visit.console.settings.root_path}{HOME}{path}", status_code=htmx.SEE_OTHER)
-    return visit.go(HOME + path)
+        return Redirect(f"{ctx.console.settings.root_path}{HOME}{path}", status_code=htmx.SEE_OTHER)
+    return ctx.redirect(HOME + path)
 
 
 async def _deduplicate(store: Store, order: BulkRequest, chosen: Chosen) -> tuple[str, BulkRequest]:
@@ -134,15 +136,15 @@ async def _counted(store: Store, operation: BulkOperation) -> BulkOperation:
     return operation
 
 
-def _chosen_by(sent: Sent) -> Chosen:
+def _chosen_by(sent: FormData) -> Chosen:
     """What the form of a list asks for. Raises BadInput."""
     within = sent.text("within")
     if within and not (within.isascii() and within.isdigit() and len(within) < 10):
         raise BadInput([FieldProblem("within", "must be a number of seconds")])
     names = ("q", "queue", "state", "group", "type", "tag", "text", "operation")
     asked = Asked(**{name: sent.text(name) for name in names}, within=int(within or 0))
-    ids = () if sent.text("all") else sent.every("id", most=limits.MAX_OPERATION_IDS)
-    groups = () if sent.text("all") else sent.every("group_of", most=limits.MAX_OPERATION_GROUPS)
+    ids = () if sent.text("all") else sent.values("id", limit=limits.MAX_OPERATION_IDS)
+    groups = () if sent.text("all") else sent.values("group_of", limit=limits.MAX_OPERATION_GROUPS)
     return _chosen(sent.text("action"), sent.text("list"), asked, ids, tuple(map(_group, groups)))
 
 

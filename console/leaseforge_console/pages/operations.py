@@ -16,11 +16,11 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.stream import Watched
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
 from leaseforge_console.views import operation as view
 from leaseforge_console.views import operations as list_view
-from leaseforge_console.visit import Visit
 
 _MEETING = (BulkState.RUNNING, BulkState.PAUSED, BulkState.STOPPED, BulkState.DONE, BulkState.ABORTED)
 
@@ -42,48 +42,48 @@ async def meeting(store: Store, operation: BulkOperation) -> list[BulkOperation]
     return [one for one in found.items if one.id != operation.id and one.order.may_overlap(operation.order)]
 
 
-def watched_list(which: str, offset: int) -> Watched:
+def watched_list(which: str, offset: int) -> LivePage:
     """The live side of the list."""
     which, offset = _which(which), min(max(offset, 0), limits.MAX_OPERATIONS)
 
     def build(snapshot: Snapshot, found: Any) -> list_view.Operations:
         return list_view.build(found, which, snapshot)
 
-    place = Place("Operations", "operations", f"/live/operations?state={which}&offset={offset}")
-    return Watched(Topic(load_list, (which, offset)), "live/operations.html", place, build)
+    place = PageInfo("Operations", "operations")
+    return LivePage(Topic(load_list, (which, offset)), place, build)
 
 
-def watched(operation_id: str) -> Watched:
+def watched(operation_id: str) -> LivePage:
     """The live side of one operation."""
 
     def build(snapshot: Snapshot, data: Any) -> view.OperationPage:
         operation, others = data
         return view.build(operation, others, snapshot)
 
-    return Watched(Topic(load, (operation_id,)), "live/operation.html", place_of(operation_id, "Operation"), build)
+    return LivePage(Topic(load, (operation_id,)), place_of(operation_id, "Operation"), build)
 
 
 @get("/operations", **permission(Permission.JOBS_READ))
 async def show_operations(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     in_state: Annotated[str, QueryParameter(name="state")] = "",
     offset: FromQuery[int] = 0,
 ) -> Response[str]:
     """Operations of the last 7 days, without those that were dropped before they began unless they are asked for."""
-    return await visit.show("pages/operations/index.html", watched_list(in_state, offset))
+    return await ctx.render_live("pages/operations/index.html", watched_list(in_state, offset))
 
 
 @get("/operations/{operation_id:str}", **permission(Permission.JOBS_READ))
-async def show_operation(visit: NamedDependency[Visit], operation_id: FromPath[str]) -> Response[str]:
+async def show_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[str]:
     """The confirmation, the progress, or what came of it."""
-    snapshot = await visit.snapshot()
-    page = view.build(*await load(visit.store, snapshot, operation_id), snapshot)
-    return visit.page("pages/operations/show.html", page, place_of(operation_id, page.title), snapshot)
+    snapshot = await ctx.snapshot()
+    page = view.build(*await load(ctx.store, snapshot, operation_id), snapshot)
+    return await ctx.render("pages/operations/show.html", page, place_of(operation_id, page.title), snapshot)
 
 
-def place_of(operation_id: str, title_: str) -> Place:
+def place_of(operation_id: str, title_: str) -> PageInfo:
     """Where the page of an operation stands."""
-    return Place(title_, "operations", f"/live/operations/{operation_id}")
+    return PageInfo(title_, "operations")
 
 
 def _which(text: str) -> str:

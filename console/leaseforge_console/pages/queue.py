@@ -17,11 +17,11 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.stream import Watched
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
 from leaseforge_console.views import queue as view
 from leaseforge_console.views import queues
-from leaseforge_console.visit import Visit
 
 _SECONDS = 900
 
@@ -40,25 +40,25 @@ async def load(store: Store, snapshot: Snapshot, name: str, state: str, offset: 
     return view.Reading(jobs, throughput, rate)
 
 
-def watched(name: str, state: JobState, offset: int, composition: Composition | None = None) -> Watched:
+def watched(name: str, state: JobState, offset: int, composition: Composition | None = None) -> LivePage:
     """The page's live side; the tab stays the one that is open, even when it runs empty."""
 
     def build(snapshot: Snapshot, reading: Any) -> view.Queue:
         return view.build(name, state, reading, snapshot, composition)
 
-    place = Place(name, "queues", f"/live/queues/{name}?state={state.value}&offset={offset}")
-    return Watched(Topic(load, (name, state.value, offset)), "live/queue.html", place, build)
+    place = PageInfo(name, "queues")
+    return LivePage(Topic(load, (name, state.value, offset)), place, build)
 
 
 @get("/queues/{queue:str}", **permission(Permission.QUEUES_READ))
 async def show_queue(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     queue: FromPath[str],
     in_state: Annotated[JobState | None, QueryParameter(name="state")] = None,
     offset: FromQuery[int] = 0,
 ) -> Response[str]:
     """One queue and a page of its jobs in one state."""
-    snapshot = await visit.snapshot()
+    snapshot = await ctx.snapshot()
     info = next((each for each in snapshot.queues if each.name == queue), None)
     if info is None:
         raise QueueNotFound(queue)
@@ -66,5 +66,7 @@ async def show_queue(
     # Read once and not live: a sample costs Redis milliseconds, and its numbers would flicker.
     composition = None
     if not info.error:
-        composition = await visit.store.run(composition_call(queue, state))
-    return await visit.show("pages/queues/show.html", watched(queue, state, offset, composition), snapshot=snapshot)
+        composition = await ctx.store.run(composition_call(queue, state))
+    return await ctx.render_live(
+        "pages/queues/show.html", watched(queue, state, offset, composition), snapshot=snapshot
+    )

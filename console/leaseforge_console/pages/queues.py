@@ -13,56 +13,55 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import CrossSiteRequest
-from leaseforge_console.console import Place
+from leaseforge_console.context import RequestContext
 from leaseforge_console.filters import plural
 from leaseforge_console.forms import FromForm
-from leaseforge_console.pages.still import load_nothing
-from leaseforge_console.stream import Watched
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage, load_nothing
+from leaseforge_console.tables import TableQuery
 from leaseforge_console.undo import redirect_after_purge
 from leaseforge_console.views import queues
-from leaseforge_console.views.tables import Look
-from leaseforge_console.visit import Visit
 
 
-def watched(look: Look) -> Watched:
+def watched(table_query: TableQuery) -> LivePage:
     """The page's live side: the same rows in the same order, as they are then."""
 
     def view(snapshot: Snapshot, _data: Any) -> queues.Queues:
-        return queues.build(snapshot, look)
+        return queues.build(snapshot, table_query)
 
-    place = Place("Queues", "queues", f"/live/queues{look.query(offset=look.offset)}")
-    return Watched(Topic(load_nothing, (look,)), "live/queues.html", place, view)
+    place = PageInfo("Queues", "queues")
+    return LivePage(Topic(load_nothing, (table_query,)), place, view)
 
 
 @get("/queues", **permission(Permission.QUEUES_READ))
-async def show_queues(visit: NamedDependency[Visit], look: NamedDependency[Look]) -> Response[str]:
+async def show_queues(ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery]) -> Response[str]:
     """All queues with their depths, or those looked for."""
-    return await visit.show("pages/queues/index.html", watched(look))
+    return await ctx.render_live("pages/queues/index.html", watched(table_query))
 
 
 @get("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE))
-async def confirm_purge(visit: NamedDependency[Visit], queue: FromPath[str]) -> Response[str]:
+async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Shows what a purge would remove, frozen at this moment."""
-    info = await visit.store.run(get_queue(queue))
-    return await _ask(visit, queues.purge_form(info, visit.identity.csrf_token))
+    info = await ctx.store.run(get_queue(queue))
+    return await _ask(ctx, queues.purge_form(info, ctx.identity.csrf_token))
 
 
 @post("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE, audit="queue.purge"))
 async def purge_queue(
-    visit: NamedDependency[Visit], queue: FromPath[str], data: FromForm[queues.PurgeSent]
+    ctx: NamedDependency[RequestContext], queue: FromPath[str], data: FromForm[queues.PurgeSent]
 ) -> Response[Any]:
     """Removes the ready jobs that were shown, nothing that came later."""
-    frozen, key = data.frozen(queue), visit.identity.csrf_token
+    frozen, key = data.frozen(queue), ctx.identity.csrf_token
     if not queues.is_as_shown(frozen, data, key):
         raise CrossSiteRequest("the confirmation is not one this session was shown")
     if again := queues.problem_of(frozen, data, key):
-        return await _ask(visit, again)
-    purge = await actions.purge_queue(visit.context, queue, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms)
+        return await _ask(ctx, again)
+    purge = await actions.purge_queue(ctx.action, queue, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms)
     told = f"Purged {plural(purge.removed, 'ready job')} of {queue}. Jobs that came later were not touched."
-    return redirect_after_purge(visit, visit.after_confirmation(f"/console/queues/{queue}"), told, purge)
+    return redirect_after_purge(ctx, ctx.page_behind_dialog(f"/console/queues/{queue}"), told, purge)
 
 
-async def _ask(visit: Visit, form: queues.PurgeForm) -> Response[str]:
+async def _ask(ctx: RequestContext, form: queues.PurgeForm) -> Response[str]:
     """The confirmation; asked again in its place when something was wrong with it."""
-    place, status = Place(f"Purge {form.frozen.queue}", "queues"), 422 if form.problem else 200
-    return visit.question("pages/queues/purge.html", form, place, await visit.snapshot(), status=status)
+    place, status = PageInfo(f"Purge {form.frozen.queue}", "queues"), 422 if form.problem else 200
+    return await ctx.render_dialog("pages/queues/purge.html", form, place, await ctx.snapshot(), status=status)

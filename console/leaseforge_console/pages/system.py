@@ -13,13 +13,13 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
 from leaseforge_console.settings import ConsoleSettings
-from leaseforge_console.stream import Watched
 from leaseforge_console.views import system as view
-from leaseforge_console.visit import Visit
 
-PLACE = Place("System", "system", "/live/system")
+PLACE = PageInfo("System", "system")
 
 
 async def load(store: Store, _snapshot: Snapshot) -> tuple[list[ServerReport], JournalLag]:
@@ -27,7 +27,7 @@ async def load(store: Store, _snapshot: Snapshot) -> tuple[list[ServerReport], J
     return await store.servers(), await store.run(read_journal_lag())
 
 
-def watched(settings: ConsoleSettings) -> Watched:
+def watched(settings: ConsoleSettings) -> LivePage:
     """The page's live side."""
 
     def build(_snapshot: Snapshot, loaded: Any) -> view.System:
@@ -40,10 +40,10 @@ def watched(settings: ConsoleSettings) -> Watched:
             environment=settings.environment,
         )
 
-    return Watched(Topic(load), "live/system.html", PLACE, build)
+    return LivePage(Topic(load), PLACE, build)
 
 
 @get("/system", **permission(Permission.SYSTEM_READ))
-async def show_system(visit: NamedDependency[Visit]) -> Response[str]:
+async def show_system(ctx: NamedDependency[RequestContext]) -> Response[str]:
     """What runs, on which Redis, and what is not right with it."""
-    return await visit.show("pages/system.html", watched(visit.console.settings))
+    return await ctx.render_live("pages/system.html", watched(ctx.console.settings))

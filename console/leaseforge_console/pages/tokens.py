@@ -10,42 +10,42 @@ from leaseforge import limits
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.tokens.api_tokens import ApiTokens
-from leaseforge_console.console import Place
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
 from leaseforge_console.views import credentials
 from leaseforge_console.views import users as view
-from leaseforge_console.visit import Visit
 
-PLACE = Place("API tokens", "users")
+PLACE = PageInfo("API tokens", "users")
 
 
 @get("/tokens", **permission(Permission.TOKENS_READ))
 async def show_tokens(
-    visit: NamedDependency[Visit], api_tokens: NamedDependency[ApiTokens], offset: FromQuery[int] = 0
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], offset: FromQuery[int] = 0
 ) -> Response[str]:
     """All API tokens, the newest first."""
     offset = min(max(offset, 0), limits.MAX_OFFSET)
     found, total = await api_tokens.listed(None, offset=offset, limit=view.PAGE_SIZE)
-    may_revoke = visit.identity.can(Permission.TOKENS_WRITE)
+    may_revoke = ctx.identity.can(Permission.TOKENS_WRITE)
     page = view.tokens_page(found, total, offset=offset, may_revoke=may_revoke)
-    return visit.page("pages/tokens/index.html", page, PLACE, await visit.snapshot())
+    return await ctx.render("pages/tokens/index.html", page, PLACE, await ctx.snapshot())
 
 
 @get("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE))
 async def confirm_revoke(
-    visit: NamedDependency[Visit], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
 ) -> Response[str]:
     """Shows which token would end."""
     [row] = credentials.token_rows([await api_tokens.show(token_id)], may_revoke=True)
     page = credentials.Revocation(row, row.path, "/tokens")
-    place, snapshot = Place("Revoke an API token", "users"), await visit.snapshot()
-    return visit.page("pages/account/revoke.html", page, place, snapshot)
+    place, snapshot = PageInfo("Revoke an API token", "users"), await ctx.snapshot()
+    return await ctx.render("pages/account/revoke.html", page, place, snapshot)
 
 
 @post("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE, audit="token.revoke"))
 async def revoke_token(
-    visit: NamedDependency[Visit], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
 ) -> Response[Any]:
     """Ends a token at once, on every server."""
     await api_tokens.revoke(token_id, owner=None)
     told = "Revoked the token: it opens nothing any more."
-    return visit.go(visit.after_confirmation("/console/tokens"), told)
+    return ctx.redirect(ctx.page_behind_dialog("/console/tokens"), told)

@@ -15,99 +15,99 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users, generated_password
 from leaseforge_auth.errors import LastAdministrator
 from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
-from leaseforge_console.console import Place
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
 from leaseforge_console.views import users as view
-from leaseforge_console.visit import Visit
 
 _LAST = "This is the last enabled administrator: create another one first."
 
 
 @get("/users/{username:str}/disable", **permission(Permission.USERS_WRITE))
 async def confirm_disable(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[str]:
     """Says what disabling means."""
-    return await _ask(visit, users, username, view.ask_disable)
+    return await _ask(ctx, users, username, view.ask_disable)
 
 
 @post("/users/{username:str}/disable", **permission(Permission.USERS_WRITE, audit="user.change"))
 async def disable_user(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
     """Keeps an account out; its sessions and access tokens end at once."""
-    epoch = (await visit.sent()).epoch()
+    epoch = (await ctx.form()).epoch()
     try:
-        await change_user(visit.context, users, username, disabled=True, expected_epoch=epoch)
+        await change_user(ctx.action, users, username, disabled=True, expected_epoch=epoch)
     except LastAdministrator:
-        return await _ask(visit, users, username, view.ask_disable, problem=_LAST, status=409)
-    return visit.go(f"/console/users/{username}", f"Disabled {username}.")
+        return await _ask(ctx, users, username, view.ask_disable, problem=_LAST, status=409)
+    return ctx.redirect(f"/console/users/{username}", f"Disabled {username}.")
 
 
 @get("/users/{username:str}/password", **permission(Permission.USERS_WRITE))
 async def confirm_password(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[str]:
     """Says what a new password ends."""
-    return await _ask(visit, users, username, view.ask_password)
+    return await _ask(ctx, users, username, view.ask_password)
 
 
 @post("/users/{username:str}/password", **permission(Permission.USERS_WRITE, audit="user.change"))
 async def make_password(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[str]:
     """Generates a password and shows it, in this answer and never again."""
-    password, epoch = generated_password(), (await visit.sent()).epoch()
-    await change_user(visit.context, users, username, password=password, expected_epoch=epoch)
-    page, place = view.PasswordMade(username, password, is_new=False), Place(username, "users")
-    return visit.page("pages/users/password.html", page, place, await visit.snapshot())
+    password, epoch = generated_password(), (await ctx.form()).epoch()
+    await change_user(ctx.action, users, username, password=password, expected_epoch=epoch)
+    page, place = view.PasswordMade(username, password, is_new=False), PageInfo(username, "users")
+    return await ctx.render("pages/users/password.html", page, place, await ctx.snapshot())
 
 
 @get("/users/{username:str}/logout", **permission(Permission.USERS_WRITE))
 async def confirm_logout(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[str]:
     """Says what would end."""
-    return await _ask(visit, users, username, view.ask_logout)
+    return await _ask(ctx, users, username, view.ask_logout)
 
 
 @post("/users/{username:str}/logout", **permission(Permission.USERS_WRITE, audit="user.logout"))
 async def log_out_everywhere(
-    visit: NamedDependency[Visit], users: NamedDependency[Users], username: FromPath[str]
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
     """Ends all sessions, access tokens and personal API tokens of an account."""
-    epoch = (await visit.sent()).epoch()
-    await users.log_out_everywhere(username, expected_epoch=epoch, by=visit.identity)
-    return visit.go(f"/console/users/{username}", f"Logged {username} out everywhere.")
+    epoch = (await ctx.form()).epoch()
+    await users.log_out_everywhere(username, expected_epoch=epoch, by=ctx.identity)
+    return ctx.redirect(f"/console/users/{username}", f"Logged {username} out everywhere.")
 
 
 @get("/users/{username:str}/delete", **permission(Permission.USERS_WRITE))
 async def confirm_delete(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],
     api_tokens: NamedDependency[ApiTokens],
     username: FromPath[str],
 ) -> Response[str]:
     """Says what would be gone, and asks for the name."""
-    return await _ask(visit, users, username, await _ask_delete(api_tokens, username))
+    return await _ask(ctx, users, username, await _ask_delete(api_tokens, username))
 
 
 @post("/users/{username:str}/delete", **permission(Permission.USERS_WRITE, audit="user.delete"))
 async def delete_user(
-    visit: NamedDependency[Visit],
+    ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],
     api_tokens: NamedDependency[ApiTokens],
     username: FromPath[str],
 ) -> Response[Any]:
     """Removes an account once its name was typed."""
     known = (await users.show(username)).username
-    if (await visit.sent()).text("word").strip() != known:
+    if (await ctx.form()).text("word").strip() != known:
         told = f"Type {known} to confirm."
-        return await _ask(visit, users, known, await _ask_delete(api_tokens, known), problem=told, status=422)
+        return await _ask(ctx, users, known, await _ask_delete(api_tokens, known), problem=told, status=422)
     try:
-        await users.delete(known, by=visit.identity)
+        await users.delete(known, by=ctx.identity)
     except LastAdministrator:
-        return await _ask(visit, users, known, await _ask_delete(api_tokens, known), problem=_LAST, status=409)
-    return visit.go("/console/users", f"Deleted {known}.")
+        return await _ask(ctx, users, known, await _ask_delete(api_tokens, known), problem=_LAST, status=409)
+    return ctx.redirect("/console/users", f"Deleted {known}.")
 
 
 async def _ask_delete(api_tokens: ApiTokens, username: str) -> Callable[[str], view.Confirmation]:
@@ -117,7 +117,7 @@ async def _ask_delete(api_tokens: ApiTokens, username: str) -> Callable[[str], v
 
 
 async def _ask(
-    visit: Visit,
+    ctx: RequestContext,
     users: Users,
     username: str,
     question: Callable[[str], view.Confirmation],
@@ -128,5 +128,5 @@ async def _ask(
     """The confirmation; asked again in its place when something was wrong with it."""
     info = await users.show(username)
     page = replace(question(info.username), epoch=info.epoch, problem=problem)
-    place, snapshot = Place(page.title, "users"), await visit.snapshot()
-    return visit.question("pages/users/confirm.html", page, place, snapshot, status=status)
+    place, snapshot = PageInfo(page.title, "users"), await ctx.snapshot()
+    return await ctx.render_dialog("pages/users/confirm.html", page, place, snapshot, status=status)

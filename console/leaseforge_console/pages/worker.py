@@ -15,11 +15,11 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.console import Place
-from leaseforge_console.stream import Watched
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
 from leaseforge_console.views import worker as view
 from leaseforge_console.views.workers import path_of
-from leaseforge_console.visit import Visit
 
 _TOLD = {
     Command.QUIET: "Told {} to be quiet: from its next report on it claims nothing new.",
@@ -37,52 +37,52 @@ async def load(
     return info, await store.run(get_reported_leases(info)), lost
 
 
-def watched(worker_id: str) -> Watched:
+def watched(worker_id: str) -> LivePage:
     """The page's live side."""
 
     def build(snapshot: Snapshot, data: Any) -> view.Worker:
         info, leases, lost = data
         return view.build(info, leases, snapshot, lost)
 
-    place = Place(f"Worker {worker_id[:12]}", "workers", f"/live{path_of(worker_id)}")
-    return Watched(Topic(load, (worker_id,)), "live/worker.html", place, build)
+    place = PageInfo(f"Worker {worker_id[:12]}", "workers")
+    return LivePage(Topic(load, (worker_id,)), place, build)
 
 
 @get("/workers/{worker_id:str}", **permission(Permission.WORKERS_READ))
-async def show_worker(visit: NamedDependency[Visit], worker_id: FromPath[str]) -> Response[str]:
+async def show_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[str]:
     """One worker: its leases, and what it serves."""
-    return await visit.show("pages/workers/show.html", watched(worker_id))
+    return await ctx.render_live("pages/workers/show.html", watched(worker_id))
 
 
 @post("/workers/{worker_id:str}/quiet", **permission(Permission.WORKERS_WRITE, audit="worker.quiet"))
-async def quiet_worker(visit: NamedDependency[Visit], worker_id: FromPath[str]) -> Response[Any]:
+async def quiet_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """The worker claims nothing new; what runs goes on."""
-    return await _tell(visit, worker_id, Command.QUIET)
+    return await _tell(ctx, worker_id, Command.QUIET)
 
 
 @post("/workers/{worker_id:str}/resume", **permission(Permission.WORKERS_WRITE, audit="worker.resume"))
-async def resume_worker(visit: NamedDependency[Visit], worker_id: FromPath[str]) -> Response[Any]:
+async def resume_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """The worker claims again."""
-    return await _tell(visit, worker_id, Command.RESUME)
+    return await _tell(ctx, worker_id, Command.RESUME)
 
 
 @get("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE))
-async def confirm_stop(visit: NamedDependency[Visit], worker_id: FromPath[str]) -> Response[str]:
+async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[str]:
     """Shows what a stop means for what runs and for the queues."""
-    snapshot = await visit.snapshot()
-    info, leases, _ = await load(visit.store, snapshot, worker_id)
+    snapshot = await ctx.snapshot()
+    info, leases, _ = await load(ctx.store, snapshot, worker_id)
     page = view.build(info, leases, snapshot)
-    place = Place(f"Stop worker {worker_id[:12]}", "workers")
-    return visit.page("pages/workers/stop.html", page, place, snapshot)
+    place = PageInfo(f"Stop worker {worker_id[:12]}", "workers")
+    return await ctx.render("pages/workers/stop.html", page, place, snapshot)
 
 
 @post("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE, audit="worker.stop"))
-async def stop_worker(visit: NamedDependency[Visit], worker_id: FromPath[str]) -> Response[Any]:
+async def stop_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """The worker drains and exits."""
-    return await _tell(visit, worker_id, Command.STOP)
+    return await _tell(ctx, worker_id, Command.STOP)
 
 
-async def _tell(visit: Visit, worker_id: str, command: Command) -> Response[Any]:
-    info = await visit.store.run(get_worker(worker_id))
-    await send_command(visit.context, worker_id, command)
-    return visit.go(f"/console{path_of(worker_id)}", _TOLD[command].format(f"{info.host}:{info.pid}"))
+async def _tell(ctx: RequestContext, worker_id: str, command: Command) -> Response[Any]:
+    info = await ctx.store.run(get_worker(worker_id))
+    await send_command(ctx.action, worker_id, command)
+    return ctx.redirect(f"/console{path_of(worker_id)}", _TOLD[command].format(f"{info.host}:{info.pid}"))

@@ -10,7 +10,7 @@ import msgspec
 
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
-from leaseforge_console.filters import plural, span
+from leaseforge_console.filters import duration, plural
 
 PAGE_SIZE = 50
 MAX_TEXT = 200
@@ -193,7 +193,7 @@ def _facts(entry: Entry, sequence: int) -> Sequence[tuple[str, str]]:
         ("API token", f"{entry.token_name} ({entry.token_id})" if entry.token_id else ""),
         ("From", entry.address),
         ("Status", str(entry.status or "")),
-        ("Took", "" if took_ms is None else span(took_ms / 1000)),
+        ("Took", "" if took_ms is None else duration(took_ms / 1000)),
         ("Request", entry.request_id),
         ("Action id", entry.id),
         ("Entry", f"{sequence:,}"),

@@ -12,12 +12,12 @@ from leaseforge.queries.queues import QueueInfo
 from leaseforge.search.find import JobPage
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
+from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views import listing
 from leaseforge_console.views.asked import Asked, FilterForm, filter_form
 from leaseforge_console.views.chosen import Choice, JobList, Selection, choices, fields, group_selection, selection
 from leaseforge_console.views.list_tools import ListTools
 from leaseforge_console.views.queues import TYPED_ABOVE, TYPED_WORD
-from leaseforge_console.views.tables import Pages, shown
 
 PAGE_SIZE = 50
 _FIELDS = ("type", "text", "within")
@@ -67,7 +67,7 @@ class Groups:
     tabs: Tabs
     form: FilterForm
     rows: tuple[GroupRow, ...]
-    pages: Pages
+    pages: Pager
     purge_path: str
     selection: Selection
     tools: ListTools | None = None
@@ -86,7 +86,7 @@ class Jobs:
     rows: tuple[listing.ListedJob, ...]
     further: listing.Further
     selection: Selection
-    is_narrowed: bool
+    is_filtered: bool
     back: str
     tools: ListTools | None = None
 
@@ -176,7 +176,7 @@ def jobs(
         rows=listing.rows(found, snapshot.now),
         further=listing.further(found, "/dead/jobs", asked, snapshot.now),
         selection=selection(JobList.DEAD, asked, found.total),
-        is_narrowed=asked.looks,
+        is_filtered=asked.looks,
         back="/dead" + Asked(queue=asked.queue).query(),
         tools=tools,
     )
@@ -235,14 +235,14 @@ def _tabs(queue: str, groups: int | None, jobs: int, *, on_jobs: bool) -> Tabs:
     return Tabs(groups, f"/dead{query}", jobs, f"/dead/jobs{query}", on_jobs)
 
 
-def _pages(found: Page[ErrorGroup], asked: Asked) -> Pages:
+def _pages(found: Page[ErrorGroup], asked: Asked) -> Pager:
     def path(offset: int) -> str:
         query = Asked(queue=asked.queue).query()
         return f"/dead{query}" + (f"{'&' if query else '?'}offset={offset}" if offset else "")
 
     last = found.offset + len(found.items)
-    return Pages(
-        shown(found.offset, len(found.items), found.total, "group"),
+    return Pager(
+        range_text(found.offset, len(found.items), found.total, "group"),
         path(max(found.offset - PAGE_SIZE, 0)) if found.offset else None,
         path(found.offset + PAGE_SIZE) if last < found.total and found.items else None,
     )

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from leaseforge.statistics.history import DURATION_CLASSES, TypeStatistics, quantile, sum_type_statistics
 from leaseforge_console.charts import PLOT_HEIGHT, Mark, Slot, Tick, scale
-from leaseforge_console.filters import number, plural, span
+from leaseforge_console.filters import duration, number, plural
 
 _LEAST_SLOTS = 16
 """A histogram reaches to 33 s at least, further only if something took longer."""
@@ -151,7 +151,7 @@ def histogram(shapes: Shapes) -> Histogram | None:
 
 
 def _bound(index: int) -> str:
-    return span(2**index / 1000)
+    return duration(2**index / 1000)
 
 
 def _bounds(index: int) -> str:

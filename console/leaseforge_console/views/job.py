@@ -7,7 +7,7 @@ from datetime import datetime
 from leaseforge.jobs import ENDED, Job, JobError, JobState, LogLine, Progress
 from leaseforge.observability.trace_context import TraceContext, is_traceparent
 from leaseforge.search.family import Family
-from leaseforge_console.filters import NOTHING, exact, span
+from leaseforge_console.filters import NOTHING, duration, exact
 from leaseforge_console.payloads import Shown, show
 from leaseforge_console.views.asked import Asked
 from leaseforge_console.views.job_life import REASONS, AttemptRow, Event, attempts, events, known_worker, lived
@@ -194,10 +194,10 @@ def _facts(job: Job) -> tuple[tuple[str, str], ...]:
         ("Given back", f"{job.releases:,}" if job.releases else ""),
         ("Retried by hand", f"{job.replays:,}" if job.replays else ""),
         ("Max attempts", "without limit" if limit == 0 else f"{limit:,}" if limit else "the task's own"),
-        ("Timeout", span(options.timeout_ms / 1000) if options.timeout_ms else "the task's own"),
-        ("Retry delay", "the task's own" if options.retry_delay is None else span(options.retry_delay)),
-        ("Max retry delay", "" if options.max_retry_delay is None else span(options.max_retry_delay)),
-        ("Result kept for", span(options.keep_result) if options.keep_result else ""),
+        ("Timeout", duration(options.timeout_ms / 1000) if options.timeout_ms else "the task's own"),
+        ("Retry delay", "the task's own" if options.retry_delay is None else duration(options.retry_delay)),
+        ("Max retry delay", "" if options.max_retry_delay is None else duration(options.max_retry_delay)),
+        ("Result kept for", duration(options.keep_result) if options.keep_result else ""),
         ("Unique key", job.unique_key or ""),
     )
     return tuple((label, value) for label, value in facts if value)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from leaseforge.jobs import Job, JobState
-from leaseforge_console.filters import relative, span
+from leaseforge_console.filters import duration, relative
 from leaseforge_console.views.queue import told_when
 
 WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
@@ -55,9 +55,13 @@ def standing(job: Job, now: datetime) -> str:
         case JobState.CANCELLED:
             return f"was cancelled{ended}"
         case JobState.RUNNING:
-            return f"has been running for {span((now - job.started_at).total_seconds())}" if job.started_at else "runs"
+            return (
+                f"has been running for {duration((now - job.started_at).total_seconds())}" if job.started_at else "runs"
+            )
         case JobState.READY:
-            return f"has been ready for {span((now - job.ready_at).total_seconds())}" if job.ready_at else "is ready"
+            return (
+                f"has been ready for {duration((now - job.ready_at).total_seconds())}" if job.ready_at else "is ready"
+            )
     return f"is {job.state.value}, due {relative(job.due_at, now)}" if job.due_at else f"is {job.state.value}"
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.jobs import Attempt, Job, JobState
-from leaseforge_console.filters import NOTHING, exact, span
+from leaseforge_console.filters import NOTHING, duration, exact
 from leaseforge_console.views.queue import told_when
 from leaseforge_console.views.workers import path_of
 
@@ -75,7 +75,7 @@ def attempts(job: Job, now: datetime, workers: Collection[str]) -> tuple[Attempt
             worker=job.worker or NOTHING,
             worker_path=known_worker(job.worker, workers),
             fence=job.lease.fence if job.lease else None,
-            ran=span(((ended or now) - job.started_at).total_seconds()),
+            ran=duration(((ended or now) - job.started_at).total_seconds()),
             ended_at=ended,
             error_kind=None,
             error_message="",
@@ -105,7 +105,7 @@ def _attempt(attempt: Attempt, workers: Collection[str] = ()) -> AttemptRow:
         worker=attempt.worker,
         worker_path=known_worker(attempt.worker, workers),
         fence=attempt.fence,
-        ran=span((attempt.ended_at - attempt.started_at).total_seconds()),
+        ran=duration((attempt.ended_at - attempt.started_at).total_seconds()),
         ended_at=attempt.ended_at,
         error_kind=attempt.error.kind if attempt.error else None,
         error_message=attempt.error.message if attempt.error else _NOT_CHARGED.get(outcome, ""),
@@ -161,7 +161,7 @@ def _latest(job: Job, since: datetime | None, now: datetime) -> list[Event]:
 
 
 def _claimed(worker: str, fence: int | None, at: datetime, since: datetime | None) -> Event:
-    waited = f"waited {span((at - since).total_seconds())}" if since and at >= since else ""
+    waited = f"waited {duration((at - since).total_seconds())}" if since and at >= since else ""
     token = f"token {fence}" if fence else ""
     return Event("running", f"Claimed by {worker}", " · ".join(part for part in (waited, token) if part), at)
 
@@ -172,12 +172,12 @@ def _due(job: Job) -> str:
 
 def _ran(job: Job) -> str:
     if job.finished_at and job.started_at:
-        return f"ran {span((job.finished_at - job.started_at).total_seconds())}"
+        return f"ran {duration((job.finished_at - job.started_at).total_seconds())}"
     return ""
 
 
 def lived(job: Job) -> str:
     """How long it took from enqueue to end, once it has ended."""
     if job.created_at and job.finished_at:
-        return f"{span((job.finished_at - job.created_at).total_seconds())} from enqueue to end"
+        return f"{duration((job.finished_at - job.created_at).total_seconds())} from enqueue to end"
     return "times in UTC"

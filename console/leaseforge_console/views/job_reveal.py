@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from leaseforge.jobs import Job
 from leaseforge.validation import JSON
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
+from leaseforge_console.flash import Link
 from leaseforge_console.payloads import Shown, reveal
-from leaseforge_console.views.frame import Link
 
 WHOLE = ("payload", "result")
 

@@ -9,7 +9,7 @@ from leaseforge.queries.queues import QueueInfo
 from leaseforge.store.server_report import MEMORY_HIGH
 from leaseforge.workers.model import WorkerState
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.filters import plural, span
+from leaseforge_console.filters import duration, plural
 from leaseforge_console.views.signs import LATELY_S, Signs
 from leaseforge_console.views.system import nearly_full
 
@@ -69,7 +69,7 @@ def _growing(signs: Signs) -> tuple[Notice, ...]:
     growth = signs.growth
     if growth is None:
         return ()
-    text = f": {plural(growth.died, 'job')} in {growth.queue} died in the last {span(LATELY_S)}"
+    text = f": {plural(growth.died, 'job')} in {growth.queue} died in the last {duration(LATELY_S)}"
     text += f", all {growth.kind}." if growth.kind else ", of different errors."
     path = f"/dead?{urlencode({'queue': growth.queue, 'type': growth.type})}"
     return (Notice("bad", "Dead letters grow:", growth.type, text, "Show them", path),)
@@ -96,7 +96,7 @@ def _unhandled(signs: Signs) -> tuple[Notice, ...]:
 def _lost_leases(signs: Signs) -> tuple[Notice, ...]:
     if not signs.recovered:
         return ()
-    text = f"{plural(signs.recovered, 'job was', 'jobs were')} taken back from workers in the last {span(LATELY_S)}"
+    text = f"{plural(signs.recovered, 'job was', 'jobs were')} taken back from workers in the last {duration(LATELY_S)}"
     if signs.fenced:
         text += f", {plural(signs.fenced, 'late word')} of theirs refused"
     return (Notice("warn", "Leases were lost:", "", f"{text}.", "Show metrics", "/metrics"),)
@@ -143,7 +143,7 @@ def _without_worker(snapshot: Snapshot) -> tuple[Notice, ...]:
 
 def _waits(queue: QueueInfo) -> str:
     jobs = queue.counts[JobState.READY]
-    oldest = f", the oldest for {span(queue.oldest_ready_s)}" if queue.oldest_ready_s is not None else ""
+    oldest = f", the oldest for {duration(queue.oldest_ready_s)}" if queue.oldest_ready_s is not None else ""
     return f": {plural(jobs, 'job')} {_wait(jobs)}{oldest}."
 
 
@@ -175,7 +175,7 @@ def _lost(snapshot: Snapshot) -> tuple[Notice, ...]:
                 "warn",
                 "Worker not heard of:",
                 f"{worker.host}:{worker.pid}",
-                f" for {span((snapshot.now - worker.last_seen_at).total_seconds())};"
+                f" for {duration((snapshot.now - worker.last_seen_at).total_seconds())};"
                 " its jobs go back to their queues when their leases end.",
                 "Show workers",
                 "/workers",

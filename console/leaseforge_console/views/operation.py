@@ -8,7 +8,7 @@ from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, Bul
 from leaseforge.jobs import JobState
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.bulk import permissions_for
-from leaseforge_console.filters import percent, plural, span
+from leaseforge_console.filters import duration, percent, plural
 from leaseforge_console.views.asked import WITHIN, Asked
 from leaseforge_console.views.bulk_words import (
     FAILURES,
@@ -179,7 +179,7 @@ def _other(other: BulkOperation, now: datetime) -> Other:
         case BulkState.PAUSED | BulkState.STOPPED:
             text = f"{who} has begun {verb.doing} these, and it is {other.state}: {far} so far."
         case _:
-            ago = f" {span((now - other.ended_at).total_seconds())} ago" if other.ended_at else ""
+            ago = f" {duration((now - other.ended_at).total_seconds())} ago" if other.ended_at else ""
             text = f"{who} {verb.done} {plural(counts.done, noun(other.order))}{ago}."
     return Other(text, f"/operations/{other.id}", other.state is BulkState.RUNNING)
 

@@ -12,7 +12,7 @@ from leaseforge.bulk.model import (
     BulkRequest,
     BulkState,
 )
-from leaseforge_console.filters import span
+from leaseforge_console.filters import duration
 from leaseforge_console.views.queues import TYPED_ABOVE
 
 _SLOWEST, _FASTEST, _IN_S = 20, 500, 300
@@ -49,7 +49,7 @@ def start_form(
         stop_at=sent.get("stop_at", stop_at) if order.action in WATCHED_ACTIONS else None,
         word=_word_for(operation),
         known=",".join(_going_on(meeting, operation)),
-        takes=span(left / order.rate_per_second),
+        takes=duration(left / order.rate_per_second),
         problems=problems,
     )
 

@@ -9,9 +9,9 @@ from leaseforge.bulk.model import BulkOperation, BulkState
 from leaseforge.queries.jobs import Page
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
+from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views.bulk_words import StateBadge, scope_line, state_badge, title
 from leaseforge_console.views.progress import Progress, pace_words, progress, time_left
-from leaseforge_console.views.tables import Pages, shown
 
 PAGE_SIZE = 50
 STATES: Mapping[str, tuple[str, ...]] = {
@@ -68,7 +68,7 @@ class Operations:
     tabs: tuple[Tab, ...]
     which: str
     rows: tuple[OperationRow, ...]
-    pages: Pages
+    pages: Pager
 
 
 def build(found: Page[BulkOperation], which: str, snapshot: Snapshot) -> Operations:
@@ -111,10 +111,10 @@ def _path(which: str, offset: int) -> str:
     return "/operations" + (f"?{query}" if query else "")
 
 
-def _pages(found: Page[BulkOperation], which: str) -> Pages:
+def _pages(found: Page[BulkOperation], which: str) -> Pager:
     last = found.offset + len(found.items)
-    return Pages(
-        shown(found.offset, len(found.items), found.total, "operation"),
+    return Pager(
+        range_text(found.offset, len(found.items), found.total, "operation"),
         _path(which, max(found.offset - PAGE_SIZE, 0)) if found.offset else None,
         _path(which, found.offset + PAGE_SIZE) if last < found.total and found.items else None,
     )

@@ -11,7 +11,7 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.filters import plural
-from leaseforge_console.views.frame import rail
+from leaseforge_console.layout import sidebar
 from leaseforge_console.views.workers import path_of
 
 MOST: Final = 20
@@ -71,8 +71,8 @@ def _matches(query: str, page: JobPage | None) -> Iterator[Hit]:
 
 
 def _pages(identity: Identity, snapshot: Snapshot | None) -> Iterator[Hit]:
-    for item in rail(snapshot, "", identity):
-        yield Hit(item.label, "page", item.path, item.icon)
+    for item in sidebar(snapshot, "", identity):
+        yield Hit(item.label, "page", item.path, item.section)
 
 
 def _ways(identity: Identity) -> Iterator[Hit]:

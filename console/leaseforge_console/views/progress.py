@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.bulk.model import BulkOperation, BulkState
-from leaseforge_console.filters import number, rate, span
+from leaseforge_console.filters import duration, number, rate
 from leaseforge_console.views.bulk_words import VERBS
 
 _WIDTH = 1000.0
@@ -62,7 +62,7 @@ def progress(operation: BulkOperation, now: datetime) -> Progress:
 
 def time_left(found: Progress) -> str:
     """`about 12 s left`, '' where nobody can tell."""
-    return f"about {span(round(found.left_s))} left" if found.left_s is not None and found.left_s >= 1 else ""
+    return f"about {duration(round(found.left_s))} left" if found.left_s is not None and found.left_s >= 1 else ""
 
 
 def pace_words(found: Progress) -> str:

@@ -13,11 +13,11 @@ from leaseforge.search.query import Term
 from leaseforge.statistics.history import Rate, Throughput
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.charts import Chart
-from leaseforge_console.filters import NOTHING, compact, exact, plural, rate, relative, span
+from leaseforge_console.filters import NOTHING, compact, duration, exact, plural, rate, relative
+from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views import queues
 from leaseforge_console.views.overview import throughput_chart
 from leaseforge_console.views.queue_limits import in_short
-from leaseforge_console.views.tables import Pages, shown
 
 PAGE_SIZE = 50
 _SHARES_PER_KIND = 5
@@ -110,7 +110,7 @@ class Queue:
     tabs: tuple[Tab, ...]
     jobs: tuple[JobRow, ...]
     order: str
-    pages: Pages
+    pages: Pager
     chart: Chart | None
     with_worker: bool
     with_error: bool
@@ -176,7 +176,10 @@ def _figures(row: queues.QueueRow, now: Rate, limits: QueueLimits) -> tuple[Figu
     return (
         Figure("ready", compact(row.ready), "wait to be taken"),
         Figure(
-            "oldest waits", NOTHING if row.oldest_s is None else span(row.oldest_s), "of the ready jobs", row.unserved
+            "oldest waits",
+            NOTHING if row.oldest_s is None else duration(row.oldest_s),
+            "of the ready jobs",
+            row.unserved,
         ),
         Figure("in", f"{rate(now.enqueued)}/s", "submitted, last minute"),
         Figure("out", f"{rate(now.completed)}/s", "completed, last minute"),
@@ -200,7 +203,7 @@ def _drain(row: queues.QueueRow, now: Rate) -> tuple[str, str, bool]:
     more = now.completed - now.enqueued
     if more <= 0:
         return NOTHING, f"it grows by {rate(-more)}/s" if more < 0 else "as much comes as goes", False
-    return f"~{span(max(row.ready / more, 1))}", "at the present rates", False
+    return f"~{duration(max(row.ready / more, 1))}", "at the present rates", False
 
 
 def _row(job: Job, now: datetime) -> JobRow:
@@ -234,9 +237,9 @@ def told_when(job: Job, now: datetime) -> tuple[str, datetime | None]:
         case JobState.RETRYING if job.due_at:
             return f"again {relative(job.due_at, now)}", job.due_at
         case JobState.READY if job.ready_at:
-            return f"waits {span((now - job.ready_at).total_seconds())}", job.ready_at
+            return f"waits {duration((now - job.ready_at).total_seconds())}", job.ready_at
         case JobState.RUNNING if job.started_at:
-            return f"runs {span((now - job.started_at).total_seconds())}", job.started_at
+            return f"runs {duration((now - job.started_at).total_seconds())}", job.started_at
         case JobState.COMPLETED if job.finished_at:
             return f"done {relative(job.finished_at, now)}{ended}", job.finished_at
         case JobState.DEAD if job.finished_at:
@@ -251,17 +254,17 @@ def told_when(job: Job, now: datetime) -> tuple[str, datetime | None]:
 
 def _took(job: Job) -> str:
     if job.started_at and job.finished_at and job.finished_at >= job.started_at:
-        return f", took {span((job.finished_at - job.started_at).total_seconds())}"
+        return f", took {duration((job.finished_at - job.started_at).total_seconds())}"
     return ""
 
 
-def _pages(name: str, state: JobState, jobs: Page[Job]) -> Pages:
+def _pages(name: str, state: JobState, jobs: Page[Job]) -> Pager:
     def path(offset: int) -> str:
         return f"/queues/{name}?state={state.value}" + (f"&offset={offset}" if offset else "")
 
     last = jobs.offset + len(jobs.items)
-    return Pages(
-        shown(jobs.offset, len(jobs.items), jobs.total, "job"),
+    return Pager(
+        range_text(jobs.offset, len(jobs.items), jobs.total, "job"),
         path(max(jobs.offset - PAGE_SIZE, 0)) if jobs.offset else None,
         path(jobs.offset + PAGE_SIZE) if last < jobs.total and jobs.items else None,
     )

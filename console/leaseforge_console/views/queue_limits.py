@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from leaseforge import limits
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.validation import LIMIT_BOUNDS
-from leaseforge_console.filters import number, span
+from leaseforge_console.filters import duration, number
 
 Value = float | None
 UNITS = (("d", 86_400_000, "days"), ("h", 3_600_000, "hours"), ("m", 60_000, "minutes"), ("s", 1_000, "seconds"))
@@ -43,7 +43,7 @@ SETTINGS = (
         "keep_ms",
         "Keep ended jobs for",
         "Completed and cancelled jobs are deleted when they ended longer ago.",
-        span(limits.KEEP_ENDED_MS / 1000),
+        duration(limits.KEEP_ENDED_MS / 1000),
         "ms",
     ),
     Setting(
@@ -57,7 +57,7 @@ SETTINGS = (
         "dead_keep_ms",
         "Keep dead jobs for",
         "Dead jobs are deleted when they died longer ago, whether anybody has looked at them or not.",
-        span(limits.KEEP_DEAD_MS / 1000),
+        duration(limits.KEEP_DEAD_MS / 1000),
         "ms",
     ),
     Setting(
@@ -94,7 +94,7 @@ def bounds(setting: Setting) -> str:
     """From which value to which."""
     low, high = LIMIT_BOUNDS[setting.name]
     if setting.unit == "ms":
-        return f"{span(low / 1000)} to {span(high / 1000)}"
+        return f"{duration(low / 1000)} to {duration(high / 1000)}"
     return f"{low:g} to {number(high)}"
 
 
@@ -103,7 +103,7 @@ def words(setting: Setting, value: Value) -> str:
     if value is None:
         return setting.empty if setting.name in ("max_running", "rate") else f"{setting.empty} (default)"
     if setting.unit == "ms":
-        return span(value / 1000)
+        return duration(value / 1000)
     return f"{value:g} jobs/s" if setting.name == "rate" else number(value)
 
 

@@ -9,9 +9,9 @@ from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.validation import check_limits
 from leaseforge_console.filters import number, plural
+from leaseforge_console.tables import Choice
 from leaseforge_console.views.queue_limits import GROUPS, SETTINGS, UNITS, Setting, Value, bounds, effective, words
 from leaseforge_console.views.queues import TYPED_ABOVE
-from leaseforge_console.views.tables import Choice
 
 TYPED_WORD = "change"
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.filters import plural, span
-from leaseforge_console.views.tables import EVERYTHING, Column, Look, Narrowed, Table
+from leaseforge_console.filters import duration, plural
+from leaseforge_console.tables import ALL_ROWS, Column, Table, TablePage, TableQuery
 
 TYPED_WORD = "purge"
 TYPED_ABOVE = 1_000
@@ -36,7 +36,7 @@ class Queues:
     """The page: one page of the rows, all of them in `table`."""
 
     summary: str
-    table: Narrowed[QueueRow]
+    table: TablePage[QueueRow]
 
     @property
     def rows(self) -> tuple[QueueRow, ...]:
@@ -46,9 +46,9 @@ class Queues:
 
 TABLE: Table[QueueRow] = Table(
     path="/queues",
-    what="queue",
+    noun="queue",
     columns=(
-        Column("name", "Queue", lambda row: row.name, "name", falls=False),
+        Column("name", "Queue", lambda row: row.name, "name", descending=False),
         Column("ready", "Ready", lambda row: row.ready, "most ready"),
         Column("oldest", "Oldest waits", lambda row: -1 if row.oldest_s is None else row.oldest_s, "longest wait"),
         Column("running", "Running", lambda row: row.running, "most running"),
@@ -57,14 +57,14 @@ TABLE: Table[QueueRow] = Table(
         Column("completed", "Completed", lambda row: row.completed, "most completed"),
         Column("dead", "Dead", lambda row: row.dead, "most dead"),
     ),
-    onlies=(
+    filters=(
         ("", "all queues", lambda _: True),
         ("waiting", "with ready jobs", lambda row: row.ready > 0),
         ("unserved", "with jobs and no worker", lambda row: row.unserved),
         ("paused", "paused", lambda row: row.paused),
         ("dead", "with dead jobs", lambda row: row.dead > 0),
     ),
-    words=lambda row: iter((row.name,)),
+    search_texts=lambda row: iter((row.name,)),
     page_size=75,
 )
 
@@ -115,14 +115,14 @@ class PurgeSent:
         return FrozenSet(queue, self.count, self.sequence, self.as_of_ms)
 
 
-def build(snapshot: Snapshot, look: Look = EVERYTHING) -> Queues:
+def build(snapshot: Snapshot, look: TableQuery = ALL_ROWS) -> Queues:
     """The queues that are looked for; the summary is of all."""
     ready = snapshot.total(JobState.READY)
     oldest = max((queue.oldest_ready_s for queue in snapshot.queues if queue.oldest_ready_s is not None), default=None)
     summary = f"{plural(len(snapshot.queues), 'queue')} · {ready:,} ready"
     if oldest is not None:
-        summary += f", the oldest waits {span(oldest)}"
-    return Queues(summary, TABLE.look([row(queue, snapshot) for queue in snapshot.queues], look))
+        summary += f", the oldest waits {duration(oldest)}"
+    return Queues(summary, TABLE.page([row(queue, snapshot) for queue in snapshot.queues], look))
 
 
 def row(queue: QueueInfo, snapshot: Snapshot) -> QueueRow:

@@ -9,7 +9,7 @@ from leaseforge.journal.lag import JournalLag
 from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport, SlowCall
 from leaseforge_api.system.health_checks import JOURNAL_LATE_S
-from leaseforge_console.filters import percent, plural, span
+from leaseforge_console.filters import duration, percent, plural
 
 _CLOCK_OFF_MS = 1000
 _MOST_SLOW = 20
@@ -95,12 +95,14 @@ def _clock(ahead_ms: float | None) -> str:
         return "not told"
     if abs(ahead_ms) < 1:
         return "the same as this server's"
-    return f"{span(abs(ahead_ms) / 1000)} {'ahead of' if ahead_ms > 0 else 'behind'} this server's"
+    return f"{duration(abs(ahead_ms) / 1000)} {'ahead of' if ahead_ms > 0 else 'behind'} this server's"
 
 
 def _journal_findings(journal: JournalLag) -> Iterator[Finding]:
     if journal.behind_s > JOURNAL_LATE_S:
-        text = f"it does not have the changes of the last {span(journal.behind_s)}. If Redis fails now, they are lost."
+        text = (
+            f"it does not have the changes of the last {duration(journal.behind_s)}. If Redis fails now, they are lost."
+        )
         yield Finding("warn", "Postgres is behind:", "", text)
 
 

@@ -10,10 +10,10 @@ from leaseforge_auth.accounts.store import AccountInfo
 from leaseforge_auth.sessions.store import SessionInfo
 from leaseforge_auth.tokens.api_tokens import ApiToken
 from leaseforge_console.filters import plural
+from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views.account import ORIGINS
 from leaseforge_console.views.credentials import Option, SessionRow, TokenRow, session_rows, token_rows
 from leaseforge_console.views.permissions import ROLES
-from leaseforge_console.views.tables import Pages, shown
 
 PAGE_SIZE = 50
 
@@ -36,7 +36,7 @@ class UsersPage:
 
     summary: str
     rows: tuple[UserRow, ...]
-    pages: Pages
+    pages: Pager
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class TokensPage:
 
     summary: str
     rows: tuple[TokenRow, ...]
-    pages: Pages
+    pages: Pager
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,9 +227,9 @@ def _row(info: AccountInfo) -> UserRow:
     )
 
 
-def _pages(path: str, count: int, total: int, what: str, *, offset: int) -> Pages:
-    return Pages(
-        shown(offset, count, total, what),
+def _pages(path: str, count: int, total: int, what: str, *, offset: int) -> Pager:
+    return Pager(
+        range_text(offset, count, total, what),
         f"{path}?offset={max(offset - PAGE_SIZE, 0)}" if offset else None,
         # A list may show fewer than it counts: expired tokens stand in it for a while.
         f"{path}?offset={offset + PAGE_SIZE}" if offset + PAGE_SIZE < total else None,

@@ -8,7 +8,7 @@ from leaseforge.jobs import Progress
 from leaseforge.workers.leases import LostJob, ReportedJobLease
 from leaseforge.workers.model import Command, WorkerInfo, WorkerState
 from leaseforge_api.live.snapshot import ALL_QUEUES, Snapshot
-from leaseforge_console.filters import plural, span
+from leaseforge_console.filters import duration, plural
 from leaseforge_console.views.workers import TONES, path_of
 
 _MOST_NAMED = 6
@@ -129,7 +129,7 @@ def _serves(info: WorkerInfo) -> str:
 def _notes(info: WorkerInfo, now: datetime) -> list[Note]:
     notes = []
     if info.state is WorkerState.LOST:
-        silent = span((now - info.last_seen_at).total_seconds())
+        silent = duration((now - info.last_seen_at).total_seconds())
         text = (
             "its jobs go back to their queues when their leases end. "
             f"It may still run, cut off from Redis: process {info.pid} on {info.host}."

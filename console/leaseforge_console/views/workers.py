@@ -9,7 +9,7 @@ from urllib.parse import quote
 from leaseforge.workers.model import WorkerInfo, WorkerState
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
-from leaseforge_console.views.tables import EVERYTHING, Column, Look, Narrowed, Table
+from leaseforge_console.tables import ALL_ROWS, Column, Table, TablePage, TableQuery
 
 _MOST_RUNNING = 5
 _MOST_QUEUES = 8
@@ -71,7 +71,7 @@ class Workers:
     """The page: one page of the rows, all of them in `table`."""
 
     summary: str
-    table: Narrowed[WorkerInfo]
+    table: TablePage[WorkerInfo]
     rows: tuple[WorkerRow, ...]
 
 
@@ -85,33 +85,33 @@ def _words(worker: WorkerInfo) -> Iterator[str]:
 
 TABLE: Table[WorkerInfo] = Table(
     path="/workers",
-    what="worker",
+    noun="worker",
     columns=(
         Column("state", "State", lambda worker: _GRAVITY[worker.state], "lost ones first"),
-        Column("worker", "Worker", lambda worker: (worker.host, worker.pid), "host", falls=False),
+        Column("worker", "Worker", lambda worker: (worker.host, worker.pid), "host", descending=False),
         Column("busy", "Busy", lambda worker: (worker.running_count, worker.slots), "busiest"),
-        Column("seen", "Last seen", lambda worker: worker.last_seen_at, "longest silent", falls=False),
+        Column("seen", "Last seen", lambda worker: worker.last_seen_at, "longest silent", descending=False),
         Column("gap", "Longest renewal gap", lambda worker: worker.longest_renewal_gap_ms, "longest renewal gap"),
         Column("memory", "Memory", lambda worker: worker.rss_bytes, "most memory"),
         Column("started", "Started", lambda worker: worker.started_at, "newest"),
-        Column("version", "Version", lambda worker: worker.version, "version", falls=False),
+        Column("version", "Version", lambda worker: worker.version, "version", descending=False),
     ),
-    onlies=(
+    filters=(
         ("", "all workers", lambda _: True),
         *((state.value, state.value, partial(_is, state)) for state in WorkerState),
         ("idle", "with free slots", lambda worker: worker.running_count < worker.slots),
     ),
-    words=_words,
+    search_texts=_words,
     page_size=50,
 )
 
 
-def build(snapshot: Snapshot, look: Look = EVERYTHING) -> Workers:
+def build(snapshot: Snapshot, look: TableQuery = ALL_ROWS) -> Workers:
     """The workers that are looked for, by default lost ones first: they are what an operator came for."""
     slots = sum(worker.slots for worker in snapshot.workers)
     busy = sum(worker.running_count for worker in snapshot.workers)
     summary = f"{plural(len(snapshot.workers), 'worker')} · {plural(slots, 'slot')}, {busy:,} busy"
-    table = TABLE.look(snapshot.workers, look)
+    table = TABLE.page(snapshot.workers, look)
     return Workers(summary, table, tuple(_row(worker, snapshot.now) for worker in table.rows))
 
 

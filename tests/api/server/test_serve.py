@@ -76,7 +76,7 @@ def test_a_server_serves_and_stops_on_sigterm_although_a_stream_is_open(
     status, _, cookie = request(port, "POST", "/console/login", form, **form_headers)
     assert status == 303
     watching = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-    watching.request("GET", "/console/live/overview", headers={"Cookie": cookie})
+    watching.request("GET", "/console", headers={"Accept": "text/event-stream", "Cookie": cookie})
     assert watching.getresponse().status == 200
 
     server.signal(signal.SIGTERM)

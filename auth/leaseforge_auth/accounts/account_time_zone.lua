@@ -1,0 +1,15 @@
+-- account_time_zone: account -> account
+--
+-- Sets the time zone of an account. Its sessions stay valid.
+--
+-- KEYS[1] guard      none  never exists
+-- KEYS[2] account    hash  time_zone
+-- ARGV[1] time_zone  text  IANA name
+-- returns answer (ok, not_found)
+local function account_time_zone(K, A)
+  if redis.call('EXISTS', K.account) == 0 then
+    return 'not_found'
+  end
+  redis.call('HSET', K.account, 'time_zone', A[1])
+  return 'ok'
+end

@@ -1,0 +1,195 @@
+"""The request context: the signed-in user, the store, and the ways to respond."""
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Any
+from urllib.parse import quote
+
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.live.poller import Live, read_snapshot
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import any_identity, is_event_stream
+from leaseforge_auth.audit.action import action_of, written_action
+from leaseforge_console import flash, htmx
+from leaseforge_console.console import Console, ConsoleRequest, html_response
+from leaseforge_console.flash import Flash, Link
+from leaseforge_console.forms import FormData, read_form
+from leaseforge_console.layout import KEYS_COOKIE, Layout, PageInfo, bell_items, read_theme, sidebar
+from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
+from leaseforge_console.paths import HOME
+
+
+@dataclass(frozen=True, slots=True)
+class RequestContext:
+    """The dependency `ctx` of every route that needs a session. Templates get the variables `page` and `layout`."""
+
+    request: ConsoleRequest
+    console: Console
+    store: Store
+    live: Live
+
+    @property
+    def identity(self) -> Identity:
+        """The signed-in user with roles and permissions."""
+        identity: Identity = self.request.user
+        return identity
+
+    @property
+    def user(self) -> str:
+        """The username."""
+        return self.identity.username
+
+    @property
+    def action(self) -> ActionContext:
+        """The first argument of the functions in `leaseforge_api.actions`."""
+        return ActionContext(self.request, self.store, self.live)
+
+    async def snapshot(self) -> Snapshot:
+        """Reads all queues and workers."""
+        return await read_snapshot(self.store)
+
+    async def layout_snapshot(self) -> Snapshot | None:
+        """Reads the snapshot for sidebar and bell, if the user may see it."""
+        return await self.snapshot() if self.identity.can(Permission.QUEUES_READ) else None
+
+    async def form(self) -> FormData:
+        """Reads the submitted form."""
+        return await read_form(self.request)
+
+    def audit(self, **details: Any) -> None:
+        """Adds details to the audit entry of this request."""
+        action_of(self.request).note(**details)
+
+    def audit_link(self) -> Link | None:
+        """The link to the audit entry of this request, if the user may read it."""
+        action = written_action(self.request)
+        if action is None or not self.identity.can(Permission.AUDIT_READ):
+            return None
+        return Link("Audit entry", f"/audit?id={action.id}")
+
+    async def render(
+        self,
+        template: str,
+        page: object,
+        info: PageInfo,
+        snapshot: Snapshot | None = None,
+        *,
+        status: int = 200,
+        message: Flash | None = None,
+    ) -> Response[str]:
+        """Renders a page without live regions. Pass `snapshot` if you have one, to save a read."""
+        layout = self._layout(info, snapshot or await self.layout_snapshot())
+        return self._respond(template, page, layout, status, message)
+
+    async def render_live(
+        self,
+        template: str,
+        live_page: LivePage,
+        *,
+        snapshot: Snapshot | None = None,
+        status: int = 200,
+        message: Flash | None = None,
+    ) -> Response[Any]:
+        """Renders a page, or streams its live regions if the request asks for events. Raises TooManyStreams."""
+        topic = live_page.topic
+
+        def render_update(current: Snapshot, data: object) -> str:
+            return self._render_text(template, live_page.build(current, data), self._layout(live_page.info, current))
+
+        if is_event_stream(self.request):
+            return stream_updates(self.live.take(topic, user=self.user, session=self.request.auth), render_update)
+        snapshot = snapshot or await self.snapshot()
+        page = live_page.build(snapshot, await topic.load(self.store, snapshot, *topic.args))
+        layout = self._layout(live_page.info, snapshot, is_live=self.request.method == "GET")
+        return self._respond(template, page, layout, status, message)
+
+    async def render_dialog(
+        self, template: str, page: object, info: PageInfo, snapshot: Snapshot | None = None, *, status: int = 200
+    ) -> Response[str]:
+        """Renders a dialog. In answer to a submitted dialog, an error status keeps it open with the new content."""
+        response = await self.render(template, page, info, snapshot, status=status)
+        if status >= 400:
+            response.headers.update(htmx.replace_headers())
+        return response
+
+    def render_fragment(self, template: str, page: object) -> Response[str]:
+        """Renders a part of a page for htmx."""
+        return html_response(self._render_text(template, page, self._layout(PageInfo("", ""), None)))
+
+    def redirect(
+        self, path: str, message: str | Flash = "", *, link: Link | None = None, csrf_token: str = ""
+    ) -> Response[Any]:
+        """Redirects to a path that starts with /console, and shows a toast there.
+
+        Pass `csrf_token` if the request has replaced the session.
+        """
+        cookies = []
+        if message:
+            toast = self._with_audit_link(Flash("good", message, link) if isinstance(message, str) else message)
+            cookies.append(self.console.flash_cookie(toast, csrf_token=csrf_token or self.identity.csrf_token))
+        return htmx.redirect(self.request, self.console.settings.root_path, path, cookies)
+
+    def refuse(self, path: str, message: str) -> Response[Any]:
+        """Redirects with an error toast, and marks the audit entry as refused."""
+        action_of(self.request).refused()
+        return self.redirect(path, Flash("bad", message))
+
+    def current_page(self) -> str:
+        """The page that sent this request, or the overview if unknown."""
+        return htmx.current_page(self.request, self.console.settings.root_path) or HOME
+
+    def page_behind_dialog(self, fallback: str) -> str:
+        """The page on which the dialog was opened, or `fallback` if the dialog was a full page."""
+        page = htmx.current_page(self.request, self.console.settings.root_path)
+        return page if page and page.partition("?")[0] != self.request.scope["path"] else fallback
+
+    def _layout(self, info: PageInfo, snapshot: Snapshot | None, *, is_live: bool = False) -> Layout:
+        visible = snapshot if self.identity.can(Permission.QUEUES_READ) else None
+        return Layout(
+            title=info.title,
+            identity=self.identity,
+            now=snapshot.now if snapshot else datetime.now(UTC),
+            sidebar=sidebar(visible, info.section, self.identity),
+            bell=bell_items(visible) if visible else (),
+            stream_path=None if is_live else f"/live?section={quote(info.section)}",
+            has_shortcuts=self.request.cookies.get(KEYS_COOKIE) != "off",
+        )
+
+    def _render_text(self, template: str, page: object, layout: Layout) -> str:
+        return self.console.render_text(template, page=page, layout=layout, theme=read_theme(self.request.cookies))
+
+    def _respond(
+        self, template: str, page: object, layout: Layout, status: int, message: Flash | None
+    ) -> Response[str]:
+        pending = flash.read(self.request.cookies.get(flash.COOKIE), csrf_token=self.identity.csrf_token)
+        flashes = (*pending, self._with_audit_link(message)) if message else pending
+        response = html_response(self._render_text(template, page, replace(layout, flashes=flashes)), status)
+        if pending:
+            response.set_cookie(flash.removed(path=self.console.cookie_path, secure=self.console.settings.secure))
+        return response
+
+    def _with_audit_link(self, message: Flash) -> Flash:
+        return replace(message, entry=self.audit_link())
+
+
+async def provide_context(
+    request: ConsoleRequest,
+    console: NamedDependency[Console],
+    store: NamedDependency[Store],
+    live: NamedDependency[Live],
+) -> RequestContext:
+    """Provides the dependency `ctx`."""
+    return RequestContext(request, console, store, live)
+
+
+@get("/live", **any_identity())
+async def stream_layout(ctx: NamedDependency[RequestContext], section: FromQuery[str] = "") -> Response[Any]:
+    """Updates sidebar and bell on pages without live regions. It also lets them notice that the session has ended."""
+    return await ctx.render_live("layouts/app.html", LivePage(SNAPSHOT_ONLY, PageInfo("", section), lambda *_: None))

@@ -1,0 +1,134 @@
+"""The data around every page: sidebar, bell, environment badge and theme."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any
+
+from leaseforge.jobs import JobState
+from leaseforge.workers.model import WorkerState
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_console.flash import Flash
+from leaseforge_console.views.notices import notices
+
+THEMES = ("light", "dark", "auto")
+THEME_COOKIE = "leaseforge-theme"
+KEYS_COOKIE = "leaseforge-keys"
+
+
+@dataclass(frozen=True, slots=True)
+class PageInfo:
+    """The title of a page, and the sidebar section that it belongs to."""
+
+    title: str
+    section: str
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """A number in the sidebar, such as "1 crashed". Zero is not shown."""
+
+    value: int = 0
+    label: str = ""
+    is_bad: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SidebarItem:
+    """A link in the sidebar. `section` also names its icon; `key` opens it after `g`."""
+
+    group: str
+    section: str
+    label: str
+    path: str
+    key: str
+    permission: Permission
+    is_current: bool = False
+    count: Count | None = None
+
+
+SIDEBAR = (
+    SidebarItem("", "overview", "Overview", "/", "o", Permission.QUEUES_READ),
+    SidebarItem("Work", "queues", "Queues", "/queues", "q", Permission.QUEUES_READ),
+    SidebarItem("Work", "jobs", "Jobs", "/jobs", "j", Permission.JOBS_READ),
+    SidebarItem("Work", "failed", "Failed", "/failed", "f", Permission.DLQ_READ),
+    SidebarItem("Work", "schedules", "Schedules", "/schedules", "c", Permission.SCHEDULES_READ),
+    SidebarItem("Work", "operations", "Operations", "/operations", "p", Permission.JOBS_READ),
+    SidebarItem("Health", "workers", "Workers", "/workers", "w", Permission.WORKERS_READ),
+    SidebarItem("Health", "metrics", "Metrics", "/metrics", "m", Permission.METRICS_READ),
+    SidebarItem("Health", "system", "System", "/system", "s", Permission.SYSTEM_READ),
+    SidebarItem("Admin", "audit", "Audit log", "/audit", "a", Permission.AUDIT_READ),
+    SidebarItem("Admin", "users", "Users and tokens", "/users", "u", Permission.USERS_READ),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class BellItem:
+    """An open incident in the bell menu."""
+
+    title: str
+    path: str
+    is_critical: bool
+    since: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The template variable `layout`. `stream_path` is None if the page's own URL streams its updates."""
+
+    title: str
+    identity: Identity
+    now: datetime
+    sidebar: tuple[SidebarItem, ...]
+    bell: tuple[BellItem, ...]
+    stream_path: str | None
+    has_shortcuts: bool
+    flashes: tuple[Flash, ...] = ()
+
+    def can(self, *permissions: str) -> bool:
+        """Whether the user has all these permissions."""
+        return all(self.identity.can(permission) for permission in permissions)
+
+    def allowed(self, actions: Iterable[Any]) -> tuple[Any, ...]:
+        """Keeps the actions for which the user has all permissions in their attribute `needs`."""
+        return tuple(action for action in actions if self.can(*action.needs))
+
+
+def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tuple[SidebarItem, ...]:
+    """Returns the pages that the user may open, with their counts."""
+    counts = _sidebar_counts(snapshot) if snapshot else {}
+    return tuple(
+        replace(item, is_current=item.section == section, count=counts.get(item.section))
+        for item in SIDEBAR
+        if identity.can(item.permission)
+    )
+
+
+def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
+    crashed = sum(worker.state is WorkerState.LOST for worker in snapshot.workers)
+    return {
+        "failed": Count(snapshot.total(JobState.DEAD)),
+        "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
+        "workers": Count(crashed, "crashed", is_bad=True),
+    }
+
+
+def bell_items(snapshot: Snapshot) -> tuple[BellItem, ...]:
+    """Returns the open incidents, worst first."""
+    return tuple(BellItem(f"{each.lead} {each.subject}", each.path, each.tone == "bad") for each in notices(snapshot))
+
+
+def read_theme(cookies: Mapping[str, str]) -> str:
+    """Returns the theme chosen in this browser."""
+    theme = cookies.get(THEME_COOKIE, "")
+    return theme if theme in THEMES else "auto"
+
+
+def environment_class(environment: str) -> str:
+    """The CSS class of the environment badge: red for production, amber for staging."""
+    name = environment.lower()
+    if name.startswith(("prod", "live")):
+        return "grave"
+    return "watch" if name.startswith(("stag", "pre", "uat", "test", "qa")) else ""

@@ -1,0 +1,138 @@
+"""Signing in and out."""
+
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from typing import Annotated, Any
+from urllib.parse import urlsplit
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromQuery, QueryParameter
+from litestar.response import Redirect
+
+from leaseforge.store.async_store import Store
+from leaseforge_auth.access.permissions import Permission, permissions_of
+from leaseforge_auth.access.route_access import any_identity, public
+from leaseforge_auth.accounts.password_login import PasswordLogin
+from leaseforge_auth.accounts.store import Account, account_info
+from leaseforge_auth.audit.action import action_of
+from leaseforge_auth.errors import TryAgainLater
+from leaseforge_auth.oidc.sso import SingleSignOn
+from leaseforge_auth.sessions.sessions import NewSession, Sessions
+from leaseforge_console import htmx
+from leaseforge_console.console import Console, ConsoleRequest
+from leaseforge_console.filters import duration
+from leaseforge_console.flash import Flash
+from leaseforge_console.forms import FromForm
+from leaseforge_console.login.views import LoginPage, SignedOutPage, login_page
+from leaseforge_console.paths import ACCOUNT, HOME, local_path, login_path
+
+_WRONG = "Wrong username or password."
+_UNDONE = "Your session had expired, so your last action was not run. Try it again."
+_NEEDS_HTTPS = "The console needs https. Put a TLS proxy in front of it, or open it on localhost."
+
+
+@dataclass(frozen=True, slots=True)
+class LoginForm:
+    """The filled-in form."""
+
+    username: str
+    password: str
+    next: str = HOME
+    undone: str = ""
+
+
+@get("/login", **public())
+async def show_login(
+    request: ConsoleRequest,
+    console: NamedDependency[Console],
+    sessions: NamedDependency[Sessions],
+    accounts: NamedDependency[PasswordLogin],
+    sso: NamedDependency[SingleSignOn],
+    next_page: Annotated[str, QueryParameter(name="next")] = HOME,
+    password: FromQuery[str] = "",
+    undone: FromQuery[str] = "",
+) -> Response[Any]:
+    """Shows the form, or redirects a user who is already signed in."""
+    back = local_path(next_page) or HOME
+    if not sessions.cookie.may_travel_to(request.headers.get("host")):
+        return console.render_plain(
+            request, "login/index.html", LoginPage("", back, _NEEDS_HTTPS, is_usable=False), status=400
+        )
+    session_id = request.cookies.get(sessions.cookie.name, "")
+    if session_id and await sessions.read(session_id):
+        return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER)
+    page = login_page(accounts, sso, "", back, None, wants_form=bool(password))
+    return console.render_plain(request, "login/index.html", replace(page, undone=bool(undone)))
+
+
+@post("/login", **public(audit="login"))
+async def log_in(
+    request: ConsoleRequest,
+    console: NamedDependency[Console],
+    accounts: NamedDependency[PasswordLogin],
+    sessions: NamedDependency[Sessions],
+    sso: NamedDependency[SingleSignOn],
+    client_address: NamedDependency[str],
+    data: FromForm[LoginForm],
+) -> Response[Any]:
+    """Creates a session. The error does not reveal whether the username exists."""
+    back = local_path(data.next) or HOME
+    try:
+        account = await accounts.authenticate(
+            data.username.strip(), data.password, address=client_address, action=action_of(request)
+        )
+    except TryAgainLater as error:
+        problem = f"{str(error).capitalize()}. Try again in {duration(error.retry_after_s)}."
+        page = login_page(accounts, sso, data.username, back, problem, wants_form=True)
+        return console.render_plain(request, "login/index.html", replace(page, undone=bool(data.undone)), status=429)
+    session = await _create_session(request, sessions, account, client_address) if account else None
+    if session is None:
+        page = login_page(accounts, sso, data.username, back, _WRONG, wants_form=True)
+        again = replace(page, undone=bool(data.undone))
+        return console.render_plain(request, "login/index.html", again, status=HTTPStatus.UNAUTHORIZED)
+    if back == HOME and account is not None and Permission.QUEUES_READ not in permissions_of(account.roles):
+        back = ACCOUNT  # this user may not see the overview
+    cookies = [sessions.cookie.with_value(session.id)]
+    if data.undone:
+        cookies.append(console.flash_cookie(Flash("bad", _UNDONE), csrf_token=session.csrf_token))
+    return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER, cookies=cookies)
+
+
+async def _create_session(
+    request: ConsoleRequest, sessions: Sessions, account: Account, address: str
+) -> NewSession | None:
+    return await sessions.create(account, address=address, agent=request.headers.get("user-agent", ""))
+
+
+@post("/logout", **any_identity(audit="logout"))
+async def log_out(
+    request: ConsoleRequest,
+    console: NamedDependency[Console],
+    sessions: NamedDependency[Sessions],
+    sso: NamedDependency[SingleSignOn],
+    store: NamedDependency[Store],
+) -> Response[Any]:
+    """Ends the session, and the provider's session too if that is configured."""
+    await sessions.destroy(request.auth)
+    target = console.settings.root_path + login_path(None)
+    provider_url = await _provider_logout(request, sso, store, target)
+    if provider_url is None:
+        return Redirect(target, status_code=htmx.SEE_OTHER, cookies=[sessions.cookie.removed()])
+    # A page, not a redirect: the CSP rule form-action also applies to redirects.
+    page = console.render_plain(request, "login/signed_out.html", SignedOutPage(sso.settings.provider, provider_url))
+    page.set_cookie(sessions.cookie.removed())
+    return page
+
+
+async def _provider_logout(request: ConsoleRequest, sso: SingleSignOn, store: Store, target: str) -> str | None:
+    if not sso.settings.end_session:
+        return None
+    account = await store.run(account_info(request.user.username))
+    if account is None or account.origin != "oidc":
+        return None
+    here = urlsplit(sso.settings.redirect_url)
+    return await sso.end_session_url(f"{here.scheme}://{here.netloc}{target}")
+
+
+routes = [show_login, log_in, log_out]

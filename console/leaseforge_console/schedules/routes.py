@@ -1,0 +1,5 @@
+"""Routes of the schedules pages."""
+
+from litestar.handlers import HTTPRouteHandler
+
+routes: list[HTTPRouteHandler] = []

@@ -1,0 +1,36 @@
+// Opens confirmation pages as a modal dialog.
+"use strict";
+(() => {
+  const dialog = document.getElementById("dialog");
+  let isSubmitted = false;
+
+  // A confirmation fetched by a link opens as a dialog; a successful submit closes it.
+  document.addEventListener("htmx:after:swap", (event) => {
+    const { ctx } = event.detail;
+    if (ctx.target === dialog || ctx.response?.raw.ok === false) isSubmitted = false;
+    if (ctx.target === dialog && dialog.childElementCount) {
+      if (!dialog.open) dialog.showModal();
+      dialog.querySelector("[autofocus]")?.focus();
+    } else if (dialog.open && ctx.response?.raw.ok && dialog.contains(ctx.sourceElement)) {
+      dialog.close();
+    }
+  });
+  dialog.addEventListener("submit", () => (isSubmitted = true), true);
+  // Cancelling posts the form to its `data-on-cancel` URL, so the server can discard what it prepared.
+  dialog.addEventListener("close", () => {
+    const form = dialog.querySelector("[data-on-cancel]");
+    if (form && !isSubmitted) {
+      const body = new URLSearchParams(new FormData(form));
+      const headers = { "HX-Request": "true", "HX-Current-URL": location.href };
+      fetch(form.dataset.onCancel, { method: "POST", body, headers, redirect: "manual", keepalive: true }).catch(() => {});
+    }
+    dialog.replaceChildren();
+  });
+  document.addEventListener("click", (event) => {
+    const open = event.target.closest("dialog:modal");
+    if (open && (event.target === open || event.target.closest("[data-close]"))) {
+      event.preventDefault();
+      open.close();
+    }
+  });
+})();

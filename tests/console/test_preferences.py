@@ -1,0 +1,31 @@
+from collections.abc import Callable
+
+import pytest
+
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_job
+from leaseforge.validation import new_job
+from leaseforge_auth.access.permissions import Role
+from tests.console.browsing import Visitor
+from tests.console.conftest import sign_in
+
+
+async def test_time_zone_applies_to_all_sessions_of_one_user(
+    operator: Visitor, viewer: Visitor, another: Callable[[], Visitor], store: Store
+) -> None:
+    job = new_job("echo", queue="mail")
+    await store.run(enqueue_job(job))
+
+    await operator.submit("/console/time-zone", time_zone="Asia/Tokyo")
+
+    second = await sign_in(another(), store, Role.OPERATOR)
+    pages = [await user.get(f"/console/jobs/{job.id}") for user in (operator, second, viewer)]
+    assert [" JST" in page.text for page in pages] == [True, True, False]
+
+
+@pytest.mark.parametrize("name", ["", "Mars/Base", "../../etc/passwd"])
+async def test_unknown_time_zone_is_refused(viewer: Visitor, name: str) -> None:
+    answer = await viewer.submit("/console/time-zone", time_zone=name)
+
+    assert answer.status_code == 400
+    assert "Time zone: UTC" in await viewer.text("/console/account")

@@ -290,8 +290,8 @@ def queue_name_problem(name: object) -> str | None:
     """Returns why `name` is not a valid queue name, or None if it is valid."""
     if not isinstance(name, str) or not _QUEUE_NAME.fullmatch(name):
         return "must be 1 to 64 of the characters A-Z a-z 0-9 . _ -"
-    if name in (SYSTEM, ".", ".."):  # browsers remove dots from the path of a URL
-        return f"'{name}' is reserved"
+    if name == SYSTEM:
+        return f"'{SYSTEM}' is reserved"
     return None
 
 

@@ -274,8 +274,14 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
                 assert is_problem(answer, 404, "schedule-not-found"), name
             else:
                 assert is_problem(answer, 400, "invalid-request"), name
+        elif str(route) == "PATCH /api/queues/{name}" and name in (".", ".."):
+            assert answer.json()["name"] == name  # setting a limit creates the queue
         elif parameter == "name":
-            assert is_problem(answer, 400, "invalid-request"), name
+            # `.` and `..` are names a queue may have; sent encoded they stay names.
+            is_possible = name in (".", "..")
+            assert is_problem(
+                answer, 404 if is_possible else 400, "queue-not-found" if is_possible else "invalid-request"
+            )
         else:
             assert is_problem(answer, 404, MISSING[parameter]), name
 

@@ -44,6 +44,7 @@ def test_a_queue_counts_its_jobs_by_state(line: LiveQueue) -> None:
         JobState.COMPLETED: 2,
         JobState.DEAD: 1,
         JobState.CANCELLED: 0,
+        JobState.DELETED: 0,
     }
     assert info.size == 7
     assert (info.totals["enqueued"], info.totals["claimed"], info.totals["completed"]) == (7, 4, 2)

@@ -1,161 +1,185 @@
-"""Line charts as plain geometry. The template draws them; a browser only stretches the box, never the text.
+"""Geometry of the SVG charts that templates/ui/charts.html draws.
 
-Horizontal places are percentages of the plot and indexes of its points, vertical ones pixels of a plot of fixed
-height, so that one drawing fits every width.
+Only the paths are stretched to fit the page, so text keeps its size. Labels use the user's time zone:
+do not cache a chart for several users.
 """
 
-from collections.abc import Iterable, Sequence
+import json
+import math
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from itertools import groupby
+from typing import Literal
 
-from leaseforge_console.filters import clock, rate
+from leaseforge_console.filters import NOTHING, clock, duration, local, number
 
-PLOT_HEIGHT = 168
-"""Pixels from the top line of the plot to its base."""
-_TOP = 8
-_STEPS = (1.0, 2.0, 5.0, 10.0)
-_DAY_MINUTES = 1440
-_TICK_MINUTES = (1, 2, 3, 5, 10, 15, 30, 60, 180, 360, 720, _DAY_MINUTES, 2 * _DAY_MINUTES)
-_MAX_TICKS = 6
+Values = Sequence[float | None]
+"""One value for each step. None leaves a gap."""
+
+_CHART_HEIGHT = 100
+_SPARK_HEIGHT = 20
+_MIN_BAR = 1.5
+_MARK_LABEL_PERCENT = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
-    """One series: its word (also its class), SVG path data, the value of its last point, its peak."""
+class Series:
+    """One series. `value` is shown in the legend; the default is the last value.
+
+    Styles: `completed` filled steps, `failed` red bars, `area` filled line, `l1` and `l2` lines, `was` dashed line.
+    """
 
     name: str
-    path: str
-    area: str
-    latest: str
-    peak: str
+    values: Values
+    style: Literal["completed", "failed", "area", "l1", "l2", "was"] = "l1"
+    value: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
-    """A labelled grid line: `y` in pixels."""
+class Drawing:
+    """SVG paths as (class, data), `width` units wide."""
 
-    y: float
-    label: str
-
-
-@dataclass(frozen=True, slots=True)
-class Tick:
-    """A label under the plot: `x` in percent; a `minor` one is dropped where there is little room."""
-
-    x: float
-    label: str
-    anchor: str
-    minor: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Slot:
-    """One moment of the chart: what a pointer over it, the table and a screen reader tell."""
-
-    time: str
-    values: tuple[str, ...]
-    tip: str
+    width: int
+    paths: tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """Everything the chart partial draws. `width` is the number of points: the unit of the plot's x axis."""
+    """`legend` is (style, name, value), `marks` is (x in percent, label), `points` is JSON for chart.js."""
 
     label: str
-    unit: str
-    width: int
-    height: int
-    lines: tuple[Line, ...]
-    marks: tuple[Mark, ...]
-    ticks: tuple[Tick, ...]
-    slots: tuple[Slot, ...]
+    drawing: Drawing
+    legend: tuple[tuple[str, str, str], ...]
+    y_labels: tuple[str, ...]
+    x_labels: tuple[str, ...]
+    marks: tuple[tuple[float, str], ...]
+    points: str
 
 
-def line_chart(
-    label: str, series: Iterable[tuple[str, Sequence[float]]], times: Sequence[datetime], *, unit: str = "per second"
-) -> Chart | None:
-    """Draws series of equal length over `times` (ascending, evenly apart); None when there is nothing to draw."""
-    named = [(name, list(values)) for name, values in series]
-    if len(times) < 2 or not named:
-        return None
-    top, step = scale(max(max(values) for _, values in named))
-    place = [[_y(value, top) for value in values] for _, values in named]
-    lines = tuple(
-        Line(name, path := _path(points), _area(path, len(times)), rate(values[-1]), rate(max(values)))
-        for (name, values), points in zip(named, place, strict=True)
-    )
-    marks = tuple(Mark(_y(step * i, top), _mark(step * i)) for i in range(round(top / step) + 1))
+def chart(
+    title: str,
+    start: datetime,
+    step_s: int,
+    series: Sequence[Series],
+    *,
+    format_value: Callable[[float], str] = number,
+    marks: Iterable[tuple[datetime, str]] = (),
+) -> Chart:
+    """Draws series of equal length. Series without values and marks outside the time range are left out."""
+
+    def text(value: float | None) -> str:
+        return NOTHING if value is None else format_value(value)
+
+    width = max(1, *(len(each.values) for each in series))
+    span = timedelta(seconds=step_s * width)
+    shown = [(each, known) for each in series if (known := [value for value in each.values if value is not None])]
+    top = _axis_top(max((max(known) for _, known in shown), default=0), is_duration=format_value is duration)
+    summary = "; ".join(f"{each.name}: last {text(known[-1])}, peak {text(max(known))}" for each, known in shown)
+    columns = [[_point_label(start + span * index / width, step_s) for index in range(width)]]
+    columns += [[text(value) for value in each.values] for each, _ in shown]
     return Chart(
-        label=f"{label}, {_moment(times[0], times)} to {_moment(times[-1], times)} UTC: "
-        + ", ".join(f"{line.name} now {line.latest}, at most {line.peak} {unit}" for line in lines),
-        unit=unit,
-        width=len(times),
-        height=PLOT_HEIGHT,
-        lines=lines,
-        marks=marks,
-        ticks=_ticks(times),
-        slots=tuple(_slots(named, times, unit)),
+        label=f"{title}. {summary or 'No data'}",
+        drawing=Drawing(width, tuple(path for each, _ in reversed(shown) for path in _paths(each, top))),
+        legend=tuple((each.style, each.name, each.value or text(known[-1])) for each, known in shown),
+        y_labels=("0", *(_axis_label(value, format_value) for value in (top / 2, top))),
+        x_labels=tuple(_time_label(start + span * quarter / 4, span) for quarter in range(5)),
+        marks=tuple(_place_marks(marks, start, span)),
+        points=json.dumps(columns, separators=(",", ":"), ensure_ascii=False),
     )
 
 
-def _slots(named: list[tuple[str, list[float]]], times: Sequence[datetime], unit: str) -> Iterable[Slot]:
-    for index, at in enumerate(times):
-        time = f"{_moment(at, times, seconds=True)} UTC"
-        values = tuple(rate(values[index]) for _, values in named)
-        told = "\n".join(f"{name} {value}" for (name, _), value in zip(named, values, strict=True))
-        yield Slot(time, values, f"{time}, {unit}\n{told}")
+def spark(values: Values) -> Drawing:
+    """A small filled line. It continues across gaps."""
+    known = [(x, y) for x, y in enumerate(_scale(values, _peak(values), _SPARK_HEIGHT)) if y is not None]
+    width = max(len(values) - 1, 1)
+    if len(known) < 2:
+        return Drawing(width, (("base", f"M0 {_SPARK_HEIGHT}H{width}"),))
+    line = "M" + "L".join(f"{x} {y:g}" for x, y in known)
+    return Drawing(width, (("area", f"{line}V{_SPARK_HEIGHT}H{known[0][0]}z"), ("", line)))
 
 
-def _moment(at: datetime, times: Sequence[datetime], *, seconds: bool = False) -> str:
-    """The time of day, and the day where the chart shows more than one."""
-    if times[-1] - times[0] > timedelta(hours=12):
-        return f"{at.day} {at:%b %H:%M}"
-    return clock(at, "seconds")[: 8 if seconds else 5]
+def spark_bars(values: Values, *, failed: Collection[int] = ()) -> Drawing:
+    """Small bars. `failed` has the indexes of the red ones."""
+    width, top = max(len(values), 1), _peak(values)
+    normal = _bars(((x, value) for x, value in enumerate(values) if value and x not in failed), top, _SPARK_HEIGHT)
+    red = _bars(((x, values[x] or 0) for x in failed), top, _SPARK_HEIGHT)
+    return Drawing(width, (("base", f"M0 {_SPARK_HEIGHT}H{width}"), ("fill", normal), ("fill wrong", red)))
 
 
-def scale(peak: float) -> tuple[float, float]:
-    """The top of the axis and the distance of its lines: at most five, at round values."""
-    if peak <= 0:
-        return 1.0, 0.5
-    unit = 0.001
-    while True:
-        for factor in _STEPS:
-            if factor * unit * 4 >= peak:
-                step = factor * unit
-                lines = max(2, -(-peak // step))
-                return step * lines, step
-        unit *= 10
+def _peak(values: Values) -> float:
+    return max((value for value in values if value), default=1)
 
 
-def _mark(value: float) -> str:
-    return f"{value:,.0f}" if value >= 10 or value == int(value) else f"{value:.3f}".rstrip("0").rstrip(".")
+def _scale(values: Values, top: float, height: int) -> list[float | None]:
+    return [None if value is None else round(height * (1 - value / top), 1) for value in values]
 
 
-def _y(value: float, top: float) -> float:
-    return round(_TOP + (PLOT_HEIGHT - _TOP) * (1 - value / top), 1)
+def _bars(bars: Iterable[tuple[int, float]], top: float, height: int) -> str:
+    return "".join(f"M{x}.1 {height}v-{max(height * value / top, _MIN_BAR):.3g}h.75V{height}z" for x, value in bars)
 
 
-def _path(points: Sequence[float]) -> str:
-    return "M" + " L".join(f"{index + 0.5:g} {y:g}" for index, y in enumerate(points))
+def _paths(series: Series, top: float) -> Iterator[tuple[str, str]]:
+    if series.style == "failed":
+        yield "bars failed", _bars(((x, value) for x, value in enumerate(series.values) if value), top, _CHART_HEIGHT)
+        return
+    line = area = ""
+    for is_gap, group in groupby(enumerate(_scale(series.values, top, _CHART_HEIGHT)), lambda point: point[1] is None):
+        if is_gap:
+            continue
+        points = list(group)
+        left, first_y = points[0]
+        steps = (f"V{y:g}H{x + 1}" if series.style == "completed" else f"L{x}.5 {y:g}" for x, y in points)
+        segment = f"M{left} {first_y:g}{''.join(steps)}H{left + len(points)}"
+        line += segment
+        area += f"{segment}V{_CHART_HEIGHT}H{left}z"
+    if series.style == "completed":
+        yield from (("soft", area), ("edge", line))
+    elif series.style == "area":
+        yield from (("under", area), ("l1", line))
+    else:
+        yield series.style, line
 
 
-def _area(path: str, count: int) -> str:
-    return f"{path} L{count - 0.5:g} {PLOT_HEIGHT} L0.5 {PLOT_HEIGHT} Z"
+def _axis_top(peak: float, *, is_duration: bool) -> float:
+    """The lowest value at or above `peak` whose half is a round number."""
+    half = max(peak / 2, 0.001 if is_duration else 1)
+    unit = next((length for length in (86_400, 3_600, 60) if is_duration and half >= length), 1)
+    power = unit * 10.0 ** math.floor(math.log10(half / unit))
+    return 2 * power * next((factor for factor in (1, 2, 3, 4, 5, 6, 8) if factor * power >= half), 10)
 
 
-def _ticks(times: Sequence[datetime]) -> tuple[Tick, ...]:
-    """Labels at full minutes of the clock, or at midnights of UTC, at most six."""
-    first, last = times[0], times[-1]
-    length = (last - first).total_seconds()
-    minutes = next((m for m in _TICK_MINUTES if length / (m * 60) < _MAX_TICKS), _TICK_MINUTES[-1])
-    at = first.replace(second=0, microsecond=0)
-    at -= timedelta(minutes=(at.hour * 60 + at.minute) % min(minutes, _DAY_MINUTES))
-    ticks: list[Tick] = []
-    while at <= last:
-        x = (at - first).total_seconds() / length * 100 if length else 0
-        if x >= 0:
-            anchor = "start" if x < 4 else "end" if x > 96 else "middle"
-            label = f"{at.day} {at:%b}" if minutes >= _DAY_MINUTES else f"{at:%H:%M}"
-            ticks.append(Tick(round(x, 2), label, anchor, len(ticks) % 2 == 1))
-        at += timedelta(minutes=minutes)
-    return tuple(ticks)
+def _axis_label(value: float, format_value: Callable[[float], str]) -> str:
+    units = ((86_400, " d"), (3_600, " h"), (60, " min"), (1, " s"))
+    for size, unit in units if format_value is duration else ((10**9, "G"), (10**6, "M"), (1000, "k")):
+        if value >= size:
+            return f"{value / size:.3g}{unit}"
+    return format_value(value)
+
+
+def _time_label(moment: datetime, span: timedelta) -> str:
+    at = local(moment)
+    if span > timedelta(days=3):
+        return f"{at.day} {at:%b}"
+    return f"{at:%a %H:%M}" if span > timedelta(hours=12) else clock(at)
+
+
+def _point_label(moment: datetime, step_s: int) -> str:
+    if step_s < 1800:
+        return clock(moment, "seconds" if step_s < 60 else "minutes")
+    at = local(moment)
+    return f"{at.day} {at:%b, %H:%M}"
+
+
+def _place_marks(
+    marks: Iterable[tuple[datetime, str]], start: datetime, span: timedelta
+) -> Iterator[tuple[float, str]]:
+    """Where labels would overlap, only the newest mark has one."""
+    free_until = 100.0
+    for at, label in sorted(marks, reverse=True):
+        x = round((at - start) / span * 100, 1)
+        if 0 <= x <= free_until:
+            free_until = x - _MARK_LABEL_PERCENT
+            yield x, label
+        elif 0 <= x <= 100:
+            yield x, ""

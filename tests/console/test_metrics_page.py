@@ -10,9 +10,9 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key
 from leaseforge_console import cache as recently_module
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.charts import line_chart
 from leaseforge_console.filters import percent
 from leaseforge_console.views import figures, metrics
+from leaseforge_console.views.line_chart import line_chart
 from tests.api.support import kill_job
 from tests.console import sample
 from tests.console.browsing import Visitor, words

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from leaseforge.statistics.history import DURATION_CLASSES, TypeStatistics, quantile, sum_type_statistics
-from leaseforge_console.charts import PLOT_HEIGHT, Mark, Slot, Tick, scale
 from leaseforge_console.filters import duration, number, plural
+from leaseforge_console.views.line_chart import PLOT_HEIGHT, Mark, Slot, Tick, scale
 
 _LEAST_SLOTS = 16
 """A histogram reaches to 33 s at least, further only if something took longer."""

@@ -6,9 +6,9 @@ from urllib.parse import urlencode
 
 from leaseforge.statistics.history import Throughput
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.charts import Chart
 from leaseforge_console.filters import plural
 from leaseforge_console.views.figures import Figures, Histogram, Shapes, by_queue, by_type, histogram
+from leaseforge_console.views.line_chart import Chart
 from leaseforge_console.views.overview import Range
 from leaseforge_console.views.trends import RANGES, SHAPES_S, THROUGHPUT, TROUBLE, per_second
 

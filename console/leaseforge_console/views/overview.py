@@ -7,9 +7,9 @@ from leaseforge.jobs import JobState
 from leaseforge.statistics.history import Throughput
 from leaseforge.workers.model import WorkerState
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.charts import Chart
 from leaseforge_console.filters import plural
 from leaseforge_console.views.figures import Figures, Shapes, by_type
+from leaseforge_console.views.line_chart import Chart
 from leaseforge_console.views.notices import Notice, notices
 from leaseforge_console.views.signs import Signs
 from leaseforge_console.views.trends import RANGES, SHAPES_S, THROUGHPUT, TROUBLE, per_second

@@ -12,10 +12,10 @@ from leaseforge.search.composition import Composition
 from leaseforge.search.query import Term
 from leaseforge.statistics.history import Rate, Throughput
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.charts import Chart
 from leaseforge_console.filters import NOTHING, compact, duration, exact, plural, rate, relative
 from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views import queues
+from leaseforge_console.views.line_chart import Chart
 from leaseforge_console.views.overview import throughput_chart
 from leaseforge_console.views.queue_limits import in_short
 

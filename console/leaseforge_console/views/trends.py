@@ -5,7 +5,7 @@ from itertools import groupby
 
 from leaseforge.statistics.history import BucketSize, Point, Throughput, step_for
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.charts import Chart, line_chart
+from leaseforge_console.views.line_chart import Chart, line_chart
 
 RANGES = ((900, "15 min"), (3600, "1 h"), (86_400, "24 h"), (604_800, "7 d"))
 """Seconds a chart may show, and their names."""

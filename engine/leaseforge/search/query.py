@@ -11,7 +11,9 @@ from leaseforge.jobs import ENDED, JobState
 from leaseforge.search.ranges import RANGE_NAMES, format_time, parse_range
 from leaseforge.validation import is_job_id, queue_name_problem, truncate
 
-_SINGLE_VALUED = frozenset({"id", "queue", "state", "was", "type", "creator", "batch", "family", "group", "operation"})
+_SINGLE_VALUED = frozenset(
+    {"id", "queue", "state", "was", "type", "creator", "batch", "family", "group", "operation", "key"}
+)
 RESERVED_NAMES = _SINGLE_VALUED | RANGE_NAMES | {"tag", "error"}
 """Any other name is a declared field, or the start of a tag such as `order:4711`."""
 WORD = ""

@@ -28,6 +28,7 @@ VALUES: dict[str, Callable[[Job], list[str | None]]] = {
     "creator": lambda job: [job.created_by],
     "family": lambda job: [job.root],
     "batch": lambda job: [job.batch],
+    "key": lambda job: [job.key],
     "tag": lambda job: [*job.tags, *job.search],
     "order": lambda job: [tag.removeprefix("order:") for tag in job.search],
     "": lambda job: [job.id, *job.tags, *(tag.removeprefix("order:") for tag in job.search)],
@@ -55,6 +56,7 @@ def fill(queue: LiveQueue, rng: random.Random) -> list[Job]:
             search=(f"order:{rng.randint(1, 4)}",),
             root=rng.choice(relatives),
             batch=rng.choice(relatives),
+            key=rng.choice([None, "acme", "hooli"]),
         )
         for _ in range(40)
     ]

@@ -64,6 +64,7 @@ MAX_BULK = 1000
 MAX_BULK_BYTES = 16 * 1024 * 1024
 """Payloads of one enqueue call together. Redis handles no other command while it stores them."""
 MAX_PAGE = 100
+MAX_PAUSE_MS = 366 * 86_400_000
 MAX_OFFSET = 1_000_000_000
 CHUNK = 200
 """Jobs that one call of a script may change."""

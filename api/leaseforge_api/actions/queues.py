@@ -2,6 +2,7 @@
 
 import uuid
 from collections.abc import Mapping
+from datetime import datetime
 
 from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import JobState, ResultCode
@@ -13,9 +14,11 @@ from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.queues.schemas import PurgeAnswer
 
 
-async def pause_queue(context: ActionContext, name: str) -> bool:
-    """Stops claims from the queue; running jobs continue. Returns False if it was already paused."""
-    result = await context.store.run(operator.pause_queue(name))
+async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
+    """Stops claims from the queue; running jobs continue. Returns False if it was already paused with this end."""
+    result = await context.store.run(operator.pause_queue(name, until=until, user=context.identity.username))
+    if until:
+        context.note(until=until.isoformat())
     context.log(log_events.QUEUE_PAUSED, queue=name)
     return result is not ResultCode.ALREADY_DONE
 

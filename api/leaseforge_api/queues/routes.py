@@ -10,17 +10,26 @@ from msgspec import UNSET
 from leaseforge.jobs import JobState
 from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.queries.queues import get_queue, list_queues
 from leaseforge.search.composition import Composition, get_composition
 from leaseforge.statistics.history import get_rates
 from leaseforge.store.async_store import Store
-from leaseforge.workers.model import separate_claimed_ahead
 from leaseforge.workers.queries import list_all_workers
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge_api.jobs.schemas import JobShown, job_shown
+from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.paging import PageRequest, PageResponse
-from leaseforge_api.queues.schemas import ConfigureRequest, Frozen, PurgeAnswer, PurgeRequest, Queue, QueueAction, queue
+from leaseforge_api.queues.schemas import (
+    ConfigureRequest,
+    Frozen,
+    PurgeAnswer,
+    PurgeRequest,
+    Queue,
+    QueueAction,
+    QueuePauseRequest,
+    queue,
+)
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -31,10 +40,11 @@ State = Annotated[JobState, QueryParameter(name="state", description="Jobs in th
 @get("/", summary="List queues", **permission(Permission.QUEUES_READ))
 async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[Queue]:
     """All queues by name."""
-    infos = await _all_queues(store)
+    snapshot = Snapshot.of(await store.run(list_queues()), await store.run(list_all_workers()))
+    infos = snapshot.queues
     shown = page.part_of(infos)
     rates = await store.run(get_rates([info.name for info in shown]))
-    return page.listed([queue(info, rate) for info, rate in zip(shown, rates, strict=True)], len(infos))
+    return page.listed([queue(info, rate, snapshot) for info, rate in zip(shown, rates, strict=True)], len(infos))
 
 
 @get("/{name:str}", summary="Show a queue", **permission(Permission.QUEUES_READ))
@@ -98,17 +108,17 @@ async def configure(
     "/{name:str}/pause",
     summary="Pause a queue",
     status_code=200,
-    dto=JsonBody[QueueAction],
+    dto=JsonBody[QueuePauseRequest],
     **permission(Permission.QUEUES_WRITE, audit="queue.pause"),
 )
 async def pause(
     name: FromPath[str],
     store: NamedDependency[Store],
     context: NamedDependency[ActionContext],
-    data: JSONBody[QueueAction | None] = None,
+    data: JSONBody[QueuePauseRequest | None] = None,
 ) -> Queue:
-    """Stops claims from the queue. Running jobs continue. Has no effect on a paused queue."""
-    await pause_queue(context, name)
+    """Stops claims from the queue. Running jobs continue. On a paused queue it only replaces the end."""
+    await pause_queue(context, name, data.until if data else None)
     return await _shown(store, name)
 
 
@@ -150,16 +160,13 @@ async def purge(
     return await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
 
 
-async def _all_queues(store: Store) -> list[QueueInfo]:
-    return separate_claimed_ahead(await store.run(list_queues()), await store.run(list_all_workers()))
-
-
 async def _shown(store: Store, name: str) -> Queue:
     info = await store.run(get_queue(name))
-    if info.counts[JobState.RUNNING]:
-        info = next((queue for queue in await _all_queues(store) if queue.name == name), info)
+    # Only all queues together tell which claimed jobs have a slot.
+    infos = await store.run(list_queues()) if info.counts[JobState.RUNNING] else [info]
+    snapshot = Snapshot.of(infos, await store.run(list_all_workers()))
     [rate] = await store.run(get_rates([name]))
-    return queue(info, rate)
+    return queue(next((each for each in snapshot.queues if each.name == name), info), rate, snapshot)
 
 
 queues_router = Router(

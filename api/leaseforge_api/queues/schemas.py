@@ -1,5 +1,6 @@
 """Request and response types for queues."""
 
+from datetime import datetime
 from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -7,7 +8,9 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from leaseforge.queries.queues import QueueInfo, QueueLimits
 from leaseforge.statistics.history import Rate
 from leaseforge.validation import LIMIT_BOUNDS
-from leaseforge_api.field_types import Reason, seconds
+from leaseforge_api.field_types import Instant, Reason, instant_or_none, seconds
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.queues.diagnosis import Diagnosis, diagnose
 
 
 def _bounds(name: str, *, per: int = 1) -> Meta:
@@ -52,10 +55,13 @@ class Queue(Struct, frozen=True):
     `claimed_ahead` jobs wait in a worker for a free slot; they are not part of `running`. `rate` is jobs per second in
     the last full minute. `totals` count events since the queue was created.
     `held` jobs wait for a slot of their key; they are part of `scheduled`.
+    `diagnosis` says why jobs wait; it is null while the queue runs normally.
     """
 
     name: str
     paused: bool
+    paused_until: Instant | None
+    diagnosis: Diagnosis | None
     counts: dict[str, int]
     claimed_ahead: int
     held: int
@@ -70,6 +76,12 @@ class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):
     """An optional reason, for the audit trail."""
 
     reason: Reason | None = None
+
+
+class QueuePauseRequest(QueueAction, frozen=True, forbid_unknown_fields=True):
+    """The end of the pause, with a time zone and within a year. Without it, the pause lasts until you resume."""
+
+    until: Annotated[datetime, Meta(tz=True)] | None = None
 
 
 class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -122,11 +134,13 @@ class PurgeAnswer(Struct, frozen=True):
     operation: str
 
 
-def queue(info: QueueInfo, rate: Rate) -> Queue:
+def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
     """Builds the response for a queue."""
     return Queue(
         name=info.name,
         paused=info.paused,
+        paused_until=instant_or_none(info.paused_until),
+        diagnosis=diagnose(info, snapshot.workers_of(info.name)),
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,
         held=info.held,

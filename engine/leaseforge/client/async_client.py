@@ -347,9 +347,9 @@ class AsyncClient:
         page = await self.run(list_held_keys(queue, offset=offset, limit=limit))
         return list(page.items)
 
-    async def pause(self, queue: str, /) -> None:
-        """Stops workers from claiming jobs of a queue. Running jobs continue."""
-        await self.run(pause_queue(queue))
+    async def pause(self, queue: str, /, *, until: datetime | None = None) -> None:
+        """Stops workers from claiming jobs of a queue, until a time if given. Running jobs continue."""
+        await self.run(pause_queue(queue, until=until))
 
     async def resume(self, queue: str, /) -> None:
         """Lets workers claim jobs of a paused queue again."""

@@ -338,9 +338,9 @@ class Client:
         page = self.run(list_held_keys(queue, offset=offset, limit=limit))
         return list(page.items)
 
-    def pause(self, queue: str, /) -> None:
-        """Stops workers from claiming jobs of a queue. Running jobs continue."""
-        self.run(pause_queue(queue))
+    def pause(self, queue: str, /, *, until: datetime | None = None) -> None:
+        """Stops workers from claiming jobs of a queue, until a time if given. Running jobs continue."""
+        self.run(pause_queue(queue, until=until))
 
     def resume(self, queue: str, /) -> None:
         """Lets workers claim jobs of a paused queue again."""

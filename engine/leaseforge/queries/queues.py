@@ -3,11 +3,13 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from math import isfinite
 from typing import Any, TypeVar
 
 from leaseforge.errors import QueueNotFound, WrongKeyType
 from leaseforge.jobs import JobState
+from leaseforge.limits import MAX_PAUSE_MS
 from leaseforge.store.call import Batch, Call, Plan, queue_keys
 from leaseforge.store.decoding import int_or_zero, read_fields
 from leaseforge.store.keys import system_key
@@ -70,6 +72,13 @@ class QueueInfo:
     claimed_ahead: int = 0
     held: int = 0
     """Number of the scheduled jobs that wait for a slot of their key."""
+    paused_until: datetime | None = None
+    paused_by: str = ""
+
+    @property
+    def waiting(self) -> int:
+        """Number of the jobs that are due and have not started: ready, held by a key limit, or claimed ahead."""
+        return self.counts[JobState.READY] + self.held + self.claimed_ahead
 
     @property
     def size(self) -> int:
@@ -146,10 +155,11 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
     def read(raw: Sequence[Any]) -> QueueInfo | None:
         if not raw:
             return None
-        now, paused, sequence, oldest, sizes, counts, limit_values, held = raw
+        now, pause, sequence, oldest, sizes, counts, limit_values, held = raw
+        until_ms, user = pause or (0, b"")
         return QueueInfo(
             name=name,
-            paused=bool(paused),
+            paused=bool(pause),
             counts={JobState(state): size for state, size in zip(SIZES, sizes, strict=True)},
             oldest_ready_s=None if oldest < 0 else max(0.0, (now - oldest) / 1000),
             totals={field: int_or_zero(value) for field, value in read_fields(counts).items()},
@@ -157,6 +167,8 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
             as_of_ms=now,
             limits=_limits(limit_values),
             held=held,
+            paused_until=datetime.fromtimestamp(until_ms / 1000, UTC) if 0 < until_ms - now <= MAX_PAUSE_MS else None,
+            paused_by=user.decode(errors="replace"),
         )
 
     return Call(ENGINE.load("read_queue"), queue_keys(name, "meta", "counts", *SIZES), (), read)

@@ -14,7 +14,7 @@
 -- KEYS[9] cancelled  zset  id -> end time
 -- KEYS[10] dead      zset  id -> end time
 -- KEYS[11] deleted   zset  id -> time of deletion
--- returns now, 1 if paused, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs; or empty
+-- returns now, {end or 0, user} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs; or empty
 -- flags no-writes
 -- uses queue
 
@@ -49,7 +49,7 @@ end
 
 local function read_queue(K, A)
   local meta = redis.call('HMGET', K.meta, 'paused', 'seq', 'max_running', 'rate', 'burst', 'keep_ms', 'keep',
-    'dead_keep_ms', 'dead_keep', 'key_limit', 'held', 'turns_from')
+    'dead_keep_ms', 'dead_keep', 'key_limit', 'held', 'turns_from', 'paused_until', 'paused_by')
   if not meta[2] and redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
@@ -61,6 +61,9 @@ local function read_queue(K, A)
     sizes[i] = redis.call('ZCARD', K[state])
   end
   local oldest = sizes[1] > 0 and oldest_ready(K, meta[12]) or -1
-  return { NOW, meta[1] == '1' and 1 or 0, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
+  -- A queue without workers has no sweep that would end its pause.
+  local until_ms = int_or_zero(meta[13])
+  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[14] or '' } or {}
+  return { NOW, pause, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
     math.max(0, int_or_zero(meta[11])) }
 end

@@ -10,17 +10,19 @@ already_done.
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 from typing import Any
 
 import msgspec
 
 from leaseforge import limits
-from leaseforge.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
+from leaseforge.errors import BadInput, FieldProblem, InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.observability import tracing
 from leaseforge.queries.jobs import get_job_summary, job_call
 from leaseforge.queries.queues import SIZES, get_queue, list_queue_names
+from leaseforge.schedules.timing import to_unix_ms
 from leaseforge.search.fields import list_search_fields, search_tags
 from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
 from leaseforge.store.decoding import TracedTransition, read_traced_transitions
@@ -29,9 +31,10 @@ from leaseforge.transitions.enqueue import register_queue
 from leaseforge.validation import LIMIT_NAMES, check_action_id, check_limits, check_queue_name, check_replay
 
 
-def pause_call(queue: str) -> Call[ResultCode]:
+def pause_call(queue: str, until_ms: int = 0, user: str = "") -> Call[ResultCode]:
     """Pauses a queue: ok, already_done or not_found."""
-    return Call(ENGINE.load("pause"), queue_keys(queue, "meta"), (), read_result_code)
+    args = (("until_ms", until_ms), ("user", user))
+    return Call(ENGINE.load("pause"), queue_keys(queue, "meta"), args, read_result_code)
 
 
 def resume_call(queue: str) -> Call[ResultCode]:
@@ -191,9 +194,14 @@ class Purged:
     restorable: int
 
 
-def pause_queue(queue: str) -> Plan[ResultCode]:
-    """Stops all claims from a queue: ok or already_done. Raises QueueNotFound."""
-    result = yield from pause_call(check_queue_name(queue))
+def pause_queue(queue: str, *, until: datetime | None = None, user: str = "") -> Plan[ResultCode]:
+    """Stops all claims from a queue, until a time if given: ok or already_done. Raises BadInput, QueueNotFound."""
+    until_ms = 0
+    if until is not None:
+        until_ms = to_unix_ms(until, "until")
+        if not 0 < until_ms - (yield from get_queue(queue)).as_of_ms <= limits.MAX_PAUSE_MS:
+            raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
+    result = yield from pause_call(check_queue_name(queue), until_ms, user)
     return _check_found(queue, result)
 
 

@@ -1,15 +1,22 @@
 -- pause: stops claims from a queue
 --
--- Running jobs continue. Enqueue, promotion and recovery continue too.
+-- Running jobs continue. Enqueue, promotion and recovery continue too. A second pause replaces the end of the first.
 --
 -- KEYS[1] guard  none  never exists, see lib/queue.lua
--- KEYS[2] meta   hash  paused
--- returns ok, already_done (it was paused), not_found (no such queue)
+-- KEYS[2] meta   hash  paused, paused_until, paused_by
+-- ARGV[1] until_ms int  the first sweep after this time resumes the queue; 0: no end
+-- ARGV[2] user     text who pauses it, may be empty
+-- returns ok, already_done (it was paused with the same end), not_found (no such queue)
 -- flags allow-oom
 -- uses queue
 local function pause(K, A)
   if redis.call('EXISTS', K.meta) == 0 then
     return 'not_found'
   end
-  return redis.call('HSET', K.meta, 'paused', '1') == 1 and 'ok' or 'already_done'
+  local before = redis.call('HMGET', K.meta, 'paused', 'paused_until')
+  if before[1] == '1' and int_or_zero(before[2]) == tonumber(A[1]) then
+    return 'already_done'
+  end
+  redis.call('HSET', K.meta, 'paused', '1', 'paused_until', A[1], 'paused_by', A[2])
+  return 'ok'
 end

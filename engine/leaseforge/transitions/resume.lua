@@ -13,7 +13,7 @@ local function resume(K, A)
   if redis.call('EXISTS', K.meta) == 0 then
     return 'not_found'
   end
-  local resumed = redis.call('HDEL', K.meta, 'paused') == 1
+  local resumed = redis.call('HDEL', K.meta, 'paused', 'paused_until', 'paused_by') > 0
   wake_if_claimable(K)
   return resumed and 'ok' or 'already_done'
 end

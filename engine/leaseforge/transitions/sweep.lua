@@ -1,7 +1,7 @@
 -- sweep: recovers, promotes and trims jobs of a queue, and rolls up its statistics
 --
 -- Any number of workers may sweep the same queue: each expired lease and each due job is handled once. The sweep also
--- replaces a wake token that a worker took before it died.
+-- replaces a wake token that a worker took before it died, and resumes a queue whose pause has ended.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
@@ -43,11 +43,20 @@ local function read_due_schedules()
   return redis.call('ZRANGE', key, '-inf', NOW_TEXT, 'BYSCORE', 'LIMIT', 0, 1000), first and tonumber(first) - NOW or -1
 end
 
+local function end_due_pause(K)
+  local until_ms = read_meta().paused and int_or_zero(redis.call('HGET', K.meta, 'paused_until')) or 0
+  if until_ms > 0 and until_ms <= NOW then
+    redis.call('HDEL', K.meta, 'paused', 'paused_until', 'paused_by')
+    read_meta().paused = nil
+  end
+end
+
 local function sweep(K, A)
   local recovered = recover(K, { A[1], A[2], A[3], A[4], A[5] })
   local promoted = promote(K, { A[1] })
   local trimmed = trim(K, { A[6], A[7], A[8], A[9], A[10], A[11] })
   roll_up(K, {})
+  end_due_pause(K)
   if read_meta().held then
     return_held_jobs(K, read_meta())
   end

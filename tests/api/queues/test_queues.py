@@ -1,5 +1,6 @@
 """Queues and workers over HTTP."""
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -246,3 +247,14 @@ async def test_the_version_is_told_to_those_who_may_read_it(client: Client, admi
     answer = await client.get("/api/system/version", headers=admin)
 
     assert set(answer.json()) == {"version", "python", "environment"}
+
+
+async def test_second_pause_replaces_the_end(client: Client, admin: dict[str, str]) -> None:
+    await enqueue(client, admin, 1)
+    until = datetime.now(UTC).replace(microsecond=0) + timedelta(hours=1)
+
+    timed = (await client.post("/api/queues/mail/pause", json={"until": until.isoformat()}, headers=admin)).json()
+    endless = (await client.post("/api/queues/mail/pause", headers=admin)).json()
+
+    assert datetime.fromisoformat(timed["paused_until"]) == until
+    assert (endless["paused_until"], endless["diagnosis"]["cause"]) == (None, "paused")

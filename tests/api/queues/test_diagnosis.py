@@ -1,0 +1,35 @@
+"""The sentence that explains why the jobs of a queue wait."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from leaseforge.queries.queues import QueueLimits
+from leaseforge_api.queues.diagnosis import diagnose
+from tests.console import sample
+
+
+@pytest.mark.parametrize(
+    ("fields", "busy", "text"),
+    [
+        ({"error": "wrong type"}, {}, "A Redis key of this queue is damaged"),
+        ({"paused": True, "paused_by": "ben"}, None, "Paused by ben"),
+        ({"oldest_ready_s": 1}, None, "No worker runs this queue"),
+        ({"oldest_ready_s": 1}, {"mail": 4}, None),
+        ({"oldest_ready_s": None, "held": 1200}, {}, "Limit per key holds back 1,200 jobs"),
+        ({"limits": QueueLimits(max_running=2, rate=4)}, {"mail": 2}, "Limit of 2 at a time reached"),
+        ({"limits": QueueLimits(max_running=2, rate=4)}, {"mail": 1}, "Rate limit of 4/s reached"),
+        ({"limits": QueueLimits(rate=4)}, {"mail": 4}, "All 4 slots are busy"),
+        ({}, {"exports": 4}, "All 4 slots are busy with exports"),
+        ({}, {"exports": 3, "mail": 1}, "All 4 slots are busy, 3 with exports"),
+        ({}, {}, "Jobs wait although workers report free slots"),
+    ],
+)
+def test_diagnosis_names_the_first_cause(fields: dict[str, Any], busy: dict[str, int] | None, text: str | None) -> None:
+    queue = replace(sample.queue("mail", ready=9, running=(busy or {}).get("mail", 0), oldest_s=60), **fields)
+    workers = [] if busy is None else [sample.worker(slots=4, running_count=sum(busy.values()), running_by_queue=busy)]
+
+    diagnosis = diagnose(queue, workers)
+
+    assert (diagnosis.text if diagnosis else None) == text

@@ -100,7 +100,13 @@ def create_app(
     services = build_services(settings, connected, is_alone=meters.http.is_alone)
     root_path = settings.auth.root_path
     feed = EventFeed()
-    live = Live(connected, ended=services.sessions.ended, heartbeats=meters.heartbeats, standing=[feed.topic])
+    live = Live(
+        connected,
+        ended=services.sessions.ended,
+        heartbeats=meters.heartbeats,
+        standing=[feed.topic],
+        journal_error=lambda: meters.journal.error if meters.journal else "",
+    )
     coalescing = EnqueueBatcher(connected, is_alone=meters.http.is_alone)
     job_reader = JobReader(connected, settings)
     if settings.journal.pg_dsn:

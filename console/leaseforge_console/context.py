@@ -11,7 +11,7 @@ from litestar.params import FromQuery
 
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.live.poller import Live, read_snapshot
+from leaseforge_api.live.poller import Live
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -21,7 +21,7 @@ from leaseforge_console import flash, htmx
 from leaseforge_console.console import Console, ConsoleRequest, html_response
 from leaseforge_console.flash import Flash, Link
 from leaseforge_console.forms import FormData, read_form
-from leaseforge_console.layout import KEYS_COOKIE, Layout, PageInfo, bell_items, read_theme, sidebar
+from leaseforge_console.layout import KEYS_COOKIE, Layout, PageInfo, read_theme, sidebar, visible_incidents
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
 
@@ -52,8 +52,8 @@ class RequestContext:
         return ActionContext(self.request, self.store, self.live)
 
     async def snapshot(self) -> Snapshot:
-        """Reads all queues and workers."""
-        return await read_snapshot(self.store)
+        """Reads all queues, workers and open incidents."""
+        return await self.live.snapshot()
 
     async def layout_snapshot(self) -> Snapshot | None:
         """Reads the snapshot for sidebar and bell, if the user may see it."""
@@ -157,7 +157,7 @@ class RequestContext:
             identity=self.identity,
             now=snapshot.now if snapshot else datetime.now(UTC),
             sidebar=sidebar(visible, info.section, self.identity),
-            bell=bell_items(visible) if visible else (),
+            bell=visible_incidents(visible, self.identity) if visible else (),
             stream_path=None if is_live else f"/live?section={quote(info.section)}",
             has_shortcuts=self.request.cookies.get(KEYS_COOKIE) != "off",
         )

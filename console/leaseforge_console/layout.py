@@ -6,12 +6,11 @@ from datetime import datetime
 from typing import Any
 
 from leaseforge.jobs import JobState
-from leaseforge.workers.model import WorkerState
+from leaseforge_api.incidents.model import Incident
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.flash import Flash
-from leaseforge_console.views.notices import notices
 
 THEMES = ("light", "dark", "auto")
 THEME_COOKIE = "leaseforge-theme"
@@ -65,16 +64,6 @@ SIDEBAR = (
 
 
 @dataclass(frozen=True, slots=True)
-class BellItem:
-    """An open incident in the bell menu."""
-
-    title: str
-    path: str
-    is_critical: bool
-    since: datetime | None = None
-
-
-@dataclass(frozen=True, slots=True)
 class Layout:
     """The template variable `layout`. `stream_path` is None if the page's own URL streams its updates."""
 
@@ -82,7 +71,7 @@ class Layout:
     identity: Identity
     now: datetime
     sidebar: tuple[SidebarItem, ...]
-    bell: tuple[BellItem, ...]
+    bell: tuple[Incident, ...]
     stream_path: str | None
     has_shortcuts: bool
     flashes: tuple[Flash, ...] = ()
@@ -107,17 +96,20 @@ def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tupl
 
 
 def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
-    crashed = sum(worker.state is WorkerState.LOST for worker in snapshot.workers)
+    kinds = [incident.kind for incident in snapshot.incidents]
+    new = snapshot.new_failures
     return {
-        "failed": Count(snapshot.total(JobState.DEAD)),
+        "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
+        "schedules": Count(kinds.count("schedule_late"), "late", is_bad=True),
+        "system": Count(kinds.count("memory_high"), "nearly full", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
-        "workers": Count(crashed, "crashed", is_bad=True),
+        "workers": Count(kinds.count("worker_lost"), "crashed", is_bad=True),
     }
 
 
-def bell_items(snapshot: Snapshot) -> tuple[BellItem, ...]:
-    """Returns the open incidents, worst first."""
-    return tuple(BellItem(f"{each.lead} {each.subject}", each.path, each.tone == "bad") for each in notices(snapshot))
+def visible_incidents(snapshot: Snapshot, identity: Identity) -> tuple[Incident, ...]:
+    """Returns the open incidents whose page the user may open."""
+    return tuple(incident for incident in snapshot.incidents if identity.can(incident.action.permission))
 
 
 def read_theme(cookies: Mapping[str, str]) -> str:

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import islice
 from typing import Any
 
 import msgspec
@@ -32,7 +31,7 @@ from leaseforge_api.events.schemas import (
 from leaseforge_api.field_types import instant
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_api.system.health_checks import find_issues, redis_health
+from leaseforge_api.system.schemas import finding
 
 MAX_KEPT = 1_000
 """Events that happen once (`job`, `gone`) and are kept for streams that reconnect."""
@@ -101,15 +100,12 @@ class EventFeed:
 
     async def _read(self, store: Store, snapshot: Snapshot, /, *_: Any) -> int:
         operations = await store.run(list_operations(limit=MAX_PAGE))
-        redis = redis_health(await store.info(), latency_ms=0.0)
         died = await self._died(store, snapshot.queues)
-        all_notices = find_issues(redis, snapshot.queues, snapshot.workers)
-        notices = list(islice(all_notices, MAX_NOTICES))
         found: dict[tuple[EventTopic, str], Any] = {}
         found |= {(EventTopic.QUEUES, info.name): queue_event(info) for info in snapshot.queues}
         found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
         found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
-        found |= {(EventTopic.NOTICES, ":".join((one.kind, one.queue or one.worker or ""))): one for one in notices}
+        found |= {(EventTopic.NOTICES, one.key): finding(one) for one in snapshot.incidents[:MAX_NOTICES]}
         self._note(found, died, snapshot.now)
         return self._number
 

@@ -24,6 +24,7 @@ from leaseforge.queries.queues import list_queues
 from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge.workers.queries import list_all_workers
+from leaseforge_api.incidents.monitor import IncidentMonitor
 from leaseforge_api.live.reservation import Reservation
 from leaseforge_api.live.snapshot import Snapshot
 
@@ -130,7 +131,9 @@ class Live:
         ended: SessionsEnded | None = None,
         heartbeats: LoopHeartbeats | None = None,
         standing: Sequence[Topic] = (),
+        journal_error: Callable[[], str] = lambda: "",
     ) -> None:
+        self._monitor = IncidentMonitor(store, ttl_s=5 * every_s, journal_error=journal_error)
         self._store = store
         self._sessions_ended = ended
         self._every_s = every_s
@@ -152,6 +155,10 @@ class Live:
     def streams_of(self, user: str) -> int:
         """Number of open streams of this account."""
         return self._streams[user]
+
+    async def snapshot(self) -> Snapshot:
+        """Reads all queues and workers, with the open incidents."""
+        return await self._monitor.check(await read_snapshot(self._store))
 
     async def run(self, stop: asyncio.Event) -> None:
         """Polls until `stop` is set, then ends all streams."""
@@ -177,6 +184,7 @@ class Live:
 
         The session that made the change gets no older data, which would not show it.
         """
+        self._monitor.expire()
         if session in self._sessions:
             self._acted[session] = time.monotonic()
         self._wake.set()
@@ -226,7 +234,7 @@ class Live:
     async def _poll(self) -> None:
         at = time.monotonic()
         try:
-            snapshot, self._over = await asyncio.gather(read_snapshot(self._store), self._find_ended())
+            snapshot, self._over = await asyncio.gather(self.snapshot(), self._find_ended())
         except LeaseforgeError as error:
             log.warning(log_events.CONSOLE_POLL_FAILED, error=str(error))
             await self._publish({topic: Update(at, trouble=str(error)) for topic in list(self._feeds)})

@@ -8,6 +8,7 @@ from leaseforge.bulk.actions import OpenOperations
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
+from leaseforge_api.incidents.model import Incident
 
 ALL_QUEUES = "*"
 """In a worker's list of queues: all queues."""
@@ -21,7 +22,8 @@ class Snapshot:
     """Queues sorted by name, workers by host, and the number of open bulk operations.
 
     `now` is the clock of Redis if known, so that ages do not depend on this machine's clock. `serving` maps
-    each queue to the workers that claim from it.
+    each queue to the workers that claim from it. `IncidentMonitor` adds `incidents` and `new_failures`, the number of
+    dead jobs with a new error.
     """
 
     now: datetime
@@ -29,6 +31,8 @@ class Snapshot:
     workers: tuple[WorkerInfo, ...]
     operations: OpenOperations = NO_OPERATIONS
     serving: Mapping[str, tuple[WorkerInfo, ...]] = field(default_factory=dict)
+    incidents: tuple[Incident, ...] = ()
+    new_failures: int = 0
 
     @classmethod
     def of(

@@ -14,9 +14,9 @@ from leaseforge.queries.queues import list_queues, sum_totals
 from leaseforge.store.async_store import Store
 from leaseforge.workers.model import WorkerState, separate_claimed_ahead
 from leaseforge.workers.queries import list_all_workers
+from leaseforge_api.live.poller import Live
 from leaseforge_api.settings import ServerSettings
-from leaseforge_api.system.health_checks import find_issues, find_journal_issues, journal_health, redis_health
-from leaseforge_api.system.schemas import Stats, SystemHealth, Version
+from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health
 from leaseforge_api.version import VERSION
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -57,7 +57,9 @@ async def stats(store: NamedDependency[Store]) -> Stats:
 
 
 @get("/health", summary="Show system health", **permission(Permission.SYSTEM_READ))
-async def health(request: Request[Any, Any, Any], store: NamedDependency[Store]) -> SystemHealth:
+async def health(
+    request: Request[Any, Any, Any], store: NamedDependency[Store], live: NamedDependency[Live]
+) -> SystemHealth:
     """State of Redis and of the Postgres journal, and current problems.
 
     Fails with 503 without Redis. `/health` needs no login.
@@ -66,12 +68,10 @@ async def health(request: Request[Any, Any, Any], store: NamedDependency[Store])
     await store.ping()
     latency_ms = round((time.perf_counter() - started) * 1000, 2)
     redis = redis_health(await store.info(), latency_ms=latency_ms)
-    queues = await store.run(list_queues())
-    workers = await store.run(list_all_workers())
     progress = request.app.state.journal
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)
-    found = [*find_journal_issues(journal), *find_issues(redis, queues, workers)]
+    found = [finding(incident) for incident in (await live.snapshot()).incidents]
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))
 
 

@@ -1,6 +1,12 @@
 """Response types for the state of the system."""
 
+from collections.abc import Mapping
+from typing import Any
+
 from msgspec import UNSET, Struct, UnsetType
+
+from leaseforge.journal.lag import JournalLag
+from leaseforge_api.incidents.model import Incident
 
 
 class Version(Struct, frozen=True):
@@ -69,8 +75,9 @@ class JournalHealth(Struct, frozen=True):
 
 
 class Finding(Struct, frozen=True):
-    """A problem that needs attention. `kind` is stable and meant for programs."""
+    """An open incident. `kind` is stable and meant for programs. `key` identifies it for as long as it lasts."""
 
+    key: str
     kind: str
     detail: str
     queue: str | None = None
@@ -91,3 +98,36 @@ class Alive(Struct, frozen=True):
     """State of this process, without Redis."""
 
     status: str
+
+
+def finding(incident: Incident) -> Finding:
+    """Describes an incident, without job data."""
+    detail = f"{incident.title}. {incident.cause}"
+    return Finding(incident.key, incident.kind, detail, incident.queue or None, incident.worker or None)
+
+
+def redis_health(info: Mapping[str, Any], *, latency_ms: float) -> RedisHealth:
+    """Reads the relevant values of INFO. Missing values count as healthy."""
+    return RedisHealth(
+        version=str(info.get("redis_version", "unknown")),
+        latency_ms=latency_ms,
+        memory_bytes=_int(info.get("used_memory")),
+        memory_limit_bytes=_int(info.get("maxmemory")) or None,
+        clients=_int(info.get("connected_clients")),
+        appendonly=str(info.get("aof_enabled", "1")) != "0",
+        maxmemory_policy=str(info.get("maxmemory_policy", "noeviction")),
+    )
+
+
+def journal_health(lag: JournalLag, *, error: str) -> JournalHealth:
+    """Describes the journal. `error` says why this server cannot copy jobs, or is empty."""
+    return JournalHealth(
+        when_full=lag.when_full or None,
+        waiting_changes=lag.waiting,
+        behind_seconds=round(lag.behind_s, 3),
+        error=error or None,
+    )
+
+
+def _int(value: object) -> int:
+    return value if isinstance(value, int) else 0

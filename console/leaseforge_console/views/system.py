@@ -8,7 +8,7 @@ from datetime import datetime
 from leaseforge.journal.lag import JournalLag
 from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport, SlowCall
-from leaseforge_api.system.health_checks import JOURNAL_LATE_S
+from leaseforge_api.incidents.rules import JOURNAL_LATE_S
 from leaseforge_console.filters import duration, percent, plural
 
 _CLOCK_OFF_MS = 1000

@@ -22,6 +22,7 @@ from leaseforge.transitions.operator import delete_job, pause_queue, promote_job
 from leaseforge.transitions.worker import Outcome, progress_call
 from leaseforge.validation import new_job
 from leaseforge_api.events.feed import MAX_KEPT, EventFeed
+from leaseforge_api.incidents import rules
 from leaseforge_api.live.poller import MAX_STREAMS_PER_USER
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.server.serve import listen, server_of
@@ -122,8 +123,9 @@ async def running(store: Store, _clean: None) -> AsyncIterator[Running]:
 
 
 async def test_a_stream_tells_everything_there_is_and_then_what_changes(
-    running: Running, store: Store, bearer: Bearer
+    running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(rules, "NO_WORKER_S", 0)
     await store.run(enqueue_job(new_job("echo", {"secret": "hidden"}, queue="mail")))
     await report_worker(store, "one")
 
@@ -355,13 +357,13 @@ async def test_trouble_is_told_and_what_was_missed_comes_later(
 ) -> None:
     from leaseforge.errors import StoreUnavailable
 
-    async def away() -> dict[str, Any]:
+    async def away() -> None:
         raise StoreUnavailable("Redis is away")
 
     async with running.listening(bearer(Role.VIEWER), "?topics=queues") as listener:
         await listener.hears("synced")
         with monkeypatch.context() as broken:
-            broken.setattr(store, "info", away)
+            broken.setattr(store, "servers", away)
             assert "away" in (await listener.hears("trouble"))["detail"]
             await store.run(enqueue_job(new_job("echo", queue="mail")))
         await listener.hears("queue", name="mail")

@@ -6,10 +6,8 @@ import pytest
 import redis
 
 from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.lag import JournalLag
 from leaseforge.journal.migrate import migrate
 from leaseforge.store.async_store import Store
-from leaseforge_api.system.health_checks import find_journal_issues, journal_health
 from tests.api.conftest import Client, serving
 from tests.engine.journal.postgres import PostgresServer
 from tests.support import eventually
@@ -64,13 +62,3 @@ async def test_while_postgres_is_away_the_server_is_ready_but_degraded(
     assert (health["status"], health["findings"][0]["kind"]) == ("degraded", "journal_failing")
     assert "Postgres cannot be reached" in health["journal"]["error"]
     assert accepted.status_code == 201
-
-
-@pytest.mark.parametrize(
-    ("behind_s", "error", "kinds"),
-    [(0.5, "", []), (61.0, "", ["journal_behind"]), (61.0, "Postgres is away", ["journal_failing"])],
-)
-def test_a_journal_that_is_far_behind_is_a_finding(behind_s: float, error: str, kinds: list[str]) -> None:
-    health = journal_health(JournalLag("refuse", 5000, waiting=7, behind_s=behind_s), error=error)
-
-    assert [finding.kind for finding in find_journal_issues(health)] == kinds

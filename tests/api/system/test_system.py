@@ -5,14 +5,12 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueInfo
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
-from leaseforge_api.system.health_checks import find_issues, redis_health
+from leaseforge_api.incidents import rules
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle
@@ -50,7 +48,11 @@ async def test_health_tells_what_redis_is(client: Client, bearer: Bearer) -> Non
     assert (await client.get("/api/system/health")).status_code == 401
 
 
-async def test_a_queue_nobody_works_on_is_found(client: Client, admin: dict[str, str], store: Store) -> None:
+async def test_a_queue_nobody_works_on_is_found(
+    client: Client, admin: dict[str, str], store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "NO_WORKER_S", 0)
+    monkeypatch.setattr(rules, "PAUSED_S", 0)
     assert await kinds(client, admin) == []
     for queue in ("default", "mail"):
         await store.run(enqueue_job(new_job("echo", queue=queue)))
@@ -70,23 +72,4 @@ async def test_a_damaged_queue_and_a_silent_worker_are_found(
     await store.run(enqueue_job(new_job("echo", delay_ms=60_000)))
     redis_client.set(queue_key("default", "dead"), "foreign")
 
-    assert await kinds(client, admin) == [("worker_lost", None), ("queue_damaged", "default")]
-
-
-@pytest.mark.parametrize(
-    ("info", "found"),
-    [
-        ({}, []),
-        ({"aof_enabled": 0}, ["appendonly_off"]),
-        ({"maxmemory_policy": "noeviction"}, []),
-        ({"maxmemory_policy": "allkeys-lru"}, ["eviction"]),
-        ({"used_memory": 95, "maxmemory": 100}, ["memory_high"]),
-        ({"used_memory": 80, "maxmemory": 100}, ["memory_high"]),
-        ({"used_memory": 79, "maxmemory": 100, "aof_enabled": 1}, []),
-        ({"used_memory": "much", "maxmemory": 0}, []),
-    ],
-)
-def test_what_a_server_says_of_itself_is_judged(info: dict[str, Any], found: list[str]) -> None:
-    empty = QueueInfo("q", False, dict.fromkeys(JobState, 0), None, {}, 0, 0)
-
-    assert [one.kind for one in find_issues(redis_health(info, latency_ms=1.0), [empty], [])] == found
+    assert await kinds(client, admin) == [("queue_damaged", "default"), ("worker_lost", None)]

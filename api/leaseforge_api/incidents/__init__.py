@@ -1,0 +1,1 @@
+"""Incidents: the problems that need an operator."""

@@ -1,0 +1,66 @@
+"""An incident, and the data that the rules need besides queues and workers."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from leaseforge.jobs import ErrorGroup
+from leaseforge.journal.lag import JournalLag
+from leaseforge.schedules.model import ScheduleInfo
+from leaseforge.statistics.history import Point, Rate
+from leaseforge.store.server_report import ServerReport
+from leaseforge_auth.access.permissions import Permission
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """A link to a console page, relative to /console, and the permission to open it."""
+
+    label: str
+    path: str
+    permission: Permission
+
+
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """One open problem. `title` and `cause` are plain text.
+
+    `subject` is the job type, schedule or Redis server. `error` is job data: show it only with `dlq:read`.
+    `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
+    whose dead jobs can be retried.
+    """
+
+    kind: str
+    title: str
+    cause: str
+    action: Action
+    is_critical: bool = False
+    queue: str = ""
+    worker: str = ""
+    subject: str = ""
+    error: str = ""
+    count: int | None = None
+    unit: str = ""
+    since: datetime | None = None
+    trend: tuple[int, ...] = ()
+    groups: tuple[str, ...] = ()
+
+    @property
+    def key(self) -> str:
+        """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
+        return ":".join(part for part in (self.kind, self.queue, self.worker, self.subject) if part)
+
+
+@dataclass(frozen=True, slots=True)
+class Signals:
+    """The costly input of the rules. The keys of the mappings are queues."""
+
+    error_groups: Sequence[ErrorGroup] = ()
+    waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    rates: Mapping[str, Rate] = field(default_factory=dict)
+    usual_wait_s: Mapping[str, float] = field(default_factory=dict)
+    schedules: Sequence[ScheduleInfo] = ()
+    throughput: Sequence[Point] = ()
+    servers: Sequence[ServerReport] = ()
+    journal: JournalLag = field(default_factory=JournalLag)
+    journal_error: str = ""

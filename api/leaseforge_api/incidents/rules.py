@@ -1,0 +1,269 @@
+"""The rules that decide what is wrong. Pages, API and events all use them. Every rule is a pure function."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import partial
+from urllib.parse import quote, urlencode
+
+from leaseforge.errors import BadInput
+from leaseforge.jobs import ErrorGroup, JobState
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.search.query import JobQuery
+from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
+from leaseforge.workers.model import WorkerState
+from leaseforge_api.incidents.model import Action, Incident, Signals
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+
+NO_WORKER_S = 60
+PAUSED_S = 3600
+BEHIND_S = 300
+BEHIND_FACTOR = 10
+MANY_FAILURES = 20
+SPIKE_FACTOR = 3
+SPIKE_WINDOW = timedelta(minutes=5)
+ERROR_WINDOW = timedelta(hours=1)
+LEASE_WINDOW_S = 900
+JOURNAL_LATE_S = 60
+CLOCK_SKEW_MS = 1000
+MAX_UNKNOWN_TYPES = 10
+"""For each queue. A faulty producer can send any number of types."""
+
+SEE_WORKERS = Action("See workers", "/workers", Permission.WORKERS_READ)
+SEE_SYSTEM = Action("See system", "/system", Permission.SYSTEM_READ)
+
+
+def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]:
+    """Returns all open incidents, critical ones first. Keys are unique."""
+    found = [
+        *find_storage_incidents(signals),
+        *_check_errors(snapshot, signals),
+        *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
+        *_check_workers(snapshot),
+        *_check_leases(signals),
+        *_check_schedules(signals),
+    ]
+    # An unknown type can have both dead and waiting jobs.
+    by_key = {incident.key: incident for incident in found}
+    return tuple(sorted(by_key.values(), key=lambda incident: not incident.is_critical))
+
+
+def find_storage_incidents(signals: Signals) -> Iterator[Incident]:
+    """Yields the incidents of the Postgres journal and of each Redis server."""
+    if signals.journal_error:
+        yield Incident("journal_failing", "The journal is failing", signals.journal_error, SEE_SYSTEM, is_critical=True)
+    elif signals.journal.behind_s > JOURNAL_LATE_S:
+        cause = f"If Redis fails now, the changes of the last {signals.journal.behind_s:,.0f} s are lost."
+        yield Incident("journal_behind", "Postgres is behind", cause, SEE_SYSTEM)
+    for report in signals.servers:
+        yield from _check_server(report, report.address if len(signals.servers) > 1 else "")
+
+
+def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
+    name = f"Redis {address}".strip()
+    warning = partial(Incident, action=SEE_SYSTEM, subject=address)
+    critical = partial(warning, is_critical=True)
+    memory, disk = report.memory, report.persistence
+    if memory and (memory.share or 0) >= MEMORY_HIGH:
+        yield critical("memory_high", f"{name} is {memory.share:.0%} full", "At 100% new jobs are rejected.")
+    if memory and memory.policy not in ("noeviction", "unknown"):
+        cause = f"Change maxmemory-policy from {memory.policy} to noeviction."
+        yield critical("eviction", f"{name} may evict jobs", cause)
+    if memory and memory.evicted:
+        cause = "Jobs may be lost. CONFIG RESETSTAT resets this count."
+        yield critical("keys_evicted", f"{name} evicted keys", cause, count=memory.evicted, unit="evicted")
+    if disk and not disk.append_ok:
+        yield critical("appendonly_failing", f"{name} cannot write its append-only file", "Check its disk and its log.")
+    if disk and not disk.append_only:
+        cause = "A restart loses all jobs since the last snapshot. Set appendonly to yes."
+        yield warning("appendonly_off", f"{name} has no append-only file", cause)
+    if disk and not disk.snapshot_ok:
+        yield warning("snapshot_failed", f"{name} could not save a snapshot", "Check its disk and its log.")
+    if rejected := report.rejected:
+        cause = "Raise maxclients. CONFIG RESETSTAT resets this count."
+        yield warning("connections_rejected", f"{name} rejected connections", cause, count=rejected, unit="rejected")
+    # A slow reply is no evidence of a wrong clock.
+    if (skew_ms := abs(report.clock_ahead_ms or 0)) >= CLOCK_SKEW_MS + report.latency_ms:
+        cause = "Scheduled jobs may run early or late. Check the time service on both machines."
+        yield warning("clock_skew", f"The clock of {name} differs by {skew_ms / 1000:,.0f} s", cause)
+
+
+def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
+    by_type: defaultdict[tuple[str, str], list[ErrorGroup]] = defaultdict(list)
+    for group in sorted(signals.error_groups, key=lambda group: -group.size):
+        if group.kind not in ("poison", "unknown_type"):
+            by_type[group.queue, group.type].append(group)
+        elif _has_recent_dead_jobs(group, snapshot.now):
+            yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group)
+    for groups in by_type.values():
+        if new := [group for group in groups if group.is_new and _has_recent_dead_jobs(group, snapshot.now)]:
+            yield _failed_jobs(new)
+        else:
+            yield from _check_spike(groups, snapshot.now)
+
+
+def _has_recent_dead_jobs(group: ErrorGroup, now: datetime) -> bool:
+    return group.size > 0 and now - group.last_at < ERROR_WINDOW
+
+
+def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
+    """Describes error groups of one job type. The first is the largest."""
+    largest, count = groups[0], sum(group.size for group in groups)
+    release = f" in release {largest.releases[0]}" if len(largest.releases) == 1 else ""
+    errors = "New error" if len(groups) == 1 else f"{len(groups)} new errors"
+    path = _search_path("/failed", queue=largest.queue, type=largest.type)
+    return Incident(
+        "type_failing",
+        f"{largest.type or 'A job'} failed{release}",
+        f"{errors} in {largest.queue}.",
+        Action("See errors", path, Permission.DLQ_READ),
+        is_critical=count >= MANY_FAILURES,
+        queue=largest.queue,
+        subject=largest.type,
+        error=": ".join(part for part in (largest.kind, largest.message) if part),
+        count=count,
+        unit=_jobs(count, "failed"),
+        since=min(group.first_at for group in groups),
+        trend=_hourly(groups)[-15:],
+        groups=tuple(group.key for group in groups),
+    )
+
+
+def _check_spike(groups: Sequence[ErrorGroup], now: datetime) -> Iterator[Incident]:
+    """Compares this hour and the last with the 24 hours before them. This hour may have only just begun."""
+    active = [group for group in groups if now - group.last_at < SPIKE_WINDOW]
+    recent = max(_hourly(active)[-2:], default=0)
+    hours = (now - min(group.first_at for group in groups)) // timedelta(hours=1) - 2
+    usual = sum(_hourly(groups)[-26:-2]) / min(max(hours, 1), 24)
+    if hours > 0 and recent >= max(MANY_FAILURES, SPIKE_FACTOR * usual):
+        incident = _failed_jobs(sorted(active, key=lambda group: -sum(group.hourly[-2:])))
+        yield replace(
+            incident,
+            title=f"{incident.subject} fails more often than usual",
+            cause=f"It usually fails {usual:,.0f} times an hour in {incident.queue}.",
+            is_critical=True,
+            count=recent,
+            unit="failures in an hour",
+            since=None,
+            groups=(),
+        )
+
+
+def _crashing_jobs(group: ErrorGroup) -> Incident:
+    path = _search_path("/jobs", queue=group.queue, state=JobState.DEAD, group=group.key)
+    return replace(
+        _failed_jobs([group]),
+        kind="job_crashes",
+        title=f"{group.type} crashed several workers",
+        cause="A retry may crash workers again.",
+        action=Action("See jobs", path, Permission.JOBS_READ),
+        error="",
+        unit=_jobs(group.size, "set aside"),
+        groups=(),
+    )
+
+
+def _rejected_jobs(group: ErrorGroup) -> Incident:
+    incident = _unknown_type(group.queue, group.type, group.size, "failed")
+    return replace(incident, since=group.first_at, trend=group.hourly[-15:])
+
+
+def _unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident:
+    return Incident(
+        "unknown_type",
+        f"Unknown job type {job_type}",
+        f"Deploy this task to the workers of {queue}, or check its name.",
+        SEE_WORKERS,
+        is_critical=True,
+        queue=queue,
+        subject=job_type,
+        count=count,
+        unit=_jobs(count, state),
+    )
+
+
+def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
+    name, count, wait_s = queue.name, queue.counts.get(JobState.READY, 0), queue.oldest_ready_s or 0
+    open_queue = Action("Open queue", f"/queues/{name}", Permission.QUEUES_READ)
+    since = snapshot.now - timedelta(seconds=wait_s)
+    backlog = partial(Incident, queue=name, count=count, unit=_jobs(count, "waiting"), since=since)
+    if queue.error:
+        yield Incident("queue_damaged", f"Cannot read {name}", queue.error, open_queue, is_critical=True, queue=name)
+    elif queue.paused:
+        if count and wait_s >= PAUSED_S:
+            yield backlog("paused_with_jobs", f"{name} is still paused", "Its jobs wait until it resumes.", open_queue)
+    elif workers := snapshot.workers_of(name):
+        types = signals.waiting_types.get(name, {})
+        unknown = [job_type for job_type in types if not any(job_type in worker.types for worker in workers)]
+        for job_type in unknown[:MAX_UNKNOWN_TYPES]:
+            yield _unknown_type(name, job_type, types[job_type], "waiting")
+        rate = signals.rates.get(name)
+        is_slow = wait_s >= max(BEHIND_S, BEHIND_FACTOR * signals.usual_wait_s.get(name, 0))
+        if is_slow and rate and rate.enqueued >= rate.completed:
+            cause = f"Jobs in the last minute: {rate.enqueued * 60:,.0f} in, {rate.completed * 60:,.0f} out."
+            yield backlog("queue_behind", f"{name} is falling behind", cause, open_queue)
+    elif count and wait_s >= NO_WORKER_S:
+        former = next((worker for worker in snapshot.workers if name in worker.queues), None)
+        cause = f"Its worker on {former.host} is {former.state}." if former else "Start a worker for this queue."
+        yield backlog("no_worker", f"No worker runs {name}", cause, SEE_WORKERS, is_critical=True)
+
+
+def _check_workers(snapshot: Snapshot) -> Iterator[Incident]:
+    for worker in snapshot.workers:
+        if worker.state is WorkerState.LOST:
+            yield Incident(
+                "worker_lost",
+                f"Lost contact with {worker.host}:{worker.pid}",
+                "Its jobs restart automatically.",
+                Action("Open worker", f"/workers/{quote(worker.id, safe='')}", Permission.WORKERS_READ),
+                worker=worker.id,
+                count=worker.running_count,
+                unit=_jobs(worker.running_count, "interrupted"),
+                since=worker.last_seen_at,
+            )
+
+
+def _check_leases(signals: Signals) -> Iterator[Incident]:
+    counts = [point.recovered for point in signals.throughput]
+    if total := sum(counts):
+        yield Incident(
+            "leases_lost",
+            "Jobs were interrupted",
+            "Their workers crashed, stalled or lost the connection to Redis.",
+            SEE_WORKERS,
+            count=total,
+            unit=f"in {LEASE_WINDOW_S // 60} min",
+            since=next(point.at for point in signals.throughput if point.recovered),
+            trend=tuple(sum(counts[start : start + 6]) for start in range(0, len(counts), 6)),
+        )
+
+
+def _check_schedules(signals: Signals) -> Iterator[Incident]:
+    for schedule in signals.schedules:
+        if schedule.late_by:
+            yield Incident(
+                "schedule_late",
+                f"Schedule {schedule.name} is late",
+                f"No worker of {schedule.queue} has started this run.",
+                Action("See schedules", "/schedules", Permission.SCHEDULES_READ),
+                queue=schedule.queue,
+                subject=schedule.name,
+                since=schedule.next_run_at,
+            )
+
+
+def _search_path(page: str, **terms: str) -> str:
+    try:
+        return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"
+    except BadInput:  # a damaged record must not hide all incidents
+        return page
+
+
+def _hourly(groups: Sequence[ErrorGroup]) -> tuple[int, ...]:
+    return tuple(sum(counts) for counts in zip(*(group.hourly for group in groups), strict=True))
+
+
+def _jobs(count: int, state: str) -> str:
+    return f"job {state}" if count == 1 else f"jobs {state}"

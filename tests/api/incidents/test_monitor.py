@@ -1,0 +1,48 @@
+"""The rules on data from Redis."""
+
+import pytest
+import redis
+
+from leaseforge import Schedule
+from leaseforge.schedules.actions import save_schedule
+from leaseforge.store.async_store import Store
+from leaseforge.store.keys import queue_key
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.validation import new_job
+from leaseforge_api.incidents import rules
+from leaseforge_api.live.poller import Live
+from tests.api.support import kill_job, report_worker
+
+
+async def counts(live: Live) -> dict[str, int | None]:
+    return {incident.key: incident.count for incident in (await live.snapshot()).incidents if incident.queue}
+
+
+async def test_faults_in_redis_open_incidents(
+    store: Store, redis_client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "BEHIND_S", 0)
+    await store.run(enqueue_jobs([new_job(name) for name in ("echo", "resize", "resize")]))
+    await report_worker(store, "one")
+    for name in ("early", "late", "later"):
+        await store.run(save_schedule(name, new_job("echo"), Schedule("0 3 * * *")))
+    redis_client.zadd(queue_key("default", "schedules"), {"late": 1000, "later": 2000})
+
+    assert await counts(Live(store)) == {
+        "unknown_type:default:resize": 2,
+        "queue_behind:default": 3,
+        "schedule_late:default:late": None,
+        "schedule_late:default:later": None,
+    }
+
+
+async def test_signals_are_cached_until_an_operator_acts(store: Store) -> None:
+    live = Live(store, every_s=3600)
+    await live.snapshot()
+    await kill_job(store, "mail")
+    assert await counts(live) == {}
+
+    live.refresh()
+
+    assert list((await counts(live)).values()) == [1]
+    assert (await live.snapshot()).new_failures == 1

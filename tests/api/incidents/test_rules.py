@@ -1,0 +1,112 @@
+"""When each rule opens an incident, and what it says."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from leaseforge.journal.lag import JournalLag
+from leaseforge.statistics.history import Point, Rate
+from leaseforge.workers.model import WorkerState
+from leaseforge_api.incidents.model import Signals
+from leaseforge_api.incidents.rules import find_incidents
+from leaseforge_api.system.schemas import finding
+from tests.console.sample import ago, error_group, queue, snapshot, worker
+from tests.support.server_reports import DISK, HEALTHY, MEMORY
+
+SLOW = queue("mail", ready=9, oldest_s=300)
+GROWING = {"mail": Rate(2, 1)}
+KNOWN = {"is_new": False, "first_at": ago(30 * 86_400)}
+
+
+def keys(*parts: Any, **signals: Any) -> str:
+    return " ".join(incident.key for incident in find_incidents(snapshot(*parts), Signals(**signals)))
+
+
+@pytest.mark.parametrize(
+    ("parts", "signals", "expected"),
+    [
+        ([queue(ready=1, oldest_s=59)], {}, ""),
+        ([queue(ready=1, oldest_s=60)], {}, "no_worker:default"),
+        ([SLOW, worker("*")], {}, ""),
+        ([SLOW, worker("mail", state=WorkerState.QUIET)], {}, "no_worker:mail"),
+        ([SLOW, worker("mail", state=WorkerState.LOST, id="w")], {}, "no_worker:mail worker_lost:w"),
+        ([replace(SLOW, paused=True)], {}, ""),
+        ([queue(ready=1, oldest_s=3600, paused=True)], {}, "paused_with_jobs:default"),
+        ([replace(SLOW, error="wrong type")], {}, "queue_damaged:mail"),
+        ([SLOW, worker()], {"rates": GROWING}, "queue_behind:mail"),
+        ([SLOW, worker()], {"rates": {"mail": Rate(0, 0)}}, "queue_behind:mail"),
+        ([SLOW, worker()], {"rates": {"mail": Rate(1, 2)}}, ""),
+        ([SLOW, worker()], {"rates": GROWING, "usual_wait_s": {"mail": 31}}, ""),
+        ([SLOW, worker()], {"waiting_types": {"mail": {"echo": 1, "resize": 8}}}, "unknown_type:mail:resize"),
+        ([], {"throughput": [Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)]}, "leases_lost"),
+        ([], {"journal": JournalLag(behind_s=60)}, ""),
+        ([SLOW], {"journal": JournalLag(behind_s=61)}, "no_worker:mail journal_behind"),
+        ([], {"journal": JournalLag(behind_s=61), "journal_error": "down"}, "journal_failing"),
+        ([], {"servers": [HEALTHY, replace(HEALTHY, address="b:1", rejected=1)]}, "connections_rejected:b:1"),
+    ],
+)
+def test_incidents_open_at_their_thresholds(parts: list[Any], signals: dict[str, Any], expected: str) -> None:
+    assert keys(*parts, **signals) == expected
+
+
+@pytest.mark.parametrize(
+    ("fields", "kind"),
+    [
+        ({}, "type_failing"),
+        ({"size": 0}, ""),
+        ({"last_at": ago(3600)}, ""),
+        ({"is_new": False}, ""),
+        (KNOWN | {"hourly": (10,) * 47 + (29,)}, ""),
+        (KNOWN | {"hourly": (10,) * 47 + (30,)}, "type_failing"),
+        (KNOWN | {"hourly": (10,) * 46 + (30, 1)}, "type_failing"),
+        (KNOWN | {"hourly": (0,) * 47 + (19,)}, ""),
+        (KNOWN | {"hourly": (0,) * 43 + (50,) * 5, "first_at": ago(5 * 3600)}, ""),
+        (KNOWN | {"last_at": ago(300)}, ""),
+        (KNOWN | {"kind": "poison"}, "job_crashes"),
+        (KNOWN | {"kind": "unknown_type"}, "unknown_type"),
+    ],
+)
+def test_only_new_or_rising_errors_are_incidents(fields: dict[str, Any], kind: str) -> None:
+    assert keys(error_groups=[error_group(**fields)]) == (kind and f"{kind}:billing:charge_card")
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"memory": None, "persistence": None, "clock_ahead_ms": None}, ""),
+        ({"memory": replace(MEMORY, limit=126)}, ""),
+        ({"memory": replace(MEMORY, limit=125)}, "memory_high"),
+        ({"memory": replace(MEMORY, policy="allkeys-lru")}, "eviction"),
+        ({"memory": replace(MEMORY, evicted=4)}, "keys_evicted"),
+        ({"persistence": replace(DISK, append_ok=False)}, "appendonly_failing"),
+        ({"persistence": replace(DISK, append_only=False)}, "appendonly_off"),
+        ({"persistence": replace(DISK, snapshot_ok=False)}, "snapshot_failed"),
+        ({"clock_ahead_ms": -1500}, "clock_skew"),
+        ({"clock_ahead_ms": -1500, "latency_ms": 3000}, ""),
+    ],
+)
+def test_unsafe_redis_is_an_incident(fields: dict[str, Any], expected: str) -> None:
+    assert keys(servers=[replace(HEALTHY, **fields)]) == expected
+
+
+def test_every_failing_type_counts_the_jobs_that_are_still_dead() -> None:
+    groups = [
+        error_group(key="retried", size=0, total=3500),
+        error_group(key="small", size=5),
+        error_group(key="large", size=1500, kind="Declined", message="card of ada"),
+        error_group(key="other", type="refund", size=1),
+    ]
+
+    charge, refund = find_incidents(snapshot(), Signals(error_groups=groups))
+
+    assert (charge.count, charge.groups, charge.error) == (1505, ("large", "small"), "Declined: card of ada")
+    assert (charge.is_critical, refund.is_critical) == (True, False)
+    assert finding(charge).detail == "charge_card failed in release 1.4.2. 2 new errors in billing."
+
+
+@pytest.mark.parametrize("job_type", ["", 'a "b" & c:d', "x" * 500, "\x00\n"])
+def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
+    groups = [error_group(type=job_type), error_group(type=job_type, kind="poison")]
+
+    assert len(find_incidents(snapshot(), Signals(error_groups=groups))) == 2

@@ -98,8 +98,8 @@ def pages(product: Product, jobs: Mapping[str, str]) -> dict[str, str]:
         "jobs": "/jobs",
         "jobs-none": "/jobs?queue=billing&state=running",
         "delayed": "/delayed",
-        "dead": "/dead",
-        "dead-jobs": "/dead/jobs?queue=billing",
+        "dead": "/failed",
+        "dead-jobs": "/jobs?q=state:dead+queue:billing",
         "workers": "/workers",
         "worker": f"/workers/{worker_id(product, product.workers[0])}",
         "metrics": "/metrics",
@@ -134,7 +134,7 @@ def visit(console: Console, path: str) -> None:
 def save_views(console: Console) -> None:
     """Two lists the operator of the pictures keeps coming back to."""
     for name, path in {
-        "Cards that fail": "/dead/jobs?queue=billing&type=charge_card",
+        "Cards that fail": "/jobs?q=state:dead+queue:billing+type:charge_card",
         "All that waits for the mail provider": "/jobs?queue=mail&type=send_email",
     }.items():
         visit(console, path)
@@ -177,7 +177,7 @@ def photograph_overlays(console: Console, dead_job: str) -> None:
 def photograph_operation(console: Console, product: Product) -> None:
     """A group of dead jobs that is replayed: the question, the operation at work, the list of operations."""
     page = console.page
-    visit(console, "/dead?queue=billing")
+    visit(console, "/failed?q=queue:billing")
     page.locator("#groups").get_by_role("button", name="Retry").click()
     console.dialog.wait_for()
     keep(page, "retry-group", whole=False)

@@ -120,8 +120,14 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
         *(f"/queues/{queue}/purge", f"/queues/{queue}/settings"),
         *("/jobs", "/jobs?state=ready", "/jobs?state=completed", "/jobs?type=type-7", "/jobs?tag=tenant-7"),
         *("/jobs?text=moon", f"/jobs?queue={queue}", f"/jobs/{job}", "/jobs/new"),
-        *("/dead", f"/dead?queue={queue}", "/dead/jobs", f"/dead/jobs?queue={queue}", "/dead/jobs?type=rare"),
-        *("/delayed", "/delayed?type=rare", "/operations", "/operations/new?action=retry"),
+        *(
+            "/failed",
+            f"/failed?q=queue:{queue}",
+            "/jobs?q=state:dead",
+            f"/jobs?q=state:dead+queue:{queue}",
+            "/jobs?q=state:dead+type:rare",
+        ),
+        *("/delayed", "/delayed?type=rare", "/operations", "/operations/new?action=retry&q=state:dead"),
         *("/workers", f"/workers/host-{population.workers // 2:03}", f"/workers?queue={queue}", "/metrics", "/system"),
         *(f"/find?q={queue[:-1]}", "/audit", "/users", "/tokens", "/account"),
     )

@@ -1,4 +1,4 @@
-"""Messages after a deletion, with the link that undoes it. The pages of jobs, queues and dead jobs share them."""
+"""Says before a deletion whether it can be undone, and offers Undo after it."""
 
 from typing import Any
 
@@ -7,10 +7,29 @@ from litestar import Response
 from leaseforge.errors import JobNotFound
 from leaseforge.jobs import Job
 from leaseforge.queries.jobs import get_job
+from leaseforge.store.async_store import Store
+from leaseforge.store.server_report import MEMORY_HIGH
 from leaseforge_api.queues.schemas import PurgeAnswer
 from leaseforge_console.context import RequestContext
 from leaseforge_console.flash import Flash, Link
-from leaseforge_console.views.operation import undo_path
+
+CAN_UNDO = "You can undo this for 24 hours."
+CANNOT_UNDO = f"This cannot be undone, because Redis is more than {MEMORY_HIGH:.0%} full."
+
+
+async def is_deletion_final(store: Store) -> bool:
+    """Whether a Redis server is so full that it erases deleted jobs at once."""
+    return any(report.memory and (report.memory.share or 0) > MEMORY_HIGH for report in await store.servers())
+
+
+async def deletion_notice(store: Store) -> str:
+    """Returns the sentence of a delete dialog that says whether the jobs can be restored."""
+    return CANNOT_UNDO if await is_deletion_final(store) else CAN_UNDO
+
+
+def undo_path(operation_id: str) -> str:
+    """The page that restores the jobs deleted by an operation or a purge."""
+    return f"/operations/new?action=restore&q=state:deleted+operation:{operation_id}"
 
 
 async def redirect_after_delete(ctx: RequestContext, path: str, job: Job) -> Response[Any]:

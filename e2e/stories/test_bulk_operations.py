@@ -1,4 +1,4 @@
-"""Many jobs at once: retried by group, ticked and deleted, stopped when they fail again."""
+"""Many jobs at once: retried by group, selected and deleted, stopped when they fail again."""
 
 from collections.abc import Callable
 
@@ -11,6 +11,13 @@ from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import get_job
 
 
+def open_slow_retry(console: Console) -> None:
+    console.page.locator("#errors").get_by_role("checkbox").check()
+    console.page.locator("#selection").get_by_role("button", name="Retry…").click()
+    console.dialog.get_by_text("Change speed and stop rule").click()
+    console.dialog.get_by_label("Jobs per second").fill("10")
+
+
 def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
@@ -19,12 +26,14 @@ def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
     console = visit()
     page = console.page
     page.clock.install()
-    console.open(f"/dead?queue={served_queue}")
-    page.get_by_role("button", name="Retry 30…").click()
-    console.dialog.get_by_label("Jobs a second, at most").fill("10")
+    console.open(f"/failed?q=queue:{served_queue}")
+    open_slow_retry(console)
     console.watch.check()
-    console.dialog.get_by_role("button", name="Retry 30 jobs").click()
-    expect(console.heading()).to_contain_text("Retry 30 dead jobs")
+    console.dialog.get_by_role("button", name="Retry", exact=True).click()
+    page.get_by_role("link", name="Retry the other 20…").click()
+    console.dialog.get_by_role("button", name="Retry 20 jobs").click()
+    expect(console.dialog).to_be_hidden()
+    expect(console.heading()).to_contain_text("Retry 30 failed jobs")
     expect(console.live).to_have_attribute("data-state", "live")
 
     with console.watch.server_may_be_away():
@@ -36,7 +45,7 @@ def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
         page.clock.fast_forward(10_000)
         expect(console.live).to_have_attribute("data-state", "live")
 
-    expect(console.heading()).to_contain_text("done")
+    expect(console.heading()).to_contain_text("Done")
     expect(page.get_by_role("region", name="Progress")).to_contain_text("30 of 30")
     assert [product.store.run(get_job(job_id)).replays for job_id in ids] == [1] * 30
 
@@ -45,44 +54,45 @@ def test_a_retry_whose_jobs_fail_again_stops_and_is_aborted(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     dead_jobs(product, served_queue, 200)
-    console = visit(f"/dead?queue={served_queue}")
+    console = visit(f"/failed?q=queue:{served_queue}")
     page = console.page
-    page.get_by_role("button", name="Retry 200…").click()
     # Slow enough that a busy worker fails 20 of them, which it takes to stop, before the last one is retried.
-    console.dialog.get_by_label("Jobs a second, at most").fill("10")
-    console.dialog.get_by_role("button", name="Retry 200 jobs").click()
-    expect(console.heading()).to_contain_text("stopped")
-    expect(page.locator("#operation-notes")).to_contain_text("It stopped by itself")
+    open_slow_retry(console)
+    console.dialog.get_by_label("Retry all").check()
+    console.dialog.get_by_role("button", name="Retry", exact=True).click()
+    expect(console.heading()).to_contain_text("Stopped")
+    expect(page.locator("#operation")).to_contain_text("of the retried jobs failed again")
 
     page.get_by_role("link", name="Abort…").click()
     console.dialog.get_by_role("button", name="Abort", exact=True).click()
-    expect(console.heading()).to_contain_text("aborted")
+    expect(console.heading()).to_contain_text("Aborted")
 
 
-def test_ticked_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
+def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     dead_jobs(product, served_queue, 4, message="no answer")
     dead_jobs(product, served_queue, 1, message="the disk is full")
-    console = visit(f"/dead?queue={served_queue}")
-    page, bar = console.page, console.page.locator("#pick")
+    console = visit(f"/failed?q=queue:{served_queue}")
+    page, bar = console.page, console.page.locator("#selection")
 
-    for box in page.locator("#groups tbody").get_by_role("checkbox").all():
+    for box in page.locator("#errors tbody").get_by_role("checkbox").all():
         box.check()
-    bar.get_by_role("button", name="Retry 5 jobs in 2 groups…").click()
-    expect(console.dialog).to_contain_text("Retry 5 dead jobs?")
+    expect(bar.get_by_role("status")).to_have_text("5 selected")
+    bar.get_by_role("button", name="Retry…").click()
+    expect(console.dialog).to_contain_text("Retry 5 failed jobs?")
     with page.expect_response("**/discard"):
         page.keyboard.press("Escape")
 
-    console.open(f"/dead/jobs?queue={served_queue}")
-    boxes = page.locator("#dead-jobs tbody").get_by_role("checkbox")
+    console.open(f"/jobs?q=state:dead+queue:{served_queue}")
+    boxes = page.locator("main tbody").get_by_role("checkbox")
     boxes.nth(0).check()
     boxes.nth(2).click(modifiers=["Shift"])
     boxes.nth(1).uncheck()
-    dead_jobs(product, served_queue)  # the list grows, what is ticked stays
+    dead_jobs(product, served_queue)  # the list grows, the selection stays
     expect(boxes).to_have_count(6)
-    expect(bar.get_by_role("status")).to_have_text("2 ticked")
-    bar.get_by_role("button", name="Delete 2…").click()
+    expect(bar.get_by_role("status")).to_have_text("2 selected")
+    bar.get_by_role("button", name="Delete…").click()
     console.dialog.get_by_role("button", name="Delete 2 jobs").click()
-    expect(console.heading()).to_contain_text("done")
+    expect(console.heading()).to_contain_text("Done")
     assert count(product, served_queue, JobState.DEAD) == 4

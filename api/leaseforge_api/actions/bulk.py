@@ -7,7 +7,7 @@ BulkNotFound, and BulkNotPossible if the operation's state does not allow the ac
 from dataclasses import replace
 
 from leaseforge.bulk import actions as engine
-from leaseforge.bulk.model import BulkOperation, BulkPace, BulkRequest
+from leaseforge.bulk.model import BulkGroup, BulkOperation, BulkPace, BulkRequest
 from leaseforge.observability import log_events
 from leaseforge.queries.error_groups import get_error_group
 from leaseforge.search.query import JobQuery
@@ -18,6 +18,7 @@ from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_auth.access.bulk import check_bulk_permission, limit_restore
 
 MAX_ABOUT = 200
+MAX_NAMED_ERRORS = 3
 MAX_AUDITED_QUERY = 500
 
 
@@ -32,7 +33,7 @@ async def create_operation(
     engine.check_request(request)
     request = limit_restore(context.identity, request)
     check_bulk_permission(context.identity, request)
-    request = replace(request, about=await describe_error(context.store, request.query))
+    request = replace(request, about=await _describe_errors(context.store, request))
     about = {"about": request.about} if request.about else {}
     context.note(action=request.action, **_audit_fields(request.query), **about)
     if change := str(request.change):
@@ -51,13 +52,17 @@ def _audit_fields(query: JobQuery) -> dict[str, str | int]:
     return {"q": str(query.without("id"))[:MAX_AUDITED_QUERY] + "…", "ids": len(query.values("id"))}
 
 
-async def describe_error(store: Store, query: JobQuery) -> str:
-    """Returns kind and message of the error if the query selects one group of dead jobs, or ""."""
-    queues, groups = query.values("queue"), query.values("group")
-    if len(queues) != 1 or len(groups) != 1:
-        return ""
-    group = await store.run(get_error_group(queues[0], groups[0]))
-    return f"{group.kind or 'unknown error'}: {group.message}"[:MAX_ABOUT] if group else ""
+async def _describe_errors(store: Store, request: BulkRequest) -> str:
+    """Returns kind and message of the first selected error groups, or ""."""
+    queues, selected = request.query.values("queue"), request.groups
+    if not selected and len(queues) == 1:
+        selected = tuple(BulkGroup(queues[0], key) for key in request.query.values("group"))
+    groups = [await store.run(get_error_group(each.queue, each.group)) for each in selected[:MAX_NAMED_ERRORS]]
+    names = [
+        f"{group.kind or 'unknown error'}: {group.message}"[: MAX_ABOUT // len(groups)] for group in groups if group
+    ]
+    more = len(selected) - len(names)
+    return "; ".join(names) + (f" and {more} more" if names and more else "")
 
 
 async def run_operation(

@@ -202,13 +202,17 @@ class BulkRunner:
             if queue is None:
                 await self._save(active, BulkState.RUNNING, BulkState.DONE)
                 return 0.0
+            allowed = (work.operation.pause_after or work.found) - sum(part.at for part in work.by_queue.values())
+            if allowed <= 0:
+                await self._save(active, BulkState.RUNNING, BulkState.PAUSED)
+                return BUSY_S
             if await self._stop_if_failing(active, now):
                 return BUSY_S
             if (wait_s := active.pace.wait_s(now)) > 0:
                 await self._save_periodically(active, now)
                 return wait_s
             await asyncio.sleep(active.throttle.wait_s(now))
-            asked_at, chunk = self._clock(), min(active.pace.chunk, active.throttle.chunk)
+            asked_at, chunk = self._clock(), min(active.pace.chunk, active.throttle.chunk, allowed)
             word, taken = await self._store.run(act_on_jobs(work, queue, term=self._term, limit=chunk))
             active.pace.record_jobs(taken, asked_at)
             active.throttle.record_call((answered_at := self._clock()) - asked_at, answered_at)

@@ -1,15 +1,263 @@
-"""Routes of the bulk pages."""
+"""Bulk operations: count the jobs, confirm, follow the progress, pause and abort."""
 
-from leaseforge_console.pages import operation_request, operation_steps, operations
+import asyncio
+import hashlib
+import time
+from dataclasses import replace
+from typing import Annotated, Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery, QueryParameter
+from litestar.response import Redirect
+
+from leaseforge import limits
+from leaseforge.bulk.actions import check_request, get_operation, list_operations
+from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
+from leaseforge.bulk.results import count_results
+from leaseforge.errors import BadInput, FieldProblem, TooManyOwnOperations
+from leaseforge.queries.jobs import Page
+from leaseforge.search.query import parse_query
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import bulk as actions
+from leaseforge_api.background.wakeup import WakeupEvent
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission, limit_restore
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console import htmx, undo
+from leaseforge_console.bulk import forms, views
+from leaseforge_console.bulk.views import OperationView
+from leaseforge_console.cache import TimedCache
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import FormData, by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
+from leaseforge_console.tables import offset_pager
+
+PAGE_SIZE = 50
+COUNT_WAIT_S = 2.5
+"""If counting takes longer, the page of the operation opens instead of the confirmation."""
+DOUBLE_SUBMIT_S = 10
+RESULTS_TTL_S = 5
+
+
+async def _load_list(store: Store, _snapshot: Snapshot, tab: str, offset: int) -> Page[BulkOperation]:
+    return await store.run(list_operations(views.TABS[tab][1], offset=offset, limit=PAGE_SIZE))
+
+
+async def _read_view(store: Store, operation_id: str) -> OperationView:
+    operation = await store.run(get_operation(operation_id))
+    started = await store.run(
+        list_operations((BulkState.RUNNING, BulkState.PAUSED, BulkState.STOPPED), limit=limits.MAX_PAGE)
+    )
+    others = [each for each in started.items if each.id != operation.id and each.order.may_overlap(operation.order)]
+    is_final = operation.order.action is BulkAction.DELETE and await undo.is_deletion_final(store)
+    return OperationView(operation, others=[OperationView(each) for each in others], is_deletion_final=is_final)
+
+
+async def _load_operation(store: Store, _snapshot: Snapshot, operation_id: str, cache: TimedCache) -> OperationView:
+    view = await _read_view(store, operation_id)
+    operation = view.operation
+    if operation.order.action not in REPLAY_ACTIONS:
+        return view
+    key = ("results", operation.id, operation.state, operation.run)
+    ttl_s = RESULTS_TTL_S if operation.counts.taken > len(operation.sample) else 0
+    return replace(view, states=await cache.get(key, lambda: store.run(count_results(operation)), ttl_s=ttl_s))
+
+
+@get("/operations", **permission(Permission.JOBS_READ))
+async def show_operations(
+    ctx: NamedDependency[RequestContext],
+    tab: Annotated[str, QueryParameter(name="state")] = "",
+    offset: FromQuery[int] = 0,
+) -> Response[Any]:
+    """Lists the operations of the last 7 days."""
+    if tab not in views.TABS:
+        raise BadInput([FieldProblem("state", f"must be one of {', '.join(filter(None, views.TABS))}")])
+
+    def build(_snapshot: Snapshot, page: Page[BulkOperation]) -> views.OperationList:
+        pager = offset_pager(f"/operations?state={tab}", page.offset, PAGE_SIZE, page.total, "operation")
+        tabs = {name: label for name, (label, _) in views.TABS.items()}
+        return views.OperationList([OperationView(each) for each in page.items], tab, tabs, pager)
+
+    topic = Topic(_load_list, (tab, min(max(offset, 0), limits.MAX_OPERATIONS)))
+    return await ctx.render_live("bulk/index.html", LivePage(topic, PageInfo("Operations", "operations"), build))
+
+
+@get("/operations/{operation_id:str}", **permission(Permission.JOBS_READ))
+async def show_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+    """Shows progress and results."""
+    topic = Topic(_load_operation, (operation_id, ctx.console.cache))
+    return await ctx.render_live(
+        "bulk/show.html", LivePage(topic, PageInfo("Operation", "operations"), lambda _, view: view)
+    )
+
+
+@get("/operations/new", **permission(*BULK_PERMISSIONS))
+async def new_operation(
+    ctx: NamedDependency[RequestContext], action: FromQuery[BulkAction], q: FromQuery[str] = ""
+) -> Response[str]:
+    """The target of links to a bulk action. It creates nothing."""
+    request = BulkRequest(action, parse_query(q), ctx.user)
+    if action not in forms.CHANGE_FIELDS:
+        check_request(request)
+    return await _render_new(ctx, request)
+
+
+async def _render_new(ctx: RequestContext, request: BulkRequest, value: str = "", error: str = "") -> Response[str]:
+    check_bulk_permission(ctx.identity, limit_restore(ctx.identity, request))
+    snapshot = await ctx.snapshot()
+    title = f"{views.WORDING[request.action][0]} {views.job_noun(request)}s"
+    queues = [queue.name for queue in snapshot.queues]
+    field = forms.CHANGE_FIELDS.get(request.action, "")
+    page = views.NewDialog(title, request, views.describe_scope(request), queues, field, value, error)
+    return await ctx.render_dialog(
+        "bulk/new.html", page, PageInfo(title, "operations"), snapshot, status=422 if error else 200
+    )
+
+
+@post("/operations", **permission(*BULK_PERMISSIONS, audit="bulk.create"))
+async def create_operation(
+    ctx: NamedDependency[RequestContext], bulk_wakeup: NamedDependency[WakeupEvent]
+) -> Response[Any]:
+    """Counts the selected jobs and opens the confirmation. It changes no job."""
+    form = await ctx.form()
+    request = forms.read_request(form, ctx.user)
+    if request is None:
+        return ctx.refuse(ctx.current_page(), "Select at least one job.")
+    if name := forms.CHANGE_FIELDS.get(request.action):
+        if not (value := form.text(name)):
+            return await _render_new(ctx, request)
+        try:
+            request = replace(request, change=forms.read_change(name, value))
+            check_request(request)
+        except BadInput as error:
+            return await _render_new(
+                ctx, replace(request, change=BulkChange()), value, " ".join(by_field(error).values())
+            )
+    operation_id = await _choose_id(ctx.store, limit_restore(ctx.identity, request))
+    try:
+        operation = await actions.create_operation(ctx.action, operation_id, request, wakeup=bulk_wakeup)
+    except TooManyOwnOperations as error:
+        message = f"You have {len(error.own)} open operations. Finish or discard one first."
+        return ctx.refuse(f"{HOME}/operations?state=open", message)
+    deadline = time.monotonic() + COUNT_WAIT_S
+    while operation.state is BulkState.COLLECTING and time.monotonic() < deadline:
+        await asyncio.sleep(0.03)
+        operation = await ctx.store.run(get_operation(operation_id))
+    if operation.state is not BulkState.READY:
+        return ctx.redirect(_page_of(operation_id))
+    # htmx follows a plain redirect, so the confirmation opens on the current page.
+    return Redirect(f"{ctx.console.settings.root_path}{_page_of(operation_id)}/run", status_code=htmx.SEE_OTHER)
+
+
+async def _choose_id(store: Store, request: BulkRequest) -> str:
+    """Returns the same id for a form that is submitted twice, and otherwise a new one."""
+    now = time.time()
+    recent = await store.run(list_operations(limit=limits.MAX_PAGE))
+    last = next((each for each in recent.items if _form_key(each.order) == _form_key(request)), None)
+    if last and not last.run and not last.state.is_over and now - last.as_of_ms / 1000 < DOUBLE_SUBMIT_S:
+        return last.id
+    return hashlib.sha256(repr((_form_key(request), now // 60, last and last.id)).encode()).hexdigest()[:32]
+
+
+def _form_key(request: BulkRequest) -> tuple[object, ...]:
+    return request.created_by, request.action, str(request.query), request.groups, request.change
+
+
+@get("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS))
+async def confirm_run(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+    """Asks before starting or continuing."""
+    view = await _read_permitted(ctx, operation_id)
+    if not view.can_run:
+        return ctx.redirect(_page_of(operation_id))
+    return await _render_run(ctx, view, None, {})
+
+
+@post("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS, audit="bulk.run"))
+async def run_operation(
+    ctx: NamedDependency[RequestContext], operation_id: FromPath[str], bulk_wakeup: NamedDependency[WakeupEvent]
+) -> Response[Any]:
+    """Starts or continues the operation. Asks again if the dialog is no longer true."""
+    view, form = await _read_permitted(ctx, operation_id), await ctx.form()
+    if view.operation.state in (BulkState.RUNNING, BulkState.DONE):
+        return ctx.refuse(_page_of(operation_id), "This operation has already started.")
+    pace, errors = forms.read_run(form, view.operation)
+    if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
+        errors["form"] = "Another operation has started on these jobs. Confirm again to continue."
+    if view.is_deletion_final and not form.text("final"):
+        errors["form"] = "Redis has filled up. Confirm again to delete these jobs for good."
+    if errors:
+        return await _render_run(ctx, view, form, errors)
+    if pace and pace.pause_after:
+        ctx.audit(pause_after=pace.pause_after)
+    await actions.run_operation(ctx.action, operation_id, wakeup=bulk_wakeup, pace=pace)
+    return ctx.redirect(_page_of(operation_id), "Operation started.")
+
+
+async def _render_run(
+    ctx: RequestContext, view: OperationView, form: FormData | None, errors: dict[str, str]
+) -> Response[str]:
+    operation = view.operation
+    effect = views.WORDING[operation.order.action][2]
+    if operation.order.action is BulkAction.DELETE:
+        effect = undo.CANNOT_UNDO if view.is_deletion_final else undo.CAN_UNDO
+    page = views.RunDialog(view, effect, forms.default_pace(operation), forms.count_to_type(operation), form, errors)
+    return await ctx.render_dialog(
+        "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), status=422 if errors else 200
+    )
+
+
+@post("/operations/{operation_id:str}/pause", **permission(*BULK_PERMISSIONS, audit="bulk.pause"))
+async def pause_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+    """Pauses a running operation."""
+    await actions.pause_operation(ctx.action, operation_id)
+    return ctx.redirect(_page_of(operation_id), "Operation paused.")
+
+
+@post("/operations/{operation_id:str}/discard", **permission(*BULK_PERMISSIONS, audit="bulk.abort"))
+async def discard_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+    """Discards an operation that was never run. Closing the confirmation does this too, so it shows no toast."""
+    await actions.discard_operation(ctx.action, operation_id)
+    return ctx.redirect(_page_of(operation_id))
+
+
+@get("/operations/{operation_id:str}/abort", **permission(*BULK_PERMISSIONS))
+async def confirm_abort(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[str]:
+    """Asks before aborting."""
+    view = await _read_permitted(ctx, operation_id)
+    return await ctx.render_dialog("bulk/confirm_abort.html", view, PageInfo("Abort operation", "operations"))
+
+
+@post("/operations/{operation_id:str}/abort", **permission(*BULK_PERMISSIONS, audit="bulk.abort"))
+async def abort_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+    """Ends the operation. Changed jobs stay changed."""
+    await actions.abort_operation(ctx.action, operation_id)
+    return ctx.redirect(ctx.page_behind_dialog(_page_of(operation_id)), "Operation aborted.")
+
+
+async def _read_permitted(ctx: RequestContext, operation_id: str) -> OperationView:
+    view = await _read_view(ctx.store, operation_id)
+    check_bulk_permission(ctx.identity, view.operation.order)
+    return view
+
+
+def _page_of(operation_id: str) -> str:
+    return f"{HOME}/operations/{operation_id}"
+
 
 routes = [
-    operations.show_operations,
-    operation_request.ask_anew,
-    operation_request.ask_for_operation,
-    operations.show_operation,
-    operation_steps.run_operation,
-    operation_steps.pause_operation,
-    operation_steps.discard_operation,
-    operation_steps.confirm_abort,
-    operation_steps.abort_operation,
+    show_operations,
+    show_operation,
+    new_operation,
+    create_operation,
+    confirm_run,
+    run_operation,
+    pause_operation,
+    discard_operation,
+    confirm_abort,
+    abort_operation,
 ]

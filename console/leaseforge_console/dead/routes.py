@@ -1,14 +1,62 @@
-"""Routes of the dead pages."""
+"""The page "Failed": dead jobs, grouped by error."""
 
-from leaseforge_console.pages import dead
+from typing import Any
 
-routes = [
-    dead.show_groups,
-    dead.show_jobs,
-    dead.mark_known,
-    dead.retry_dead,
-    dead.confirm_delete_dead,
-    dead.delete_dead,
-    dead.confirm_purge_dead,
-    dead.purge_dead,
-]
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.bulk.actions import list_operations
+from leaseforge.bulk.model import BulkState
+from leaseforge.bulk.results import count_results
+from leaseforge.jobs import ErrorGroup
+from leaseforge.queries.error_groups import read_largest_groups
+from leaseforge.queries.jobs import Page
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions.queues import mark_error_group
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.bulk.views import OperationView
+from leaseforge_console.context import RequestContext
+from leaseforge_console.dead import views
+from leaseforge_console.forms import MAX_TEXT
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+
+MAX_GROUPS = 1_000
+MAX_TRIALS = 3
+_Data = tuple[Page[ErrorGroup], list[OperationView]]
+
+
+async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
+    groups = await store.run(read_largest_groups(queue, limit=MAX_GROUPS))
+    paused = await store.run(list_operations([BulkState.PAUSED]))
+    trials = [each for each in paused.items if OperationView(each).is_trial_over][:MAX_TRIALS]
+    return groups, [OperationView(each, await store.run(count_results(each))) for each in trials]
+
+
+@get("/failed", **permission(Permission.DLQ_READ))
+async def list_errors(
+    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", offset: FromQuery[int] = 0
+) -> Response[Any]:
+    """Lists the error groups, and the test retries that wait for a decision."""
+    search = q.strip()[:MAX_TEXT]
+
+    def build(_snapshot: Snapshot, data: _Data) -> views.FailedPage:
+        return views.build(*data, search, offset)
+
+    topic = Topic(_load, (views.searched_queue(search),))
+    return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Failed jobs", "failed"), build))
+
+
+@post("/failed/known", **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"))
+async def mark_known(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Marks an error group as known."""
+    form = await ctx.form()
+    await mark_error_group(ctx.action, form.text("queue"), form.text("group"), known=True)
+    return ctx.redirect(ctx.current_page(), "Marked as known.")
+
+
+routes = [list_errors, mark_known]

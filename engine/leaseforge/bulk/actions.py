@@ -119,7 +119,7 @@ def run_operation(
 
     Raises BulkNotFound, BulkNotPossible, or BadInput for an invalid pace.
     """
-    fields: dict[str, str] = {}
+    fields = {"pause_after": str(max(pace.pause_after, 0) if pace else 0)}
     if pace is not None:
         operation = yield from get_operation(operation_id)
         order = replace(
@@ -128,7 +128,7 @@ def run_operation(
             stop_at_failure_rate=pace.stop_at_failure_rate,
         )
         _raise_if_any(_pace_problems(order))
-        fields = pace_fields(order)
+        fields |= pace_fields(order)
     yield from _change_state(operation_id, "run", user, reason, fields)
     return (yield from get_operation(operation_id))
 

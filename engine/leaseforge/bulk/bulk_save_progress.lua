@@ -1,4 +1,4 @@
--- bulk_save_progress: collecting -> ready; running -> done | stopped; collecting | running -> failed
+-- bulk_save_progress: collecting -> ready; running -> done | stopped | paused; collecting | running -> failed
 --
 -- Stores the progress of the runner, if it is still the leader. The fields are always stored. The state changes only
 -- if it is still `before`, so that the runner does not overwrite the action of an operator.

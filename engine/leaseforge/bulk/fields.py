@@ -88,6 +88,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         run_reason=fields.get("run_reason", ""),
         run_at=datetime_or_none(fields.get("run_at")),
         run_from=int_or_zero(fields.get("run_from")),
+        pause_after=int_or_zero(fields.get("pause_after")),
         reported=int_or_zero(fields.get("reported")),
         error=fields.get("error", ""),
         created_at=datetime_or_none(fields.get("created_at")),

@@ -141,6 +141,8 @@ class BulkPace:
 
     rate_per_second: int
     stop_at_failure_rate: float | None = None
+    pause_after: int = 0
+    """Makes this run a trial: it pauses when the operation has handled this many jobs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,7 @@ class BulkOperation:
     ended_at: datetime | None
     ended_by: str | None
     as_of_ms: int
+    pause_after: int = 0
 
 
 def sum_progress(parts: Iterable[QueueProgress], *, searched: int = 0) -> BulkCounts:

@@ -37,6 +37,13 @@ def list_error_groups(
     seconds = seen_within.total_seconds() if isinstance(seen_within, timedelta) else seen_within
     if not 0 <= seconds <= limits.MAX_SEEN_WITHIN_S:
         raise BadInput([FieldProblem("seen_within", f"must be from 0 to {limits.MAX_SEEN_WITHIN_S} seconds")])
+    return (yield from read_largest_groups(queue, seconds=seconds, offset=offset, limit=limit))
+
+
+def read_largest_groups(
+    queue: str | None, *, seconds: float = 0, offset: int = 0, limit: int
+) -> Plan[Page[ErrorGroup]]:
+    """Reads groups as `list_error_groups` does, without its limit on the page size."""
     if queue is not None:
         names = [check_queue_name(queue)]
         sizes = [(yield from _group_sizes_call(queue, seconds))]

@@ -1,0 +1,103 @@
+"""Reads the two forms of an operation: which jobs to change, and how to run it."""
+
+from datetime import datetime
+
+from leaseforge import limits
+from leaseforge.bulk.model import (
+    REPLAY_ACTIONS,
+    WATCHED_ACTIONS,
+    BulkAction,
+    BulkChange,
+    BulkGroup,
+    BulkOperation,
+    BulkPace,
+    BulkRequest,
+)
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery, parse_query
+from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.forms import FormData
+
+TRIAL_JOBS = 10
+TYPE_COUNT_ABOVE = 1_000
+DESTRUCTIVE = (BulkAction.DELETE, BulkAction.ERASE, BulkAction.CANCEL)
+CHANGE_FIELDS = {BulkAction.MOVE: "to_queue", BulkAction.REPRIORITISE: "priority", BulkAction.RESCHEDULE: "at"}
+_MIN_RATE, _MAX_RATE, _TARGET_S = 50, 500, 60
+_STOP_AT = 0.2
+
+
+def read_request(form: FormData, user: str) -> BulkRequest | None:
+    """Returns the request for all matches of `q`, or for the selected jobs or groups. None if nothing is selected."""
+    actions = form.choices("action", BulkAction)
+    if len(actions) != 1:
+        raise BadInput([FieldProblem("action", f"must be one of {', '.join(BulkAction)}")])
+    query = parse_query(form.text("q", limit=MAX_QUERY_LENGTH))
+    if form.text("all"):
+        return BulkRequest(actions[0], query, user)
+    if ids := form.values("id", limit=limits.MAX_OPERATION_IDS):
+        # Other filters, such as a time range, could drop jobs that the user has selected.
+        query = JobQuery().narrow(queue=query.values("queue") or None, state=query.values("state") or None, id=ids)
+        return BulkRequest(actions[0], query, user)
+    if groups := tuple(map(_read_group, form.values("group", limit=limits.MAX_OPERATION_GROUPS))):
+        query = query.narrow(queue=[each.queue for each in groups], group=[each.group for each in groups])
+        return BulkRequest(actions[0], query, user, groups=groups)
+    return None
+
+
+def _read_group(text: str) -> BulkGroup:
+    queue, _, key = text.partition("/")
+    if not queue or not key:
+        raise BadInput([FieldProblem("group", "must have the form queue/key")])
+    return BulkGroup(queue, key)
+
+
+def read_change(name: str, text: str) -> BulkChange:
+    """Reads the new queue, priority or time. Raises BadInput."""
+    try:
+        if name == "priority":
+            return BulkChange(priority=int(text))
+        if name == "at":
+            at = datetime.fromisoformat(text)
+            return BulkChange(at=at.replace(tzinfo=at.tzinfo or TIME_ZONE.get()))
+    except ValueError as error:
+        raise BadInput(
+            [FieldProblem(name, "enter a date and time" if name == "at" else "enter a whole number")]
+        ) from error
+    return BulkChange(to_queue=text)
+
+
+def default_pace(operation: BulkOperation) -> BulkPace | None:
+    """The pace that the dialog suggests, or None if the action starts no jobs."""
+    request, total = operation.order, operation.counts.total
+    if request.action not in WATCHED_ACTIONS:
+        return None
+    if operation.run:
+        return BulkPace(request.rate_per_second, request.stop_at_failure_rate)
+    rate = min(max(total // _TARGET_S, _MIN_RATE), _MAX_RATE)
+    if request.action in REPLAY_ACTIONS:
+        return BulkPace(rate, _STOP_AT, TRIAL_JOBS if total > TRIAL_JOBS else 0)
+    return BulkPace(rate, request.stop_at_failure_rate)
+
+
+def count_to_type(operation: BulkOperation) -> str:
+    """The number that confirms a large destructive operation, or "" if a click is enough."""
+    is_large = operation.counts.total > TYPE_COUNT_ABOVE and not operation.run
+    return str(operation.counts.total) if is_large and operation.order.action in DESTRUCTIVE else ""
+
+
+def read_run(form: FormData, operation: BulkOperation) -> tuple[BulkPace | None, dict[str, str]]:
+    """Returns the pace, and the errors by field."""
+    errors = {}
+    if (count := count_to_type(operation)) and form.text("typed").replace(",", "").strip() != count:
+        errors["typed"] = f"Type {count} to confirm."
+    if operation.order.action not in WATCHED_ACTIONS:
+        return None, errors
+    rate, stop_at = form.text("rate").replace(",", "").strip(), form.text("stop_at").strip("% ")
+    if not (rate.isdecimal() and 1 <= int(rate) <= limits.MAX_OPERATION_RATE):
+        errors["rate"] = f"Enter a whole number from 1 to {limits.MAX_OPERATION_RATE:,}."
+    if stop_at and not (stop_at.replace(".", "", 1).isdecimal() and float(stop_at) <= 100):
+        errors["stop_at"] = "Enter a number from 0 to 100, or leave empty to never stop."
+    if errors:
+        return None, errors
+    pause_after = TRIAL_JOBS if form.text("how") == "trial" else 0
+    return BulkPace(int(rate), float(stop_at) / 100 if stop_at else None, pause_after), errors

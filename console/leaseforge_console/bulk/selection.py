@@ -1,0 +1,46 @@
+"""The selection bar below a list, and the actions that it offers."""
+
+from dataclasses import dataclass
+
+from leaseforge.bulk.model import BulkAction, BulkRequest
+from leaseforge.search.query import JobQuery
+from leaseforge_auth.access.bulk import permissions_for
+from leaseforge_auth.access.identity import Identity
+
+LABELS = {
+    BulkAction.RETRY: "Retry",
+    BulkAction.PROMOTE: "Run now",
+    BulkAction.REQUEUE: "Requeue",
+    BulkAction.RESTORE: "Restore",
+    BulkAction.CANCEL: "Cancel",
+    BulkAction.DELETE: "Delete",
+    BulkAction.ERASE: "Erase",
+    BulkAction.MOVE: "Move",
+    BulkAction.REPRIORITISE: "Change priority",
+    BulkAction.RESCHEDULE: "Reschedule",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class SelectionBar:
+    """The bar of the list of `query`. `total` is the number of matching jobs, if known."""
+
+    query: JobQuery
+    total: int | None
+    can_select_all: bool
+
+    def actions_for(self, identity: Identity) -> list[tuple[BulkAction, str]]:
+        """Returns the actions that fit the list and that the user may run, with their labels."""
+        requests = {action: BulkRequest(action, self.query, identity.username) for action in LABELS}
+        if requests[BulkAction.REQUEUE].states == requests[BulkAction.RETRY].states:
+            del requests[BulkAction.REQUEUE]
+        return [
+            (action, LABELS[action])
+            for action, request in requests.items()
+            if set(request.states) & set(self.query.states) and all(map(identity.can, permissions_for(request)))
+        ]
+
+
+def selection_bar(query: JobQuery, total: int | None) -> SelectionBar:
+    """Builds the bar of a job list. Selecting all matches needs a filter."""
+    return SelectionBar(query, total, can_select_all=bool(query.terms))

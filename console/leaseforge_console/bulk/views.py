@@ -1,0 +1,215 @@
+"""What the pages and dialogs of bulk operations show."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from urllib.parse import urlencode
+
+from leaseforge.bulk.calls import DROPPED
+from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
+from leaseforge.jobs import JobState
+from leaseforge_auth.access.bulk import permissions_for
+from leaseforge_auth.access.identity import Identity
+from leaseforge_console.bulk.forms import DESTRUCTIVE
+from leaseforge_console.filters import exact, plural
+from leaseforge_console.forms import FormData
+from leaseforge_console.tables import Pager
+from leaseforge_console.undo import undo_path
+
+TABS: Mapping[str, tuple[str, tuple[str, ...]]] = {
+    "": ("All", tuple(BulkState)),
+    "open": ("Open", tuple(state for state in BulkState if not state.is_over)),
+    "done": ("Done", (BulkState.DONE,)),
+    "aborted": ("Aborted or failed", (BulkState.ABORTED, BulkState.FAILED)),
+    "dropped": ("Discarded", (DROPPED,)),
+}
+# Verb, participle and effect. The effect of a deletion depends on the memory of Redis: see undo.py.
+WORDING = {
+    BulkAction.RETRY: ("Retry", "retried", "Later failures are not included."),
+    BulkAction.REQUEUE: ("Requeue", "requeued", "Results are cleared."),
+    BulkAction.CANCEL: ("Cancel", "cancelled", "Waiting jobs will not run. Running jobs are asked to stop."),
+    BulkAction.DELETE: ("Delete", "deleted", ""),
+    BulkAction.PROMOTE: ("Run", "made ready", "Jobs run now instead of at their scheduled time."),
+    BulkAction.RESTORE: ("Restore", "restored", "Jobs return to their previous state. Waiting jobs will run."),
+    BulkAction.ERASE: ("Erase", "erased", "Payloads and histories are removed. This cannot be undone."),
+    BulkAction.MOVE: ("Move", "moved", "Attempts, history and log start again."),
+    BulkAction.REPRIORITISE: ("Reprioritise", "reprioritised", ""),
+    BulkAction.RESCHEDULE: ("Reschedule", "rescheduled", ""),
+}
+_BADGES = {
+    BulkState.COLLECTING: ("scheduled", "Counting"),
+    BulkState.READY: ("waiting", "Not started"),
+    BulkState.RUNNING: ("running", "Running"),
+    BulkState.PAUSED: ("paused", "Paused"),
+    BulkState.STOPPED: ("failed", "Stopped"),
+    BulkState.DONE: ("completed", "Done"),
+    BulkState.ABORTED: ("cancelled", "Aborted"),
+    BulkState.FAILED: ("failed", "Failed"),
+}
+_REFUSALS = {
+    "unique_key_taken": "another job holds the unique key",
+    "invalid_transition": "payload no longer stored",
+    "follows_batch": "final job of a batch",
+    "fault": "error in Redis",
+}
+_RESULTS = {
+    "Completed": (JobState.COMPLETED,),
+    "Failed again": (JobState.DEAD, JobState.RETRYING),
+    "Waiting or running": (JobState.READY, JobState.SCHEDULED, JobState.RUNNING),
+}
+
+
+def job_noun(request: BulkRequest) -> str:
+    """`failed job`, or `job` for several states."""
+    if len(states := request.states) != 1:
+        return "job"
+    return {JobState.DEAD: "failed", JobState.READY: "waiting"}.get(states[0], states[0].value) + " job"
+
+
+def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
+    """Describes the selected jobs and their new value, as labels and texts."""
+    query, change = request.query, request.change
+    shown = {"queue", "id", "group" if request.about else "id", "state" if len(request.states) == 1 else "id"}
+    rows = {
+        "Errors" if len(request.groups) > 1 else "Error": request.about,
+        "Queue": ", ".join(query.values("queue")) or "All queues",
+        "Matching": " ".join(str(term) for term in query.terms if term.sign or term.name not in shown),
+        "Selected": plural(len(query.values("id")), "job") if query.values("id") else "",
+        "New queue": change.to_queue,
+        "New priority": "" if change.priority is None else str(change.priority),
+        "New time": exact(change.at) if change.at else "",
+    }
+    return [(label, text) for label, text in rows.items() if text]
+
+
+@dataclass(frozen=True, slots=True)
+class OperationView:
+    """An operation with the current `states` of its jobs, and the `others` that may change the same jobs."""
+
+    operation: BulkOperation
+    states: Counter[JobState] = field(default_factory=Counter)
+    others: Sequence["OperationView"] = ()
+    is_deletion_final: bool = False
+
+    @property
+    def path(self) -> str:
+        """The page of the operation."""
+        return f"/operations/{self.operation.id}"
+
+    @property
+    def verb(self) -> str:
+        """`Retry`."""
+        return WORDING[self.operation.order.action][0]
+
+    @property
+    def title(self) -> str:
+        """`Retry 306 failed jobs`, without the number while counting."""
+        noun, is_counting = job_noun(self.operation.order), self.operation.state is BulkState.COLLECTING
+        return f"{self.verb} {noun + 's' if is_counting else plural(self.operation.counts.total, noun)}"
+
+    @property
+    def badge(self) -> tuple[str, str]:
+        """Class and label of the state."""
+        is_discarded = self.operation.state is BulkState.ABORTED and not self.operation.run
+        return ("cancelled", "Discarded") if is_discarded else _BADGES[self.operation.state]
+
+    @property
+    def scope(self) -> list[tuple[str, str]]:
+        """Describes the selected jobs."""
+        return describe_scope(self.operation.order)
+
+    @property
+    def left(self) -> int:
+        """Jobs that were not handled yet."""
+        return self.operation.counts.total - self.operation.counts.taken
+
+    @property
+    def can_run(self) -> bool:
+        """Whether it can be started or continued."""
+        return self.operation.state in (BulkState.READY, BulkState.PAUSED, BulkState.STOPPED)
+
+    @property
+    def is_trial_over(self) -> bool:
+        """Whether it has paused after its first jobs."""
+        return (
+            self.operation.state is BulkState.PAUSED and 0 < self.operation.pause_after <= self.operation.counts.taken
+        )
+
+    @property
+    def is_destructive(self) -> bool:
+        """Whether it deletes or cancels jobs."""
+        return self.operation.order.action in DESTRUCTIVE
+
+    @property
+    def running_others(self) -> list[str]:
+        """The ids of the other operations that are running."""
+        return [other.operation.id for other in self.others if other.operation.state is BulkState.RUNNING]
+
+    @property
+    def results(self) -> list[tuple[str, int, str]]:
+        """Label, count and link of each result. The counts add up to the total."""
+        operation, counts = self.operation, self.operation.counts
+        done = WORDING[operation.order.action][1].capitalize()
+        rows = []
+        if operation.order.action in REPLAY_ACTIONS:
+            done += ", result unknown"
+            for label, states in _RESULTS.items():
+                query = " ".join(
+                    [f"operation:{operation.id}", *(f"state:{state}" for state in states if self.states[state])]
+                )
+                rows.append((label, sum(self.states[state] for state in states), "/jobs?" + urlencode({"q": query})))
+        rest = {
+            done: counts.done - sum(count for _, count, _ in rows),
+            "Skipped: changed in the meantime": counts.changed,
+            "Skipped: deleted in the meantime": counts.gone,
+            **{f"Skipped: {_REFUSALS.get(kind, kind)}": count for kind, count in counts.failed.items()},
+            "Not changed" if operation.state.is_over else "Left": self.left,
+        }
+        return [row for row in (*rows, *((label, count, "") for label, count in rest.items())) if row[1] > 0]
+
+    def allows(self, identity: Identity) -> bool:
+        """Whether the user may run, pause and abort it."""
+        return all(map(identity.can, permissions_for(self.operation.order)))
+
+    def undo_link(self, now: datetime) -> str:
+        """The page that restores its deleted jobs, or ""."""
+        operation = self.operation
+        has_deleted = operation.order.action is BulkAction.DELETE and operation.counts.done
+        is_recent = now - (operation.ended_at or now) < timedelta(days=1)
+        return undo_path(operation.id) if has_deleted and is_recent and not self.is_deletion_final else ""
+
+
+@dataclass(frozen=True, slots=True)
+class OperationList:
+    """One page of a tab. `tabs` maps each name to its label."""
+
+    rows: Sequence[OperationView]
+    tab: str
+    tabs: Mapping[str, str]
+    pager: Pager
+
+
+@dataclass(frozen=True, slots=True)
+class NewDialog:
+    """The step before counting. `field` names the new value that the action needs, if any."""
+
+    title: str
+    request: BulkRequest
+    scope: Sequence[tuple[str, str]]
+    queues: Sequence[str]
+    field: str
+    value: str
+    error: str
+
+
+@dataclass(frozen=True, slots=True)
+class RunDialog:
+    """The confirmation. `form` is the submitted form if it had `errors`."""
+
+    view: OperationView
+    effect: str
+    pace: BulkPace | None
+    count_to_type: str
+    form: FormData | None
+    errors: Mapping[str, str]

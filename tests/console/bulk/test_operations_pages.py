@@ -1,0 +1,251 @@
+import asyncio
+import re
+from typing import Any
+
+import pytest
+
+from leaseforge.bulk.actions import create_operation, get_operation, list_operations
+from leaseforge.bulk.model import BulkOperation
+from leaseforge.queries.jobs import get_job
+from leaseforge.store import server_report
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
+from leaseforge_auth.audit.search import Filter, search
+from leaseforge_console.bulk import forms, routes
+from tests.api.support import claim_job, claim_next, kill_job, settle
+from tests.console.browsing import Visitor, hidden_fields, words
+from tests.support.bulk_steps import TOMORROW, order
+from tests.support.waiting import eventually
+
+OPERATIONS = "/console/operations"
+RETRY_ALL = {"action": "retry", "q": "state:dead", "all": "1"}
+
+
+@pytest.fixture(autouse=True)
+def _allow_a_slow_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(routes, "COUNT_WAIT_S", 60)
+    monkeypatch.setattr(routes, "DOUBLE_SUBMIT_S", 600)
+
+
+async def prepare(visitor: Visitor, **fields: Any) -> str:
+    """Submits the selection bar and returns the path of the operation."""
+    await visitor.get("/console/failed")
+    answer = await visitor.post(OPERATIONS, RETRY_ALL | fields, htmx=True)
+    assert answer.status_code == 303, words(answer.text)
+    return answer.headers["location"].removesuffix("/run")
+
+
+async def wait_for(store: Store, path: str, state: str) -> BulkOperation:
+    operation_id = path.rpartition("/")[2]
+
+    async def has_state() -> bool:
+        return (await store.run(get_operation(operation_id))).state == state
+
+    await eventually(has_state)
+    return await store.run(get_operation(operation_id))
+
+
+async def run(visitor: Visitor, store: Store, path: str, **fields: Any) -> BulkOperation:
+    await visitor.submit(f"{path}/run", rate="1000", **fields)
+    return await wait_for(store, path, "done")
+
+
+async def dead(store: Store, count: int) -> list[str]:
+    return [await kill_job(store, "billing") for _ in range(count)]
+
+
+async def states(store: Store, ids: list[str]) -> list[str]:
+    return [(await store.run(get_job(job_id, with_deleted=True))).state for job_id in ids]
+
+
+async def test_ten_are_retried_first_and_the_result_counts_every_job(operator: Visitor, store: Store) -> None:
+    await dead(store, 23)
+    path = await prepare(operator)
+    late = await dead(store, 1)
+    assert "Try 10 first Then decide about the other 13." in await operator.text(f"{path}/run")
+
+    for _ in range(2):  # The second submit must not retry ten more.
+        await operator.post(f"{path}/run", rate="1000", how="trial")
+        assert (await wait_for(store, path, "paused")).counts.done == 10
+    await settle(store, await claim_next(store, "billing"), Outcome.COMPLETE)
+    await settle(store, await claim_next(store, "billing"), Outcome.FAIL, error_kind="E", max_attempts=1)
+    assert "1 completed, 1 failed again, 8 waiting or running, 13 left." in await operator.text("/console/failed")
+    await run(operator, store, path, reason="provider is back")
+
+    text = await operator.text(path)
+    assert "23 of 23 jobs Completed 1 Failed again 1 Waiting or running 21" in text
+    assert "provider is back" in text
+    assert await states(store, late) == ["dead"]
+
+
+async def test_only_selected_groups_are_retried_and_their_errors_are_named(operator: Visitor, store: Store) -> None:
+    ids = []
+    for queue in ("billing", "mail"):
+        for kind in ("KeyError", "OSError"):
+            job = await claim_job(store, queue)
+            await settle(store, job, Outcome.FAIL, error_kind=kind, error_message="no", max_attempts=1)
+            ids.append(job.id)
+    groups = []
+    for query in ("billing+KeyError", "mail+OSError"):
+        groups += re.findall(
+            r'name="group"\s+value="(\w+/\w+)"', (await operator.get(f"/console/failed?q={query}")).text
+        )
+
+    path = await prepare(operator, all="", group=groups)
+    assert "Errors KeyError: no; OSError: no" in await operator.text(f"{path}/run")
+    await run(operator, store, path)
+
+    assert await states(store, ids) == ["ready", "dead", "dead", "ready"]
+    [row] = (await search(store, Filter(action="bulk.create"), before=None, limit=1)).rows
+    assert row.entry
+    assert row.entry.detail["about"] == "KeyError: no; OSError: no"
+
+
+async def test_large_deletion_needs_the_count_and_can_be_undone(
+    operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(forms, "TYPE_COUNT_ABOVE", 1)
+    ids = await dead(store, 3)
+    path = await prepare(operator, action="delete", all="", id=ids[:2])
+    for typed in ("", "3"):
+        assert (await operator.submit(f"{path}/run", typed=typed)).status_code == 422
+    await run(operator, store, path, typed="2")
+    assert await states(store, ids) == ["deleted", "deleted", "dead"]
+
+    [link] = re.findall(r'href="([^"]*action=restore[^"]*)"', (await operator.get(path)).text)
+    dialog = await operator.submit(link.replace("&amp;", "&"), OPERATIONS)
+    await run(operator, store, dialog.url.path.removesuffix("/run"))
+
+    assert await states(store, ids) == ["dead"] * 3
+
+
+async def test_delete_dialog_warns_above_80_percent_memory(
+    operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    used = 80
+    monkeypatch.setattr(server_report, "_memory", lambda _: server_report.Memory(used, used, 100, "noeviction", 0))
+    await dead(store, 1)
+    path = await prepare(operator, action="delete")
+    before = (await operator.get(f"{path}/run")).text
+
+    used = 81
+    stale = await operator.post(f"{path}/run", hidden_fields(before, f"{path}/run"))
+
+    assert "You can undo this" in before
+    assert stale.status_code == 422
+    for text in (stale.text, await operator.text(f"{path}/run")):
+        assert "cannot be undone" in text
+        assert "You can undo this" not in text
+    await run(operator, store, path)
+    assert "Undo" not in await operator.text(path)
+
+
+@pytest.mark.parametrize(
+    ("action", "field", "value"),
+    [
+        ("move", "to_queue", "billing"),
+        ("reprioritise", "priority", "7"),
+        ("reschedule", "at", f"{TOMORROW:%Y-%m-%dT%H:%M}"),
+    ],
+    ids=["move", "reprioritise", "reschedule"],
+)
+async def test_action_asks_for_its_new_value(
+    operator: Visitor, store: Store, action: str, field: str, value: str
+) -> None:
+    job, _ = await store.run(enqueue_jobs([new_job("echo", queue="mail") for _ in range(2)]))
+    await dead(store, 1)
+    await operator.get(OPERATIONS)
+    dialog = (await operator.post(OPERATIONS, action=action, q="state:ready", id=job.id)).text
+    fields = hidden_fields(dialog, OPERATIONS)
+
+    assert f'name="{field}"' in dialog
+    assert (await operator.post(OPERATIONS, fields | {field: "not valid"})).status_code == 422
+    operation = await run(operator, store, await prepare(operator, **fields, **{field: value}))
+    assert operation.counts.done == 1
+    assert value in str(operation.order.change)
+
+
+async def test_double_submit_creates_and_runs_one_operation(operator: Visitor, store: Store) -> None:
+    await dead(store, 2)
+    discarded = await prepare(operator)
+    await operator.post(f"{discarded}/discard")
+
+    path, same = await asyncio.gather(prepare(operator), prepare(operator))
+    assert path == same == await prepare(operator) != discarded
+    await asyncio.gather(*(operator.post(f"{path}/run", rate="50") for _ in range(2)))
+
+    done = await wait_for(store, path, "done")
+    assert (done.run, done.counts.done) == (1, 2)
+    for tab, expected in (("", [True, False]), ("aborted", [False, False]), ("dropped", [False, True])):
+        page = (await operator.get(f"{OPERATIONS}?state={tab}")).text
+        assert [path in page, discarded in page] == expected
+
+
+async def test_running_operation_warns_others_and_can_be_paused_and_aborted(operator: Visitor, store: Store) -> None:
+    await dead(store, 30)
+    path, second = await prepare(operator), await prepare(operator, q="queue:billing")
+    await operator.submit(f"{path}/run", rate="1", stop_at="20")
+
+    refused = await operator.post(f"{second}/run", rate="1")
+    assert refused.status_code == 422
+    assert "operator may be changing the same jobs" in words(refused.text)
+    assert (await operator.submit(f"{second}/run", rate="1")).status_code == 200
+
+    await operator.submit(path, f"{path}/pause")
+    assert (await wait_for(store, path, "paused")).order.stop_at_failure_rate == 0.2
+    await operator.submit(f"{path}/run", rate="2")
+    await operator.submit(f"{path}/abort")
+    aborted = await wait_for(store, path, "aborted")
+    assert (aborted.run, aborted.order.rate_per_second, aborted.order.stop_at_failure_rate) == (2, 2, None)
+    assert (await operator.post(f"{path}/run", rate="1", others=second.rpartition("/")[2])).status_code == 409
+
+
+async def test_invalid_input_changes_nothing(operator: Visitor, store: Store) -> None:
+    await dead(store, 1)
+    await operator.get(OPERATIONS)
+    cases: list[dict[str, Any]] = [
+        {"action": "explode"},
+        {"action": ""},
+        {"action": "promote"},
+        {"action": "delete", "q": ""},
+        {"all": "", "id": "not-an-id"},
+        {"all": "", "group": "no slash"},
+        {"all": "", "group": [f"billing/{n}" for n in range(101)]},
+    ]
+    for fields in cases:
+        assert (await operator.post(OPERATIONS, RETRY_ALL | fields)).status_code == 400, fields
+    for suffix in ("?state=nonsense", "/new", "/new?action=explode", "/new?action=delete"):
+        assert (await operator.get(OPERATIONS + suffix)).status_code == 400, suffix
+    assert (await operator.get(f"{OPERATIONS}/nowhere")).status_code == 404
+    assert (await operator.post(OPERATIONS, RETRY_ALL, csrf=False)).status_code == 403
+    assert (await operator.post(OPERATIONS, RETRY_ALL, origin="cross-site")).status_code == 403
+    await operator.post(OPERATIONS, RETRY_ALL, all="")
+    assert "Select at least one job." in await operator.text(f"{OPERATIONS}?offset=-1")
+    assert (await store.run(list_operations())).total == 0
+
+    path = await prepare(operator)
+    for field in ("rate", "stop_at"):
+        for value in ("-1", "10001", "\N{SUPERSCRIPT TWO}", "nan", "9" * 999):
+            assert (await operator.post(f"{path}/run", {"rate": "1", field: value})).status_code == 422
+    assert (await wait_for(store, path, "ready")).run == 0
+
+
+async def test_user_with_too_many_open_operations_is_sent_to_them(operator: Visitor, store: Store) -> None:
+    paths = [await prepare(operator, q=f"type:t{number}") for number in range(5)]
+    assert "No jobs to retry" in await operator.text(f"{paths[0]}/run")
+
+    answer = await operator.post(OPERATIONS, RETRY_ALL)
+
+    assert "You have 5 open operations." in await operator.text(answer.headers["location"])
+
+
+async def test_viewer_can_only_watch(viewer: Visitor, store: Store) -> None:
+    await dead(store, 1)
+    await store.run(create_operation("abc", order("retry", {"queue": "billing"})))
+
+    assert "Discard" not in await viewer.text(f"{OPERATIONS}/abc")
+    for suffix in ("", "/abc/run", "/abc/pause", "/abc/discard", "/abc/abort"):
+        assert (await viewer.post(OPERATIONS + suffix, RETRY_ALL)).status_code == 403
+    assert (await viewer.get(f"{OPERATIONS}/new?action=retry&q=state:dead")).status_code == 403

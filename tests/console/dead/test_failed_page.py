@@ -1,0 +1,66 @@
+import html
+import re
+
+import pytest
+
+from leaseforge.queries.jobs import Page
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.worker import Outcome
+from leaseforge_console.dead import views
+from tests.api.support import claim_job, settle
+from tests.console import sample
+from tests.console.browsing import Visitor, live_regions
+
+FAILED = "/console/failed"
+
+
+async def fail(store: Store, kind: str, message: str = "no") -> str:
+    job = await claim_job(store, "mail")
+    await settle(store, job, Outcome.FAIL, error_kind=kind, error_message=message, max_attempts=1)
+    return job.id
+
+
+async def test_largest_error_is_first_until_it_is_marked_as_known(operator: Visitor, store: Store) -> None:
+    assert "No failed jobs" in await operator.text(FAILED)
+    other, *jobs = [await fail(store, kind) for kind in ("KeyError", "OSError", "OSError")]
+    link = re.findall(r'class="row"\s+href="([^"]+)"', (await operator.get(FAILED)).text)[0]
+    listed = (await operator.get(html.unescape(link))).text
+    assert [job in listed for job in (other, *jobs)] == [False, True, True]
+
+    answer = await operator.submit(FAILED, f"{FAILED}/known")
+
+    assert re.search("New KeyError: no .* Known OSError: no", live_regions(answer.text)["errors"])
+
+
+async def test_viewer_sees_escaped_errors_and_no_actions(viewer: Visitor, store: Store) -> None:
+    await fail(store, "<script>alert(1)</script>", 'a"b\x00\u202e<img src=x>')
+
+    page = (await viewer.get(FAILED)).text
+
+    assert "&lt;img" in page
+    for text in ("<script>alert", "<img", "\u202e", 'name="action"', 'form="selection"', "/known"):
+        assert text not in page
+    assert (await viewer.post(f"{FAILED}/known")).status_code == 403
+    for query in ("offset=-1", "offset=99999999999999999999", "q=queue:never", "q=%22%3E%3Cimg"):
+        answer = await viewer.get(f"{FAILED}?{query}")
+        assert (answer.status_code, "<img" in answer.text) == (200, False)
+
+
+@pytest.mark.parametrize(
+    ("search", "keys"),
+    [("", "ab"), ("type:ship", "b"), ("type:shi", ""), ("release:4f2a", "b"), ("keyerror: queue:mail", "b")],
+)
+def test_search_filters_groups(search: str, keys: str) -> None:
+    second = sample.error_group(key="b", queue="mail", type="ship", kind="KeyError", releases=("4f2a",))
+
+    page = views.build(Page((sample.error_group(key="a", releases=()), second), 2, 0, 2), [], search, 0)
+
+    assert "".join(row.group.key for row in page.rows) == keys
+
+
+def test_pages_keep_the_search_and_mixed_groups_are_labelled() -> None:
+    page = views.build(Page((sample.error_group(key="other"),) * 60, 70, 0, 60), [], "billing", 25)
+
+    assert (page.pager.previous, page.pager.next) == ("/failed?q=billing", "/failed?q=billing&offset=50")
+    assert page.omitted == 10
+    assert page.rows[0].title.startswith("Various errors")

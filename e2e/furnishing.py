@@ -113,4 +113,7 @@ def shape(pick: random.Random, kind: str, jobs: int, failing: float, run: int, w
     for name, middle in (("run", run), ("wait", wait)):
         for away, part in ((-2, 0.04), (-1, 0.2), (0, 0.52), (1, 0.19), (2, 0.05)):
             if 0 <= middle + away < 16:
-                yield f"{name}:{middle + away}:{kind}", int(jobs * part * pick.uniform(0.9, 1.1))
+                yield (
+                    f"{name}:{(middle + away) * (4 if name == 'run' else 1)}:{kind}",
+                    int(jobs * part * pick.uniform(0.9, 1.1)),
+                )

@@ -14,6 +14,7 @@ from tests.api.support import kill_job
 LISTS = (
     *("queues", "queues/fine", "queues/fine/jobs", "jobs", "jobs?type=echo", "dlq", "dlq/groups", "delayed"),
     *("workers", "bulk", "system/stats", "system/health", "metrics/throughput", "metrics/types"),
+    *("metrics/history", "metrics/trends"),
 )
 
 

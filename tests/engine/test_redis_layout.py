@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from leaseforge.batches.producer import create_batch
 from leaseforge.bulk.actions import create_operation
@@ -15,6 +16,7 @@ from leaseforge.schedules.actions import run_schedule, save_schedule
 from leaseforge.schedules.timing import Schedule
 from leaseforge.search.fields import publish_search_fields
 from leaseforge.statistics.history import roll_up_all
+from leaseforge.statistics.trends import record_history
 from leaseforge.store.call import Plan
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_job
@@ -124,7 +126,8 @@ def lived(line: LiveQueue) -> LiveQueue:
     line.run(pause_queue(line.name))
     line.run(save_schedule("nightly", new_job("work", queue=line.name), Schedule("0 3 * * *")))
     line.run(run_schedule("nightly"))
-    line.run(register_worker(REPORT))
+    line.run(register_worker(structs.replace(REPORT, release="4f2a")))
+    line.run(record_history())
     line.run(publish_search_fields({"work": ["order"]}))
     line.run(publish_payload_schemas({"work": b'{"type":"integer"}'}))
     line.run(command_worker(REPORT.id, "quiet"))

@@ -31,6 +31,7 @@ _OF_SYSTEM = (
     "schema",
     "forms",
     "search-fields",
+    "releases",
     "queues",
     "workers",
     "worker:",

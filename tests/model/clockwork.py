@@ -105,6 +105,7 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
   local queue, name = string.match(key, '^lf:{(.-)}:(.*)$')
   -- Coarse statistics stay where they are: a shift is no whole number of their buckets.
   local is_coarse = string.find(name, '^stats:300:') or string.find(name, '^stats:3600:')
+    or string.find(name, '^stats:86400:')
   if queue ~= 'sys' and (is_coarse or move_end(key)) then
     local kind = redis.call('TYPE', key).ok
     if TIMED[name] or string.find(name, '^index:error:') then

@@ -1,5 +1,6 @@
 """One call of every script, each from the code that builds it in the product."""
 
+from datetime import UTC, datetime
 from typing import Any
 
 from leaseforge.batches.producer import add_members_call, producer_call, start_batch_call
@@ -51,8 +52,11 @@ from leaseforge.statistics.history import (
     add_statistics_call,
     get_throughput,
     get_type_statistics,
+    get_waiting,
     roll_up_call,
+    sample_waiting_call,
 )
+from leaseforge.statistics.releases import Release, list_releases, record_releases
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
@@ -148,6 +152,10 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_statistics": _first(get_throughput(queue=queue)),
         "read_type_statistics": _first(get_type_statistics(queue)),
         "elect_leader": _first(elect_leader("stats", holder="w1", ttl_ms=1000)),
+        "sample_waiting": sample_waiting_call(queue),
+        "read_waiting": _first(get_waiting([queue])),
+        "record_releases": record_releases([Release(datetime(2026, 1, 1, tzinfo=UTC), "4f2a")]),
+        "read_releases": list_releases(),
         "roll_up": roll_up_call(queue),
         "add_statistics": add_statistics_call(BucketSize.TEN_SECONDS, 1, [(10_000, [[1] * len(SERIES)] * 2)]),
         "requeue": requeue_call(queue, job_id, action_id="op"),

@@ -11,9 +11,11 @@ from leaseforge.errors import LeaseforgeError
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.statistics.history import roll_up_all
+from leaseforge.statistics.trends import record_history
 from leaseforge.store.async_store import Store
 
 EVERY_S = 5.0
+_HISTORY_EVERY_S = 30
 _INITIAL_CATCH_UP_S = 7200
 """The first roll-up covers this period."""
 
@@ -26,6 +28,7 @@ async def run_statistics_rollup(
     """Rolls up every `every_s` seconds until `stop` is set. Catches up after a gap."""
     holder = secrets.token_hex(8)
     done_at: float | None = None
+    history_at = time.monotonic() - _INITIAL_CATCH_UP_S
     while not stop.is_set():
         heartbeats.beat("statistics")
         started = time.monotonic()
@@ -33,6 +36,9 @@ async def run_statistics_rollup(
         try:
             if await store.run(roll_up_all(holder=holder, missed_s=missed_s)):
                 done_at = started
+                if started - history_at >= _HISTORY_EVERY_S:
+                    await store.run(record_history(missed_s=min(int(started - history_at), _INITIAL_CATCH_UP_S)))
+                    history_at = started
         except LeaseforgeError as error:
             log.warning(log_events.STATISTICS_LATE, error=str(error))
         with suppress(TimeoutError):

@@ -11,22 +11,34 @@ from litestar.params import QueryParameter
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.statistics.history import (
-    KEPT_BUCKETS,
+    DAY_S,
+    WEEK_S,
     BucketSize,
     get_throughput,
     get_type_statistics,
     step_for,
     sum_type_statistics,
 )
+from leaseforge.statistics.releases import list_releases
+from leaseforge.statistics.trends import MAX_HISTORY_S, compare_types, get_history
 from leaseforge.store.async_store import Store
-from leaseforge_api.field_types import unix_s
-from leaseforge_api.metrics.schemas import ThroughputShown, TypeShown, point_shown, type_shown
+from leaseforge_api.field_types import instant, unix_s
+from leaseforge_api.metrics.schemas import (
+    HistoryShown,
+    ReleaseShown,
+    ThroughputShown,
+    TrendShown,
+    TypeShown,
+    point_shown,
+    type_shown,
+)
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
 _DEFAULT_S = 900
-_DAY_S = 86_400
+
+Period = Annotated[int, QueryParameter(ge=1, le=MAX_HISTORY_S, description="Length of the period, at most 90 days.")]
 
 
 @get("/throughput", summary="Show throughput", **permission(Permission.METRICS_READ))
@@ -42,7 +54,7 @@ async def throughput(
     ] = None,
     queue: QueuePageRequest = None,
 ) -> ThroughputShown:
-    """Job counts over time. Intervals of 10 s are kept for 2 h, of 5 min for 26 h, of 1 h for 8 days."""
+    """Job counts over time. Steps of 10 s are kept for 2 h, of 5 min for 26 h, of 1 h for 8 days, of a day for 90."""
     now_s = time.time()
     to_s = now_s if to_at is None else unix_s(to_at)
     from_s = to_s - _DEFAULT_S if from_at is None else unix_s(from_at)
@@ -50,7 +62,7 @@ async def throughput(
         raise BadInput([FieldProblem("from", "must be before `to` (default: now)")])
     if queue is not None:
         await store.run(get_queue(queue))
-    reach_s = int(min(max(now_s - from_s, 1), KEPT_BUCKETS[BucketSize.HOUR] * BucketSize.HOUR))
+    reach_s = int(min(max(now_s - from_s, 1), MAX_HISTORY_S))
     chosen = step or step_for(reach_s)
     # Includes the interval that contains `from`.
     series = await store.run(get_throughput(seconds=reach_s + 2 * chosen, step=chosen, queue=queue))
@@ -63,7 +75,7 @@ async def types(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
     seconds: Annotated[
-        int, QueryParameter(ge=1, le=_DAY_S, description="Period in seconds up to now, at most one day.")
+        int, QueryParameter(ge=1, le=DAY_S, description="Period in seconds up to now, at most one day.")
     ] = _DEFAULT_S,
     queue: QueuePageRequest = None,
 ) -> PageResponse[TypeShown]:
@@ -75,4 +87,45 @@ async def types(
     return page.listed([type_shown(shape) for shape in page.part_of(shapes)], len(shapes))
 
 
-metrics_router = Router("/metrics", route_handlers=[throughput, types], tags=["metrics"])
+@get("/history", summary="Show run and wait times", **permission(Permission.METRICS_READ))
+async def history(
+    store: NamedDependency[Store],
+    seconds: Period = DAY_S,
+    ago: Annotated[int, QueryParameter(ge=0, le=MAX_HISTORY_S, description="Seconds since the period ended.")] = 0,
+    job_type: Annotated[str | None, QueryParameter(name="type", description="Default: all types.")] = None,
+    queue: QueuePageRequest = None,
+) -> HistoryShown:
+    """Counts and percentiles over time: by 5 min for up to 6 hours, by hour for 8 days, then by UTC day."""
+    if queue is not None:
+        await store.run(get_queue(queue))
+    period = await store.run(get_history(queue, seconds=seconds, ago_s=ago))
+    timeline = period.timeline(job_type)
+    return HistoryShown(instant(period.start), period.step_s, timeline.total, list(timeline.points))
+
+
+@get("/trends", summary="Compare job types with last week", **permission(Permission.METRICS_READ))
+async def trends(
+    store: NamedDependency[Store],
+    page: NamedDependency[PageRequest],
+    seconds: Period = DAY_S,
+    ago: Annotated[
+        int, QueryParameter(ge=1, le=MAX_HISTORY_S, description="Seconds since the earlier period ended.")
+    ] = WEEK_S,
+    queue: QueuePageRequest = None,
+) -> PageResponse[TrendShown]:
+    """Each job type now and in an earlier period, the greatest slowdown first."""
+    if queue is not None:
+        await store.run(get_queue(queue))
+    found = await store.run(compare_types(queue, seconds=seconds, ago_s=ago))
+    items = [TrendShown(trend.type, trend.now, trend.before, trend.change) for trend in page.part_of(found)]
+    return page.listed(items, len(found))
+
+
+@get("/releases", summary="List releases", **permission(Permission.METRICS_READ))
+async def releases(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[ReleaseShown]:
+    """The latest 500 releases that workers reported, newest first."""
+    found = await store.run(list_releases())
+    return page.listed([ReleaseShown(name, instant(at)) for at, name in page.part_of(found[::-1])], len(found))
+
+
+metrics_router = Router("/metrics", route_handlers=[throughput, types, history, trends, releases], tags=["metrics"])

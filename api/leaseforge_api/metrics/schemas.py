@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from leaseforge.statistics.history import Point, TypeStatistics, quantile
+from leaseforge.statistics.trends import Summary
 from leaseforge_api.field_types import Instant, instant
 
 
@@ -30,7 +31,7 @@ class ThroughputShown(Struct, frozen=True):
 class Quantiles(Struct, frozen=True):
     """Percentiles of durations in milliseconds. Null if there are no measurements.
 
-    They are interpolated from a histogram whose buckets double in size, from 1 ms to 12 days.
+    They are interpolated from a histogram from 1 ms to 12 days. Its buckets grow by 19% for runs and double for waits.
     """
 
     p50: float | None
@@ -47,6 +48,31 @@ class TypeShown(Struct, frozen=True):
     dead: int
     wait_ms: Quantiles
     run_ms: Quantiles
+
+
+class HistoryShown(Struct, frozen=True):
+    """A period: its `total`, and one point for each `step_seconds` from `start`."""
+
+    start: Instant
+    step_seconds: int
+    total: Summary
+    points: list[Summary]
+
+
+class TrendShown(Struct, frozen=True):
+    """A job type in two periods. A `change` of 0.38 is a 38% longer p95 run time; null with under 20 attempts."""
+
+    type: str
+    now: Summary
+    before: Summary
+    change: float | None
+
+
+class ReleaseShown(Struct, frozen=True):
+    """A release and the start of its first worker."""
+
+    name: str
+    started_at: Instant
 
 
 def point_shown(point: Point) -> PointShown:

@@ -87,7 +87,7 @@ def together(rows: Iterable[Sequence[int]]) -> list[int]:
     sums = [0] * DURATION_CLASSES
     for row in rows:
         for index, size in enumerate(row):
-            sums[index] += size
+            sums[index * DURATION_CLASSES // len(row)] += size
     return sums
 
 

@@ -1,9 +1,10 @@
 """Statistics over time: throughput, and how long jobs waited and ran.
 
-Each queue counts in buckets of 10 s, which are rolled up to buckets of 5 min and 1 h. One server process adds up all
-queues every few seconds (`roll_up_all`), so that a chart of all queues is as fast as one of a single queue.
+Each queue counts in buckets of 10 s, which are rolled up to buckets of 5 min, 1 h and 1 day. One server process adds
+up all queues every few seconds (`roll_up_all`), so that a chart of all queues is as fast as one of a single queue.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -21,6 +22,10 @@ from leaseforge.validation import check_queue_name
 
 SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced")
 DURATION_CLASSES = 32
+RUN_CLASSES = 4 * DURATION_CLASSES
+"""Run times have four classes for each doubling, so that a slowdown of 20% is visible."""
+DAY_S = 86_400
+WEEK_S = 7 * DAY_S
 
 
 class BucketSize(IntEnum):
@@ -29,14 +34,16 @@ class BucketSize(IntEnum):
     TEN_SECONDS = 10
     FIVE_MINUTES = 300
     HOUR = 3600
+    DAY = 86_400
 
 
 KEPT_BUCKETS: Mapping[BucketSize, int] = {
     BucketSize.TEN_SECONDS: 720,
     BucketSize.FIVE_MINUTES: 312,
     BucketSize.HOUR: 192,
+    BucketSize.DAY: 90,
 }
-"""Number of buckets kept of each size: 2 h, 26 h, 8 days."""
+"""Number of buckets kept of each size: 2 h, 26 h, 8 days, 90 days."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +70,7 @@ class Throughput:
 
 @dataclass(frozen=True, slots=True)
 class TypeStatistics:
-    """Counts of one job type. `wait[c]` and `run[c]` count durations under 2^c ms that are not in a lower class."""
+    """Counts of one job type. The class `wait[c]` ends at 2^c ms, and `run[c]` at 2^(c/4) ms."""
 
     type: str
     completed: int
@@ -81,15 +88,49 @@ def step_for(seconds: int) -> BucketSize:
     return BucketSize.HOUR
 
 
-def get_throughput(*, seconds: int = 900, step: BucketSize | None = None, queue: str | None = None) -> Plan[Throughput]:
-    """Throughput of one queue or of all queues in the last `seconds`, at most 8 days."""
-    step = step or step_for(seconds)
+def get_throughput(
+    *, seconds: int = 900, step: BucketSize | None = None, queue: str | None = None, ago_s: int = 0
+) -> Plan[Throughput]:
+    """Throughput of one queue or of all queues in the `seconds` that ended `ago_s` ago."""
+    step = step or step_for(seconds + ago_s)
     buckets = max(1, min(KEPT_BUCKETS[step], seconds // step))
     name = SYSTEM if queue is None else check_queue_name(queue)
-    now_ms, rows = yield from _stats_call(name, step, buckets)
-    first = datetime.fromtimestamp((now_ms // 1000 // step - buckets + 1) * step, UTC)
+    now_ms, rows = yield from _stats_call(name, step, buckets, ago_s)
+    first = datetime.fromtimestamp(((now_ms // 1000 - ago_s) // step - buckets + 1) * step, UTC)
     points = (Point(first + timedelta(seconds=step * index), *row) for index, row in enumerate(rows))
     return Throughput(step, tuple(points))
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """The highest number of waiting jobs in each bucket, oldest first. None where no server took a sample."""
+
+    start: datetime
+    step_s: int
+    values: tuple[int | None, ...]
+
+
+def get_waiting(queues: Sequence[str], *, seconds: int = 3600, step: BucketSize | None = None) -> Plan[list[Waiting]]:
+    """Waiting jobs of several queues in the last `seconds`, in the given order."""
+    size = step or step_for(seconds)
+    buckets = max(1, min(KEPT_BUCKETS[size], seconds // size))
+
+    def read(raw: Sequence[Any]) -> Waiting:
+        values = tuple(None if value is None else int_or_zero(value) for value in raw[1])
+        return Waiting(datetime.fromtimestamp(raw[0] * size, UTC), size, values)
+
+    def call(queue: str) -> Call[Waiting]:
+        args = (("step", int(size)), ("buckets", buckets))
+        return Call(ENGINE.load("read_waiting"), queue_keys(check_queue_name(queue)), args, read)
+
+    unknown = Waiting(datetime.now(UTC) - timedelta(seconds=size * buckets), size, (None,) * buckets)
+    return (yield from read_each(queues, call, lambda *_: unknown))
+
+
+def sample_waiting_call(queue: str) -> Call[int]:
+    """Records how many jobs wait in a queue now."""
+    rest = [int(value) for pair in KEPT_BUCKETS.items() for value in pair]
+    return Call(ENGINE.load("sample_waiting"), queue_keys(queue, "ready"), (), int, rest)
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,18 +160,19 @@ def get_type_statistics(queue: str, *, seconds: int = 900) -> Plan[list[TypeStat
     Uses buckets of 10 s for up to 2 min, of 5 min for up to an hour, and of 1 h beyond that. Larger buckets lack the
     last seconds until the next sweep.
     """
-    step = next((step for step in BucketSize if seconds <= step * _TYPE_BUCKETS), BucketSize.HOUR)
+    sizes = (BucketSize.TEN_SECONDS, BucketSize.FIVE_MINUTES)
+    step = next((step for step in sizes if seconds <= step * _TYPE_BUCKETS), BucketSize.HOUR)
     buckets = max(1, min(2 * _TYPE_BUCKETS, -(-seconds // step)))
     check_queue_name(queue)
-    newest, sums = yield from _type_statistics_call(queue, step, -1, min(_TYPE_CHUNK, buckets))
+    newest, sums = yield from type_statistics_call(queue, step, -1, min(_TYPE_CHUNK, buckets))
     rest = [
-        _type_statistics_call(queue, step, newest - passed, min(_TYPE_CHUNK, buckets - passed))
+        type_statistics_call(queue, step, newest - passed, min(_TYPE_CHUNK, buckets - passed))
         for passed in range(_TYPE_CHUNK, buckets, _TYPE_CHUNK)
     ]
     for _, further in (yield from Batch(rest)):
         for field, value in further.items():
             sums[field] = sums.get(field, 0) + value
-    return _type_statistics(sums)
+    return read_type_fields(sums)
 
 
 def sum_type_statistics(parts: Iterable[Sequence[TypeStatistics]]) -> list[TypeStatistics]:
@@ -163,11 +205,12 @@ def quantile(classes: Sequence[int], fraction: float) -> float | None:
     total = sum(classes)
     if not total:
         return None
+    growth: float = 2**0.25 if len(classes) == RUN_CLASSES else 2.0
     target, seen = fraction * total, 0
     for index, size in enumerate(classes):
         if size and seen + size >= target:
-            low = 0.0 if index == 0 else 2.0 ** (index - 1)
-            return low + (2.0**index - low) * (target - seen) / size
+            low = 0.0 if index == 0 else growth ** (index - 1)
+            return low + (growth**index - low) * (target - seen) / size
         seen += size
     return 2.0 ** (DURATION_CLASSES - 1)
 
@@ -182,6 +225,7 @@ def roll_up_all(*, holder: str, missed_s: int = 30) -> Plan[bool]:
         return False
     names = yield from list_queue_names()
     yield from read_each(names, roll_up_call, lambda *_: 0)
+    yield from read_each(names, sample_waiting_call, lambda *_: 0)
     for step in BucketSize:
         buckets = min(KEPT_BUCKETS[step], missed_s // step + 3)
         tables = yield from read_each(names, partial(_stats_call, step=step, buckets=buckets), lambda *_: (0, []))
@@ -189,15 +233,23 @@ def roll_up_all(*, holder: str, missed_s: int = 30) -> Plan[bool]:
     return True
 
 
-def _stats_call(queue: str, step: BucketSize, buckets: int) -> Call[tuple[int, list[list[int]]]]:
+def redis_time_s() -> Plan[int]:
+    """The Unix time of Redis, which numbers the buckets."""
+    now_ms, _ = yield from _stats_call(SYSTEM, BucketSize.DAY, 1)
+    return now_ms // 1000
+
+
+def _stats_call(queue: str, step: BucketSize, buckets: int, ago_s: int = 0) -> Call[tuple[int, list[list[int]]]]:
     def read(raw: Sequence[Any]) -> tuple[int, list[list[int]]]:
         return raw[0], [[int_or_zero(value) for value in row] for row in raw[1]]
 
-    args = (("step", int(step)), ("buckets", buckets))
+    args = (("step", int(step)), ("buckets", buckets), ("ago_s", ago_s))
     return Call(ENGINE.load("read_statistics"), queue_keys(queue), args, read, SERIES)
 
 
-def _type_statistics_call(queue: str, step: BucketSize, newest: int, buckets: int) -> Call[tuple[int, dict[str, int]]]:
+def type_statistics_call(queue: str, step: BucketSize, newest: int, buckets: int) -> Call[tuple[int, dict[str, int]]]:
+    """Adds up the fields by job type of `buckets` buckets that end with `newest`."""
+
     def read(raw: Sequence[Any]) -> tuple[int, dict[str, int]]:
         return raw[0], {field: int_or_zero(value) for field, value in read_fields(raw[1]).items()}
 
@@ -219,28 +271,38 @@ def add_statistics_call(step: BucketSize, buckets: int, tables: Sequence[tuple[i
             for name, value in zip(SERIES, row, strict=True):
                 if value:
                     sums[first + index, name] = sums.get((first + index, name), 0) + value
+    return store_sums_call(step, sums)
+
+
+def store_sums_call(step: BucketSize, sums: Mapping[tuple[int, str], int]) -> Call[int]:
+    """Stores sums of all queues by (bucket, field)."""
     rest: list[Arg] = [arg for (bucket, name), value in sums.items() for arg in (bucket, name, value)]
     args = (("step", int(step)), ("ttl_ms", KEPT_BUCKETS[step] * step * 1000))
     return Call(ENGINE.load("add_statistics"), queue_keys(SYSTEM), args, lambda raw: int(raw), rest)
 
 
-def _type_statistics(fields: Mapping[str, int]) -> list[TypeStatistics]:
-    by_type: dict[str, dict[str, int]] = {}
+def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
+    """Turns the fields of a bucket into statistics, sorted by type."""
+    by_type: dict[str, dict[str, list[int]]] = defaultdict(
+        lambda: {"wait": [0] * DURATION_CLASSES, "run": [0] * RUN_CLASSES}
+    )
+    names = set()
     for field, value in fields.items():
-        kind, _, rest = field.partition(":")
+        kind, _, name = field.partition(":")
         if kind in ("wait", "run"):
-            number, _, name = rest.partition(":")
-            by_type.setdefault(name, {})[f"{kind}:{number}"] = value
-        else:
-            by_type.setdefault(rest, {})[kind] = value
+            number, _, name = name.partition(":")
+            classes = by_type[name][kind]
+            if number.isdecimal() and int(number) < len(classes):
+                classes[int(number)] = value
+        names.add(name)
     return [
         TypeStatistics(
             type=name,
-            completed=counts.get("completed", 0),
-            failed=counts.get("failed", 0),
-            dead=counts.get("dead", 0),
-            wait=tuple(counts.get(f"wait:{number}", 0) for number in range(DURATION_CLASSES)),
-            run=tuple(counts.get(f"run:{number}", 0) for number in range(DURATION_CLASSES)),
+            completed=fields.get(f"completed:{name}", 0),
+            failed=fields.get(f"failed:{name}", 0),
+            dead=fields.get(f"dead:{name}", 0),
+            wait=tuple(by_type[name]["wait"]),
+            run=tuple(by_type[name]["run"]),
         )
-        for name, counts in sorted(by_type.items())
+        for name in sorted(names)
     ]

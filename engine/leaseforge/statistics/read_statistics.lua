@@ -1,15 +1,16 @@
 -- read_statistics: reads the latest buckets of one size, oldest first
 --
 -- KEYS[1] guard none never exists, see lib/queue.lua
--- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600
+-- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] buckets int number of buckets, 1 to 720
--- ARGV[3...] field text
+-- ARGV[3] ago_s   int age of the newest bucket in seconds
+-- ARGV[4...] field text
 -- returns now, then per bucket the values of the fields, nil for 0
 -- flags no-writes
 -- uses queue
 local function read_statistics(K, A)
-  local last = math.floor(NOW / 1000 / tonumber(A[1]))
-  local fields, rows = { unpack(A, 3) }, {}
+  local last = math.floor((NOW / 1000 - tonumber(A[3])) / tonumber(A[1]))
+  local fields, rows = { unpack(A, 4) }, {}
   for bucket = last - tonumber(A[2]) + 1, last do
     rows[#rows + 1] = redis.call('HMGET', PREFIX .. 'stats:' .. A[1] .. ':' .. text(bucket), unpack(fields))
   end

@@ -1,9 +1,9 @@
 -- read_type_statistics: adds up the statistics by job type of a few buckets
 --
--- A bucket with 100 busy job types has up to 6,700 fields, so the caller reads a longer time in several calls.
+-- A bucket with 100 busy job types has several thousand fields, so the caller reads a longer time in several calls.
 --
 -- KEYS[1] guard none never exists, see lib/queue.lua
--- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600
+-- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] newest  int the newest of the buckets (Unix time / step), or -1 for the current one
 -- ARGV[3] buckets int number of buckets, 1 to 4
 -- returns newest, fields and sums: completed:<type>, failed:<type>, dead:<type>, wait:<class>:<type>, run:<class>:<type>

@@ -1,4 +1,4 @@
--- roll_up: adds finished 10 s buckets to the buckets of 5 min and 1 h
+-- roll_up: adds finished 10 s buckets to the buckets of 5 min, 1 h and 1 day
 --
 -- Adds each bucket once and in order, at most 60 per call and fewer if they are large. The first call for a queue
 -- starts with the oldest bucket that is kept, because jobs may have been enqueued long before the first sweep.
@@ -9,7 +9,7 @@
 -- flags allow-oom
 -- uses queue
 
--- A call stops after this many values. A bucket with 100 busy job types has up to 6,700.
+-- A call stops after this many values. A bucket with 100 busy job types has several thousand.
 local MAX_VALUES = 2000
 
 local function roll_up(K, A)
@@ -24,7 +24,7 @@ local function roll_up(K, A)
   while bucket < last and added < MAX_VALUES do
     -- Skips damaged statistics, or every later sweep would stop here.
     local flat = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'stats:10:' .. text(bucket)))
-    for _, step in ipairs({ { 300, 93600000 }, { 3600, 691200000 } }) do
+    for _, step in ipairs({ { 300, 93600000 }, { 3600, 691200000 }, { 86400, 7776000000 } }) do
       local coarse = PREFIX .. 'stats:' .. step[1] .. ':' .. text(math.floor(bucket * 10 / step[1]))
       local is_new = false
       for i = 1, #flat, 2 do

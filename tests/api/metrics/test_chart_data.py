@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.statistics.history import SERIES, roll_up_all
+from leaseforge.statistics.history import SERIES, WEEK_S, roll_up_all
+from leaseforge.statistics.releases import Release, record_releases
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import system_key
 from leaseforge.transitions.enqueue import enqueue_job
@@ -15,6 +16,7 @@ from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle
+from tests.support.history import plant_runs
 
 THROUGHPUT = "/api/metrics/throughput"
 
@@ -137,8 +139,24 @@ async def test_types_of_no_span_are_refused(query: str, client: Client, admin: d
     assert answer.json()["errors"][0]["field"] == query.partition("=")[0]
 
 
+async def test_history_shows_a_slowdown_and_the_releases(
+    client: Client, admin: dict[str, str], store: Store, redis_client: "redis.Redis"
+) -> None:
+    plant_runs(redis_client, "charge", 4000)
+    plant_runs(redis_client, "charge", 2000, ago_s=WEEK_S)
+    await store.run(record_releases(Release(datetime(2026, 1, day, tzinfo=UTC), f"v{day}") for day in (1, 2)))
+
+    [trend] = (await asked(client, admin, "/api/metrics/trends"))["items"]
+    history = await asked(client, admin, "/api/metrics/history", type="charge", ago=WEEK_S)
+    releases = await asked(client, admin, "/api/metrics/releases")
+
+    assert trend["change"] == pytest.approx(1, abs=0.01)
+    assert (history["total"], history["step_seconds"], len(history["points"])) == (trend["before"], 3600, 24)
+    assert [release["name"] for release in releases["items"]] == ["v2", "v1"]
+
+
 async def test_charts_of_a_queue_nobody_used_are_not_found(client: Client, bearer: Bearer) -> None:
-    for path in (THROUGHPUT, "/api/metrics/types"):
+    for path in (THROUGHPUT, "/api/metrics/types", "/api/metrics/history", "/api/metrics/trends"):
         assert (await client.get(f"{path}?queue=nowhere", headers=bearer(Role.VIEWER))).status_code == 404
         assert (await client.get(path, headers=bearer(Role.PRODUCER))).status_code == 403
         assert (await client.get(path)).status_code == 401

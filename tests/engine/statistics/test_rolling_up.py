@@ -30,7 +30,7 @@ def test_each_bucket_is_added_once(line: LiveQueue) -> None:
 
     assert rolled[:12] == [60] * 12
     assert sum(rolled[12:]) <= 1
-    for step in (BucketSize.FIVE_MINUTES, BucketSize.HOUR):
+    for step in (BucketSize.FIVE_MINUTES, BucketSize.HOUR, BucketSize.DAY):
         assert coarse(line, step) == {"enqueued": 43, "wait:3:mail": 3}
 
 

@@ -14,6 +14,7 @@ from leaseforge.queries.queues import get_queue
 from leaseforge.search.fields import publish_search_fields
 from leaseforge.search.reindex import reindex_queue
 from leaseforge.statistics.history import BucketSize, get_throughput, roll_up_all
+from leaseforge.statistics.trends import record_history
 from leaseforge.store.leader import elect_leader
 from leaseforge.transitions.follow_ups import forward_follow_ups
 from leaseforge.transitions.operator import (
@@ -98,6 +99,7 @@ async def add_up(door: AnyStore, line: LiveQueue) -> None:
     line.add()
 
     assert await door.run(roll_up_all(holder="one"))
+    await door.run(record_history())
 
     series = await door.run(get_throughput(seconds=7200, step=BucketSize.TEN_SECONDS))
     assert sum(point.enqueued for point in series.points) == 1
@@ -223,7 +225,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     configure: {"configure"},
     speak: {"progress", "log"},
     forward: {"register_queue", "enqueue", "remove_forwarded"},
-    add_up: {"elect_leader", "roll_up", "add_statistics"},
+    add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},
     command: {"command_worker"},
     reindex: {"reindex_jobs", "prune_index"},
     change_waiting: {"reprioritise", "reschedule"},

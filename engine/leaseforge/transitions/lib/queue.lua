@@ -56,12 +56,14 @@ end
 
 local frexp = math.frexp
 
--- Counts a duration in one of 32 classes: class c holds durations under 2^c ms, the last one also all longer ones.
+-- Counts a duration in its class. Class c ends at 2^c ms for waits and at 2^(c/4) ms for runs. The last has no end.
 local function count_duration(K, kind, ms, job_type)
   local class = 0
   if ms >= 1 then
-    local _, exponent = frexp(ms)
-    class = exponent < 31 and exponent or 31
+    local is_run = kind == 'run'
+    local _, exponent = frexp(is_run and ms * ms * ms * ms or ms)
+    local last = is_run and 127 or 31
+    class = exponent < last and exponent or last
   end
   local types, name = durations[kind], known_type(K, job_type or 'unknown')
   local classes = types[name]

@@ -1,0 +1,8 @@
+-- read_releases: reads the releases, oldest first
+--
+-- KEYS[1] releases zset release -> start of its first worker
+-- returns releases and their start times
+-- flags no-writes
+local function read_releases(K, A)
+  return redis.call('ZRANGE', K.releases, -500, -1, 'WITHSCORES')
+end

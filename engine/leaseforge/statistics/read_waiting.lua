@@ -1,0 +1,17 @@
+-- read_waiting: reads the latest samples of waiting jobs, oldest first
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1] step    int length of a bucket in seconds
+-- ARGV[2] buckets int number of buckets, 1 to 720
+-- returns the first bucket, then per bucket the number of jobs, nil without a sample
+-- flags no-writes
+-- uses queue
+local function read_waiting(K, A)
+  local last = math.floor(NOW / 1000 / tonumber(A[1]))
+  local first, values = last - tonumber(A[2]) + 1, {}
+  for bucket = first, last do
+    local key = PREFIX .. 'stats:waiting:' .. A[1] .. ':' .. text(math.floor(bucket / 100))
+    values[#values + 1] = redis.call('HGET', key, text(bucket % 100))
+  end
+  return { first, values }
+end

@@ -1,0 +1,13 @@
+-- record_releases: stores the earliest start of each release, and keeps the latest 500 releases
+--
+-- KEYS[1] releases zset release -> start of its first worker
+-- ARGV[1...] release text | started_at int
+-- returns the number of stored releases
+-- flags allow-oom
+local function record_releases(K, A)
+  for i = 1, #A, 2 do
+    redis.call('ZADD', K.releases, 'LT', A[i + 1], A[i])
+  end
+  redis.call('ZREMRANGEBYRANK', K.releases, 0, -501)
+  return redis.call('ZCARD', K.releases)
+end

@@ -1,0 +1,24 @@
+-- sample_waiting: records the highest number of waiting jobs in the current bucket of each size
+--
+-- One hash holds 100 buckets, so that Redis stores it compactly.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- KEYS[2] ready zset waiting jobs
+-- ARGV[1...] step int | kept_buckets int
+-- returns the number of waiting jobs
+-- flags allow-oom
+-- uses queue
+local function sample_waiting(K, A)
+  local waiting = redis.call('ZCARD', K.ready)
+  for i = 1, #A, 2 do
+    local step = tonumber(A[i])
+    local bucket = math.floor(NOW / 1000 / step)
+    local key = PREFIX .. 'stats:waiting:' .. A[i] .. ':' .. text(math.floor(bucket / 100))
+    local peak = redis.call('HGET', key, text(bucket % 100))
+    if not peak or waiting > int_or_zero(peak) then
+      redis.call('HSET', key, text(bucket % 100), text(waiting))
+      redis.call('PEXPIRE', key, text(tonumber(A[i + 1]) * step * 1000))
+    end
+  end
+  return waiting
+end

@@ -18,7 +18,6 @@ from leaseforge_auth.sessions.csrf import SAFE_METHODS
 from leaseforge_console import htmx
 from leaseforge_console.console import Console, ConsoleRequest
 from leaseforge_console.login.views import sso_error_page
-from leaseforge_console.moved_on import MovedOn
 from leaseforge_console.paths import HOME, local_path, login_path
 
 log = structlog.get_logger()
@@ -41,8 +40,6 @@ def respond(console: Console, request: ConsoleRequest, error: Exception, referen
     """Renders any exception of a console route. Without a session, redirects to the login page."""
     if isinstance(error, auth.NotAuthenticated) and not is_event_stream(request):
         return _to_login(console, request)
-    if isinstance(error, MovedOn) and error.answer is not None:
-        return error.answer
     if isinstance(error, SsoError):
         sso_page = sso_error_page(error, reference)
         refused = console.render_plain(request, "login/sso_error.html", sso_page, status=sso_page.status)

@@ -18,17 +18,17 @@ def test_a_job_is_submitted_and_cancelled_while_it_runs(
     expect(page.get_by_label("Type")).to_be_focused()
     page.get_by_label("Queue", exact=True).fill(served_queue)
     page.get_by_label("Type").fill("sleep")
-    page.get_by_label("Payload, JSON").fill('{"duration_ms": 600000}')
-    page.get_by_role("button", name="Submit the job").click()
-    expect(console.heading()).to_contain_text("running")
-    expect(page.get_by_role("region", name="Lease")).to_contain_text("left")
+    page.get_by_label("Payload JSON").fill('{"duration_ms": 600000}')
+    page.get_by_role("button", name="Create job").click()
+    expect(console.heading()).to_contain_text("Running")
+    expect(page.get_by_role("region", name="Details")).to_contain_text("Lease expiry")
 
     page.get_by_role("link", name="Cancel…").click()
     console.dialog.get_by_label("Reason").fill("customer gave up")
     console.watch.check()
-    console.dialog.get_by_role("button", name="Cancel the job").click()
+    console.dialog.get_by_role("button", name="Cancel job").click()
 
-    expect(console.heading()).to_contain_text("cancelled")
+    expect(console.heading()).to_contain_text("Cancelled")
     expect(page.get_by_role("link", name="Cancel…")).to_have_count(0)
     wait_for_state(product, page.url.rpartition("/")[2], JobState.CANCELLED)
 
@@ -45,7 +45,7 @@ def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
     page.get_by_label("Find a job").fill(job_id)
     page.keyboard.press("Enter")
     page.wait_for_url("**/console/jobs/*")
-    expect(page.get_by_role("region", name="Last error")).to_contain_text("ValidationError")
+    expect(page.get_by_role("region", name="Error")).to_contain_text("ValidationError")
     assert "tok_4242" not in page.content()
     page.get_by_role("link", name="Reveal…").click()
     console.dialog.get_by_label("Reason").fill("ticket 17")
@@ -57,15 +57,15 @@ def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
 
     console.open(f"/jobs/{job_id}")
     page.get_by_role("link", name="Edit and retry…").click()
-    editor = page.get_by_label("Payload, JSON")
+    editor = page.get_by_label("Payload JSON")
     expect(editor).to_be_focused()
     editor.fill('{"duration_ms": 10}')
-    page.get_by_role("button", name="Show the changes").click()
+    page.get_by_role("button", name="Review changes").click()
     expect(page.get_by_role("region", name="Changes")).to_contain_text('"duration_ms": 10')
     console.watch.check()
-    page.get_by_role("button", name="Retry with the new payload").click()
+    page.get_by_role("button", name="Retry").click()
 
-    expect(console.heading()).to_contain_text("completed")
+    expect(console.heading()).to_contain_text("Completed")
     assert wait_for_state(product, job_id, JobState.COMPLETED).payload == b'{"duration_ms":10}'
 
 
@@ -83,9 +83,10 @@ def test_a_deleted_job_disappears_for_others_who_look_at_it(
         route.continue_()
 
     other.page.route("**/console/jobs/*", answer_late)
+    console.page.get_by_label("More actions").click()
     console.page.get_by_role("link", name="Delete…").click()
     with other.watch.expecting(404):
-        console.dialog.get_by_role("button", name="Delete the job").click()
+        console.dialog.get_by_role("button", name="Delete").click()
         console.expect_message(f"Deleted job {job_id}")
         expect(other.heading()).to_have_text("No such job")
     assert len(loads) == 1

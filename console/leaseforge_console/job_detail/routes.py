@@ -1,26 +1,118 @@
-"""Routes of the job detail pages."""
+"""The page of one job, its downloads, and revealing masked values."""
 
-from leaseforge_console.pages import job, job_actions, job_content, job_edit, job_reveal, new_job
+import re
+from typing import Any
 
-routes = [
-    new_job.ask_for_job,
-    new_job.make_job,
-    job.show_job,
-    job_actions.retry_job,
-    job_actions.promote_now,
-    job_actions.confirm_requeue,
-    job_actions.requeue_job,
-    job_actions.confirm_cancel_job,
-    job_actions.cancel_live_job,
-    job_actions.confirm_delete,
-    job_actions.delete_job,
-    job_actions.confirm_restore,
-    job_actions.restore_job,
-    job_edit.edit_payload,
-    job_edit.show_changes,
-    job_edit.retry_edited,
-    job_reveal.ask_to_reveal,
-    job_reveal.reveal_job,
-    job_content.download_payload,
-    job_content.download_result,
-]
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.exceptions import NotFoundException
+from litestar.params import FromPath
+
+from leaseforge.errors import JobNotFound
+from leaseforge.jobs import Job, JobState
+from leaseforge.queries.error_groups import get_error_group
+from leaseforge.queries.jobs import get_job, get_job_log
+from leaseforge.search.family import get_family
+from leaseforge.store.async_store import Store
+from leaseforge.validation import JSON
+from leaseforge_api.jobs.reader import JobReader
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.server.offload import content_size, run_sized
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
+from leaseforge_console.context import RequestContext
+from leaseforge_console.job_detail import action_routes, edit_routes, new_routes
+from leaseforge_console.job_detail.downloads import as_file
+from leaseforge_console.job_detail.views import JobData, build_page, format_contents
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+
+_REVEAL = PageInfo("Reveal masked values", "jobs")
+
+
+async def _load(store: Store, _snapshot: Snapshot, job_id: str) -> JobData:
+    job = await store.run(get_job(job_id, with_deleted=True))
+    group = job.group if job.state is JobState.DEAD else None
+    return JobData(
+        job,
+        contents=await run_sized(content_size(job), format_contents, job),
+        log=await store.run(get_job_log(job.queue, job_id)),
+        family=await store.run(get_family(job)) if job.root or job.follow_ups or job.batch or job.members else None,
+        group=await store.run(get_error_group(job.queue, group)) if group else None,
+    )
+
+
+@get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
+async def show_job(
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[Any]:
+    """Shows a job. A job that only the Postgres journal still has gets no live updates."""
+    info = PageInfo(f"Job {job_id[:8]}", "jobs")
+    try:
+        return await ctx.render_live("job_detail/show.html", LivePage(Topic(_load, (job_id,)), info, build_page))
+    except JobNotFound:
+        job = await job_reader.get_job(job_id)
+    data = JobData(job, await run_sized(content_size(job), format_contents, job))
+    snapshot = await ctx.snapshot()
+    return await ctx.render("job_detail/show.html", build_page(snapshot, data), info, snapshot)
+
+
+@get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
+async def download_payload(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
+    """Sends the whole payload, masked."""
+    return await _download(await job_reader.get_job(job_id, with_deleted=True), "payload")
+
+
+@get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
+async def download_result(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
+    """Sends the whole result, masked."""
+    return await _download(await job_reader.get_job(job_id, with_deleted=True), "result")
+
+
+@get("/jobs/{job_id:str}/reveal", **permission(Permission.PAYLOADS_REVEAL))
+async def confirm_reveal(
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[str]:
+    """Asks for a reason."""
+    page = {"job": await job_reader.get_job(job_id, with_deleted=True), "reason": "", "error": ""}
+    return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL)
+
+
+@post("/jobs/{job_id:str}/reveal", **permission(Permission.PAYLOADS_REVEAL, audit="job.reveal"))
+async def reveal_job(
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[Any]:
+    """Shows payload and result unmasked, or sends one of them as a file."""
+    form = await ctx.form()
+    reason, part = form.text("reason"), form.text("download")
+    job = await job_reader.get_job(job_id, with_deleted=True)
+    page: dict[str, object] = {"job": job, "reason": reason}
+    if not re.search(VISIBLE_CHARACTER, reason) or len(reason) > MAX_REASON:
+        page["error"] = f"Enter a reason of up to {MAX_REASON} characters."
+        return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL, status=422)
+    if part in ("payload", "result"):
+        ctx.audit(shown=part)
+        return await _download(job, part, reveal=True)
+    ctx.audit(shown="page")
+    page["contents"] = await run_sized(content_size(job), format_contents, job, reveal=True)
+    page["audit_link"] = ctx.audit_link()
+    return await ctx.render("job_detail/revealed.html", page, _REVEAL)
+
+
+async def _download(job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:
+    content, content_type = (job.payload, job.content_type) if part == "payload" else (job.result, JSON)
+    if content is None:
+        raise NotFoundException(f"the job has no {part}")
+    file = await run_sized(len(content), as_file, content, content_type, job_id=job.id, part=part, reveal=reveal)
+    headers = {
+        "Content-Disposition": f'attachment; filename="{file.name}"',
+        "X-Content-Type-Options": "nosniff",
+        "Cache-Control": "no-store",
+    }
+    return Response(file.content, status_code=200, media_type=file.media_type, headers=headers)
+
+
+routes = [show_job, download_payload, download_result, confirm_reveal, reveal_job]
+routes += [*action_routes.routes, *edit_routes.routes, *new_routes.routes]

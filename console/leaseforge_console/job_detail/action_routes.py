@@ -1,0 +1,213 @@
+"""Actions on one job. A form that is sent twice acts once."""
+
+import uuid
+from collections.abc import Awaitable
+from dataclasses import dataclass
+from typing import Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.errors import InvalidTransition, JobNotFound
+from leaseforge.jobs import ENDED, Job, JobState, ResultCode
+from leaseforge.queries.jobs import get_job
+from leaseforge_api.actions import jobs as actions
+from leaseforge_api.jobs.reader import JobReader
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.audit.action import action_of
+from leaseforge_console import htmx, undo
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import FromForm
+from leaseforge_console.job_detail.views import STATE_LABELS
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+
+_WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
+_ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {
+    "retry": (JobState.DEAD,),
+    "promote": (JobState.SCHEDULED, JobState.RETRYING),
+    "requeue": ENDED,
+    "cancel": (*_WAITING, JobState.RUNNING),
+    "delete": (*_WAITING, *ENDED, JobState.DELETED),
+    "restore": (JobState.DELETED,),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ActionForm:
+    """The revision (`rev-7`) and state of the job that the user saw. The audit log reads `reason` itself."""
+
+    operation: str = ""
+    state: str = ""
+    reason: str = ""
+
+    def action_id(self, verb: str) -> str:
+        """Identifies this action on this revision."""
+        return f"{verb}-{self.operation or uuid.uuid4().hex}"
+
+
+@get("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE))
+async def confirm_retry(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Asks for a reason, and warns about a job that crashed workers."""
+    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "retry")
+
+
+@post("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE, audit="job.retry"))
+async def retry_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
+) -> Response[Any]:
+    """Retries a failed job."""
+    action = actions.retry_job(ctx.action, job_id, action_id=data.action_id("retry"))
+    return await run_action(ctx, job_id, action, "Job retried.")
+
+
+@get("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE))
+async def confirm_promote(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Asks for a reason."""
+    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "promote")
+
+
+@post("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE, audit="job.promote"))
+async def promote_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
+) -> Response[Any]:
+    """Makes a scheduled or retrying job ready now."""
+    action = actions.promote_job(ctx.action, job_id, action_id=data.action_id("promote"))
+    return await run_action(ctx, job_id, action, "The job is ready to run.")
+
+
+@get("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE))
+async def confirm_requeue(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Warns that the job repeats its work."""
+    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "requeue")
+
+
+@post("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE, audit="job.requeue"))
+async def requeue_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
+) -> Response[Any]:
+    """Runs an ended job again."""
+    action = actions.requeue_job(ctx.action, job_id, action_id=data.action_id("requeue"))
+    return await run_action(ctx, job_id, action, "The job will run again.")
+
+
+@get("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE))
+async def confirm_cancel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Explains what cancelling does in the current state."""
+    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "cancel")
+
+
+@post("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE, audit="job.cancel"))
+async def cancel_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
+) -> Response[Any]:
+    """Cancels a job. Does not stop a running job that the user saw waiting."""
+    was_waiting = data.state in _WAITING
+    states = _WAITING if was_waiting else _ALLOWED_STATES["cancel"]
+    ctx.audit(asked_to_stop=data.state == JobState.RUNNING)
+    action = actions.cancel_job(ctx.action, job_id, action_id=data.action_id("cancel"), allowed_states=states)
+    return await run_action(ctx, job_id, action, "Job cancelled." if was_waiting else "Cancellation requested.")
+
+
+@get("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE))
+async def confirm_delete(
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[str]:
+    """Says whether the deletion can be undone."""
+    job = await job_reader.get_job(job_id, with_deleted=True)
+    notice = "This cannot be undone." if job.deletion or job.is_in_journal else await undo.deletion_notice(ctx.store)
+    return await _confirm(ctx, job, "delete", notice)
+
+
+@post("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE, audit="job.delete"))
+async def delete_job(
+    ctx: NamedDependency[RequestContext],
+    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str],
+    data: FromForm[ActionForm],
+) -> Response[Any]:
+    """Deletes the job if it is still in the state that was shown. Erases a job that was shown as deleted."""
+    erase = data.state == JobState.DELETED
+    try:
+        job = await job_reader.get_job(job_id, with_deleted=erase)
+    except JobNotFound:
+        if not data.state:
+            raise
+        return ctx.redirect(f"{HOME}/jobs", "This job was already deleted.")
+    states = [state for state in JobState if state == data.state]
+    try:
+        await actions.delete_kept_job(ctx.action, job_reader, job_id, allowed_states=states, erase=erase)
+    except InvalidTransition as error:
+        return await _conflict(ctx, job_id, error.state)
+    ctx.audit(queue=job.queue, type=job.type, state=job.state.value)
+    return await undo.redirect_after_delete(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}", job)
+
+
+@get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE))
+async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Shows the state that the job returns to."""
+    job = await ctx.store.run(get_job(job_id, with_deleted=True))
+    actions.check_restore_permission(ctx.identity, job)
+    return await _confirm(ctx, job, "restore")
+
+
+@post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"))
+async def restore_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
+) -> Response[Any]:
+    """Returns a deleted job to the state that it had."""
+    action = actions.restore_job(ctx.action, job_id, action_id=data.action_id("restore"))
+    return await run_action(ctx, job_id, action, "Job restored.")
+
+
+async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultCode], message: str) -> Response[Any]:
+    """Runs an action and redirects to the job. Answers 409 if the job's state no longer allows it."""
+    try:
+        result = await action
+    except InvalidTransition as error:
+        return await _conflict(ctx, job_id, error.state)
+    message = "This was already done." if result is ResultCode.ALREADY_DONE else message
+    return ctx.redirect(f"{HOME}/jobs/{job_id}", message)
+
+
+async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:
+    action_of(ctx.request).refused()
+    if htmx.is_htmx(ctx.request):
+        return ctx.console.render_error_toast(_describe_state(state), status=409, headers={})
+    return await _unavailable(ctx, job_id, _describe_state(state), status=409)
+
+
+async def _confirm(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
+    if job.state not in _ALLOWED_STATES[verb]:
+        return await _unavailable(ctx, job.id, _describe_state(job.state))
+    if verb == "cancel" and job.cancel_requested:
+        return await _unavailable(ctx, job.id, "Cancellation was already requested.")
+    page = {"job": job, "verb": verb, "notice": notice}
+    return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{verb.capitalize()} job", "jobs"))
+
+
+async def _unavailable(ctx: RequestContext, job_id: str, text: str, status: int = 200) -> Response[str]:
+    info = PageInfo("The job has changed", "jobs")
+    return await ctx.render("job_detail/changed.html", {"id": job_id, "text": text}, info, status=status)
+
+
+def _describe_state(state: str) -> str:
+    return f"The job's state is now {STATE_LABELS.get(state, state)}. Nothing was changed."
+
+
+routes = [
+    confirm_retry,
+    retry_job,
+    confirm_promote,
+    promote_job,
+    confirm_requeue,
+    requeue_job,
+    confirm_cancel,
+    cancel_job,
+    confirm_delete,
+    delete_job,
+    confirm_restore,
+    restore_job,
+]

@@ -1,0 +1,92 @@
+"""The payload editor. Masked values appear as numbered markers and keep their value unless the user replaces them."""
+
+from dataclasses import dataclass
+
+from leaseforge.jobs import Job, JobState
+from leaseforge.observability.masking import is_json
+from leaseforge_console.filters import size
+from leaseforge_console.job_detail.diff import Changes, changes
+from leaseforge_console.job_detail.json_text import (
+    Fault,
+    compact,
+    fault_in,
+    pretty,
+    restored,
+    with_markers,
+    without_new_secrets,
+)
+from leaseforge_console.payloads import masked_words, visible
+
+MAX_BYTES = 256 * 1024
+"""Browsers handle larger text fields badly."""
+JOB_CHANGED = Fault("The job changed while you were editing. Check its history before you retry it")
+
+
+@dataclass(frozen=True, slots=True)
+class Editor:
+    """The page. `refusal` says why the payload cannot be edited."""
+
+    job: Job
+    text: str
+    hint: str
+    refusal: str
+    fault: Fault | None
+
+
+def build_editor(job: Job, text: str | None, fault: Fault | None) -> Editor:
+    """Fills the editor with `text`, or with the job's payload."""
+    refusal = _refusal(job)
+    initial, hint = ("", "") if refusal else _initial_text(job)
+    return Editor(job, initial if text is None else text, hint, refusal, fault)
+
+
+def apply_edit(job: Job, text: str, revision: str) -> bytes | Fault | None:
+    """Returns the new payload with its masked values, or None if only the formatting differs."""
+    if _refusal(job) or revision != f"rev-{job.rev}":
+        return JOB_CHANGED
+    if len(text.encode(errors="replace")) > MAX_BYTES:
+        return Fault(f"At most {size(MAX_BYTES)} can be sent from here")
+    if fault := fault_in(text):
+        return fault
+    marked, secrets = ("", ()) if fault_in(_text(job)) else with_markers(_text(job))
+    unmasked, fault = restored(text, secrets)
+    if fault:
+        return fault
+    return None if marked and pretty(text) == pretty(marked) else compact(unmasked).encode()
+
+
+def compare(job: Job, text: str) -> Changes:
+    """Compares the stored payload with the edited one, both masked."""
+    stored = _text(job)
+    old = masked_words(visible(stored))[0] if fault_in(stored) else pretty(with_markers(stored)[0])
+    return changes(old, pretty(without_new_secrets(text)))
+
+
+def _refusal(job: Job) -> str:
+    if job.state is not JobState.DEAD:
+        return "Only failed jobs can be edited."
+    if job.payload is None:
+        return "The payload is missing. Create a new job instead."
+    if not is_json(job.content_type):
+        return f"The payload is {visible(job.content_type)}, not JSON. Retry it unchanged, or create a new job."
+    if len(job.payload) > MAX_BYTES:
+        return f"At most {size(MAX_BYTES)} can be edited here. Send the new payload to POST /api/jobs/{job.id}/retry."
+    if _text(job).encode() != job.payload:
+        return "The payload is binary. Retry it unchanged, or create a new job."
+    return ""
+
+
+def _text(job: Job) -> str:
+    return (job.payload or b"").decode(errors="replace")
+
+
+def _initial_text(job: Job) -> tuple[str, str]:
+    """Returns the text for the editor and a hint."""
+    text = _text(job)
+    fault = fault_in(text)
+    if fault is None:
+        marked, secrets = with_markers(text)
+        return pretty(marked), "Masked values stay unchanged unless you replace them." if secrets else ""
+    if masked_words(text)[1] or visible(text) != text:
+        return "", "The payload is not valid JSON and cannot be shown safely. Enter a new one."
+    return text, f"The payload is not valid JSON. {fault}"

@@ -1,0 +1,143 @@
+"""The history of a job: creation, attempts with their logs, and what comes next."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from leaseforge.jobs import Attempt, Job, JobError, JobState, LogLine
+from leaseforge_console.filters import duration, plural, relative
+
+FAILURES = {"failed": "failed", "timeout": "timed out"}
+"""Outcomes that use up an attempt."""
+_INTERRUPTIONS = {
+    "snoozed": ("scheduled", "Snoozed", "Does not count as an attempt."),
+    "crashed": ("crashed", "Crashed", "Its process exited."),
+    "lost": ("paused", "Interrupted", "The worker stopped responding. Does not count as an attempt."),
+    "released": ("paused", "Interrupted", "The worker returned the job. Does not count as an attempt."),
+    "cancelled": ("cancelled", "Stopped", ""),
+}
+_REASONS = {
+    "attempts_exhausted": "No attempts left.",
+    "poison": "Crashed its worker repeatedly.",
+    "held_gil": "A task held the GIL, so workers could not renew the lease.",
+    "unknown_type": "No worker knows this job type.",
+    "bad_payload": "The payload is invalid.",
+    "payload_missing": "The payload is missing.",
+    "record_missing": "The job's record is missing.",
+    "record_of_wrong_type": "The job's record is damaged.",
+    "sequence_missing": "The job's record is damaged.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A row of the history. `tone` is a state class of the stylesheet."""
+
+    at: datetime | None
+    tone: str
+    title: str
+    note: str = ""
+    worker: str | None = None
+    traceback: str = ""
+    log: Sequence[LogLine] = ()
+
+
+def error_text(error: JobError) -> str:
+    """`KeyError: 'order'`."""
+    return ": ".join(part for part in (error.kind, error.message) if part)
+
+
+def last_traceback(job: Job) -> str:
+    """The traceback of the job's current error, or ''."""
+    return next((attempt.traceback for attempt in reversed(job.history) if job.error and attempt.error), "")
+
+
+def max_attempts(job: Job) -> int | None:
+    """The limit of attempts, if the job sets it or has reached it."""
+    if job.options.max_attempts is None and job.reason == "attempts_exhausted":
+        return job.failures
+    return job.options.max_attempts
+
+
+def list_events(job: Job, log: Sequence[LogLine], now: datetime) -> list[Event]:
+    """Returns the events, oldest first. Every log line belongs to exactly one."""
+    events = [Event(job.created_at, "waiting", f"Created by {job.created_by}" if job.created_by else "Created")]
+    last_run = _last_run(job, now)
+    fences = {attempt.fence for attempt in job.history}
+    other_lines = [line for line in log if line.fence not in fences]
+    last_fence = job.lease.fence if job.lease else max(fences | {line.fence for line in log}, default=0)
+    earlier_lines = [line for line in other_lines if not last_run or line.fence != last_fence]
+    if earlier_lines or (job.history and job.history[0].number > 1):
+        events.append(Event(None, "paused", "Earlier attempts", "Their details are not kept.", log=earlier_lines))
+    events += _attempts(job, log)
+    if last_run:
+        events.append(replace(last_run, log=[line for line in other_lines if line.fence == last_fence]))
+    if job.state is JobState.DEAD:
+        reason = _REASONS.get(job.reason or "", "It will not be retried automatically.")
+        if events[-1].tone == "failed":
+            events[-1] = replace(events[-1], note=f"{events[-1].note}\n{reason}".strip())
+        else:
+            events.append(Event(job.finished_at, "failed", "Failed", reason))
+    elif status := _status(job, now):
+        events.append(status)
+    return events
+
+
+def _attempts(job: Job, log: Sequence[LogLine]) -> Iterator[Event]:
+    """Numbers the failures since the last manual retry, and shows a repeated error once."""
+    counted = [each for each in job.history if each.outcome in FAILURES and each.number > job.attempts_base]
+    numbers = {each.fence: job.failures - index for index, each in enumerate(reversed(counted))}
+    previous, tracebacks = None, {last_traceback(job)}
+    is_retry_pending = job.replays > 0
+    retried = Event(None, "retrying", "Retried manually")
+    for attempt in job.history:
+        if is_retry_pending and attempt.number > job.attempts_base:
+            is_retry_pending = False
+            yield retried
+        tone, title, note = _describe(attempt, numbers.get(attempt.fence), max_attempts(job))
+        if attempt.error and tone != "paused":
+            note = "Same error." if attempt.error == previous else error_text(attempt.error)
+            previous = attempt.error
+        title += f" after {duration((attempt.ended_at - attempt.started_at).total_seconds())}"
+        traceback = "" if attempt.traceback in tracebacks else attempt.traceback
+        tracebacks.add(traceback)
+        lines = [line for line in log if line.fence == attempt.fence]
+        yield Event(attempt.started_at, tone, title, note, attempt.worker, traceback, lines)
+    if is_retry_pending:
+        yield retried
+
+
+def _describe(attempt: Attempt, number: int | None, limit: int | None) -> tuple[str, str, str]:
+    if attempt.outcome not in FAILURES:
+        return _INTERRUPTIONS.get(attempt.outcome, ("cancelled", attempt.outcome, ""))
+    position = "" if not number else f" {number:,} of {limit:,}" if limit else f" {number:,}"
+    return "failed", f"Attempt{position} {FAILURES[attempt.outcome]}", ""
+
+
+def _last_run(job: Job, now: datetime) -> Event | None:
+    """The running or completed attempt, which `job.history` does not contain."""
+    state = job.deletion.previous_state if job.deletion else job.state
+    if not job.started_at or state not in (JobState.RUNNING, JobState.COMPLETED):
+        return None
+    took = duration(((job.finished_at or now) - job.started_at).total_seconds())
+    if state == JobState.COMPLETED:
+        return Event(job.started_at, "completed", f"Completed after {took}", worker=job.worker)
+    note = "Cancellation requested. The worker will stop the job." if job.cancel_requested else ""
+    return Event(job.started_at, "running", f"Running for {took}", note, job.worker)
+
+
+def _status(job: Job, now: datetime) -> Event | None:
+    if job.deletion:
+        return Event(job.deletion.at, "cancelled", f"Deleted by {job.deletion.by}" if job.deletion.by else "Deleted")
+    if job.state is JobState.CANCELLED:
+        return Event(job.finished_at, "cancelled", "Cancelled", job.reason or "")
+    if job.waits_for == "batch" and job.members:
+        return Event(None, "scheduled", f"Waits for {plural(job.members.open, 'job')}")
+    if job.waits_for == "key":
+        return Event(None, "scheduled", f"Waits for other jobs with the key {job.key}")
+    if job.state is JobState.READY:
+        return Event(job.ready_at, "waiting", "Waiting for a worker")
+    if job.due_at and job.state in (JobState.SCHEDULED, JobState.RETRYING):
+        title = "Due" if job.state is JobState.SCHEDULED else "Next attempt"
+        return Event(job.due_at, job.state.value, f"{title} {relative(job.due_at, now)}")
+    return None

@@ -1,0 +1,163 @@
+"""Creates a job from a form."""
+
+import asyncio
+from typing import Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge import limits
+from leaseforge.errors import BadInput, IdempotencyConflict, TooManyQueues
+from leaseforge.jobs import Job, JobState
+from leaseforge.queries.jobs import get_job
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery
+from leaseforge.store.async_store import Store
+from leaseforge.workers.payload_schemas import payload_schema_call
+from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.flash import Flash
+from leaseforge_console.forms import by_field
+from leaseforge_console.job_detail import new_views as views
+from leaseforge_console.job_detail.payload_form import PayloadForm, payload_form, payload_of, texts_of
+from leaseforge_console.job_detail.views import find_blocker
+from leaseforge_console.layout import PageInfo
+
+_INFO = PageInfo("New job", "jobs")
+
+
+@get("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
+async def show_form(
+    ctx: NamedDependency[RequestContext],
+    queue: FromQuery[str] = "",
+    type: FromQuery[str] = "",
+    like: FromQuery[str] = "",
+) -> Response[str]:
+    """Shows the form. `like` is the id of a job to duplicate."""
+    identity = ctx.identity
+    if like and identity.can(Permission.PAYLOADS_READ) and identity.can(Permission.JOBS_READ):
+        draft = await asyncio.to_thread(views.duplicate, await ctx.store.run(get_job(like)))
+        return await _render_payload(ctx, draft)
+    draft = views.blank(queue=queue[:64], job_type=type[: limits.MAX_TYPE_BYTES])
+    return await _render_form(ctx, draft, fields=await _fields(ctx.store, draft["type"]))
+
+
+@post("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
+async def create_job(
+    ctx: NamedDependency[RequestContext], coalescing: NamedDependency[EnqueueBatcher]
+) -> Response[Any]:
+    """Creates the job once per form. With `step`, it only changes the payload editor."""
+    form = await ctx.form()
+    texts = {name: form.text(name).strip() for name in views.TEXTS}
+    fields_type = form.text("fields_of")
+    draft = views.Draft(form.text("key"), "{}" if fields_type else form.lines("payload"), texts)
+    fields = await _fields(ctx.store, fields_type)
+    field_errors: dict[str, str] = {}
+    if fields is not None:
+        draft = draft.updated(texts={field.input_name: form.lines(field.input_name) for field in fields.fields})
+        payload, field_errors = await asyncio.to_thread(payload_of, fields, draft.texts)
+        draft = draft.updated(payload=payload or "{}")
+    match form.text("step"):
+        case "example":
+            return await _with_example(ctx, draft)
+        case "json":
+            message = "Some fields were invalid, so the payload was reset." if field_errors else ""
+            return await _render_form(ctx, draft, note=message)
+        case "fields":
+            return await _with_fields(ctx, draft)
+    if fields_type != (draft["type"] if fields else ""):
+        note = "The type or its fields have changed. Check the payload again."
+        others = await _fields(ctx.store, draft["type"])
+        return await _render_form(ctx, draft, status=409, note=note, fields=others)
+    fault = await asyncio.to_thread(views.check_payload, draft.payload)
+    try:
+        job = views.parse_job(draft, created_by=ctx.user)
+        if fault is not None or field_errors:
+            raise BadInput([])
+        before = await ctx.snapshot()
+        enqueued = await coalescing.enqueue(job)
+    except BadInput as error:
+        problems = {name: message for name, message in by_field(error).items() if name != "payload"}
+        # Only the JSON editor can show an error of the whole payload.
+        shown = None if fault is not None and not field_errors else fields
+        problems |= field_errors
+        return await _render_form(ctx, draft, status=422, problems=problems, fault=fault, fields=shown)
+    except TooManyQueues as error:
+        return await _render_form(ctx, draft, status=409, problems={"queue": str(error)}, fields=fields)
+    except IdempotencyConflict as error:
+        note = f"This form already created job {error.job_id}. "
+        note += "Submit it again to create a second job with the new values."
+        again = views.Draft(views.blank().key, draft.payload, draft.texts)
+        return await _render_form(ctx, again, status=409, note=note, fields=fields)
+    ctx.live.refresh(ctx.request.auth)
+    blocker = find_blocker(before, job.queue, job.type)
+    toast = Flash("bad", f"Job created. {blocker}") if blocker else Flash("good", "Job created.")
+    if not enqueued.is_new:
+        toast = Flash("good", "This job already exists. No second job was created.")
+    if ctx.identity.can(Permission.JOBS_READ):
+        return ctx.redirect(f"/console/jobs/{enqueued.id}", toast)
+    # A producer may not open the job's page.
+    return ctx.redirect("/console/jobs/new", f"Created job {enqueued.id}.")
+
+
+async def _with_example(ctx: RequestContext, draft: views.Draft) -> Response[str]:
+    found = await _find_recent(ctx.store, draft["type"]) if _may_see_examples(ctx) and draft["type"] else None
+    example = await asyncio.to_thread(views.example_payload, found) if found else ""
+    if example:
+        note = "Copied the payload of a recent job. Replace any masked values."
+        return await _render_payload(ctx, draft.updated(payload=example), note=note)
+    note = "There is no job of this type to take an example from." if draft["type"] else "Choose a type first."
+    return await _render_form(ctx, draft, note=note, fields=await _fields(ctx.store, draft["type"]))
+
+
+async def _with_fields(ctx: RequestContext, draft: views.Draft) -> Response[str]:
+    if not draft["type"]:
+        return await _render_form(ctx, draft, note="Choose a type first.")
+    if await _fields(ctx.store, draft["type"]) is None:
+        note = "No worker has published fields for this type. Enter the payload as JSON."
+        return await _render_form(ctx, draft, note=note)
+    return await _render_payload(ctx, draft)
+
+
+async def _render_payload(ctx: RequestContext, draft: views.Draft, *, note: str = "") -> Response[str]:
+    """Shows the payload in fields if it fits them, otherwise as JSON."""
+    fields = await _fields(ctx.store, draft["type"])
+    texts = await asyncio.to_thread(texts_of, fields, draft.payload) if fields else None
+    if fields is not None and texts is None:
+        note = f"{note} The payload does not fit the form. Edit it as JSON.".strip()
+    shown = fields if texts is not None else None
+    return await _render_form(ctx, draft.updated(texts=texts or {}), note=note, fields=shown)
+
+
+async def _fields(store: Store, job_type: str) -> PayloadForm | None:
+    """Builds the fields from the schema that a worker has published."""
+    if not 0 < len(job_type.encode(errors="replace")) <= limits.MAX_TYPE_BYTES:
+        return None
+    return payload_form(job_type, await store.run(payload_schema_call(job_type)))
+
+
+async def _find_recent(store: Store, job_type: str) -> Job | None:
+    """Finds a recent job of this type, preferably a completed one."""
+    for states in ([JobState.COMPLETED], [state for state in JobState if state is not JobState.DELETED]):
+        found = await store.run(find_jobs(JobQuery().narrow(type=job_type, state=states), limit=1))
+        if found.items:
+            return await store.run(get_job(found.items[0].id))
+    return None
+
+
+def _may_see_examples(ctx: RequestContext) -> bool:
+    identity = ctx.identity
+    return identity.can(Permission.JOBS_READ) and identity.can(Permission.PAYLOADS_READ)
+
+
+async def _render_form(ctx: RequestContext, draft: views.Draft, *, status: int = 200, **more: Any) -> Response[str]:
+    snapshot = await ctx.snapshot()
+    known = snapshot if ctx.identity.can(Permission.QUEUES_READ) else None
+    page = views.build_form(draft, known, offers_examples=_may_see_examples(ctx), **more)
+    return await ctx.render("job_detail/new.html", page, _INFO, known, status=status)
+
+
+routes = [show_form, create_job]

@@ -1,0 +1,198 @@
+"""What the page of one job shows."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from leaseforge.jobs import ErrorGroup, Job, JobState, LogLine
+from leaseforge.observability.trace_context import TraceContext, is_traceparent
+from leaseforge.search.family import Family, FamilyMember
+from leaseforge.search.query import JobQuery
+from leaseforge.validation import JSON
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_console import payloads
+from leaseforge_console.filters import clock, day, duration, exact, plural, relative
+from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
+
+MAX_RELATED = 40
+STATE_LABELS = {"ready": "waiting", "dead": "failed"}
+_FRAME = re.compile(r'File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}+(?!File ")(.+))?')
+_LIBRARY = re.compile(r"(site|dist)-packages|/lib/python3|/leaseforge(_worker)?/|^<")
+
+Span = tuple[str, float, float]
+"""Style, start and end of a bar."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobData:
+    """What is read for the page. All users share it, so the template checks who may see `contents`."""
+
+    job: Job
+    contents: dict[str, payloads.Shown]
+    log: Sequence[LogLine] = ()
+    family: Family | None = None
+    group: ErrorGroup | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class RelatedJobs:
+    """Jobs on one time axis. A row has the job, the time it took, and its bars from 0 to 1."""
+
+    summary: str
+    axis: list[str]
+    rows: list[tuple[FamilyMember, str, list[Span]]]
+
+
+@dataclass(frozen=True, slots=True)
+class JobPage:
+    """The page. `tags` maps each tag to its search query; `workers` are the ids that have a page."""
+
+    job: Job
+    data: JobData
+    error: str
+    traceback: str
+    frame: tuple[str, str] | None
+    release_note: str
+    warning: str
+    events: list[Event]
+    related: RelatedJobs | None
+    details: list[tuple[str, str]]
+    tags: dict[str, str]
+    workers: set[str]
+    trace_id: str | None
+
+    @property
+    def report(self) -> str:
+        """The job as Markdown for a ticket, without payload, result and log."""
+        job = self.job
+        lines = [f"**{job.type}** in {job.queue}: {STATE_LABELS.get(job.state, job.state)}", f"Id: {job.id}"]
+        lines += filter(None, (self.error, self.frame[0] if self.frame else ""))
+        lines += [f"- {exact(event.at)}: {event.title}" for event in self.events if event.at]
+        return "\n".join(lines)
+
+
+def format_contents(job: Job, *, reveal: bool = False) -> dict[str, payloads.Shown]:
+    """Formats payload and result, as far as the job has them. Takes up to a tenth of a second."""
+    show = payloads.reveal if reveal else payloads.show
+    parts = (("payload", job.payload, job.content_type), ("result", job.result or None, JSON))
+    return {name: show(content, content_type) for name, content, content_type in parts if content is not None}
+
+
+def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
+    """Builds the page in the user's time zone."""
+    job, now = data.job, snapshot.now
+    traceback = last_traceback(job)
+    releases = {worker.release for worker in snapshot.workers_of(job.queue) if job.type in worker.types}
+    return JobPage(
+        job=job,
+        data=data,
+        error=error_text(job.error) if job.error else "",
+        traceback=traceback,
+        frame=find_own_frame(traceback, data.group.frame if data.group else ""),
+        release_note=describe_releases(data.group.releases, releases) if data.group else "",
+        warning=find_blocker(snapshot, job.queue, job.type) if job.state is JobState.READY else "",
+        events=list_events(job, data.log, now),
+        related=place_related(job, data.family, now) if data.family else None,
+        details=list_details(job, now),
+        tags={tag: str(JobQuery().narrow(tag=tag)) for tag in job.search + job.tags},
+        workers={worker.id for worker in snapshot.workers},
+        trace_id=TraceContext(job.traceparent).trace_id if is_traceparent(job.traceparent) else None,
+    )
+
+
+def find_blocker(snapshot: Snapshot, queue: str, job_type: str) -> str:
+    """Says why a job of this type cannot start in this queue, or returns ''."""
+    if any(each.name == queue and each.paused for each in snapshot.queues):
+        return f"The queue {queue} is paused."
+    workers = snapshot.workers_of(queue)
+    if not workers:
+        return f"No worker runs {queue}."
+    return "" if any(job_type in worker.types for worker in workers) else f"No worker of {queue} knows {job_type}."
+
+
+def find_own_frame(traceback: str, group_frame: str) -> tuple[str, str] | None:
+    """Returns location and code of the innermost frame in the application.
+
+    `group_frame` (`module:function:line`) identifies an application that is installed like a library.
+    """
+    module = group_frame.partition(":")[0].replace(".", "/")
+    for path, line, function, code in reversed(_FRAME.findall(traceback)):
+        if path.endswith(f"/{module}.py") or not _LIBRARY.search(path):
+            return f"{'/'.join(path.split('/')[-2:])}:{line} in {function}", code
+    return None
+
+
+def describe_releases(failing: Sequence[str], running: set[str]) -> str:
+    """Says whether the releases that run now have had this error."""
+    if not failing or not running or "" in running:
+        return ""
+    if affected := running.intersection(failing):
+        return f"Workers still run release {', '.join(sorted(affected))}, which has had this error."
+    return f"A retry will run on release {' or '.join(sorted(running))}, which has not had this error."
+
+
+def place_related(job: Job, family: Family, now: datetime) -> RelatedJobs:
+    """Places a family on one time axis. Of a large one it keeps the top, this job, its parent and failed jobs."""
+    members = family.members
+    failed = {member.id for member in members if member.job and member.job.state is JobState.DEAD}
+    closest = {job.id, members[0].id, job.parent.id if job.parent else None}
+    ranked = sorted(enumerate(members), key=lambda pair: (pair[1].id not in closest, pair[1].id not in failed))
+    shown = [member for _, member in sorted(ranked[:MAX_RELATED])]
+    spans = [list(_spans(job if member.id == job.id else member.job, now)) for member in shown]
+    times = [time for row in spans for span in row for time in span[1:]] or [0.0]
+    start, length = min(times), max(max(times) - min(times), 0.004)
+    rows = []
+    for member, row in zip(shown, spans, strict=True):
+        took = duration(row[0][2] - row[0][1]) if row and member.job and member.job.finished_at else ""
+        bars = [(style, (left - start) / length, (right - start) / length) for style, left, right in row]
+        rows.append((member, took, bars))
+    summary = f"{len(failed):,} of {len(members):,} failed" if failed else plural(len(members), "job")
+    if family.is_truncated:
+        summary = f"More than {len(members) - 1:,} jobs"
+    if len(shown) < len(members):
+        summary += f", {len(shown)} shown"
+    return RelatedJobs(summary, ["0 s", *(duration(length * step / 4) for step in range(1, 5))], rows)
+
+
+def _spans(job: Job | None, now: datetime) -> Iterator[Span]:
+    """The job's whole life first, then its known attempts, as timestamps."""
+    if not job or not job.created_at:
+        return
+    end = (job.finished_at or (job.deletion.at if job.deletion else now)).timestamp()
+    yield "waited", job.created_at.timestamp(), end
+    for attempt in job.history:
+        style = "failed" if attempt.outcome in FAILURES else "ahead"
+        yield style, attempt.started_at.timestamp(), attempt.ended_at.timestamp()
+    if job.started_at and job.state in (JobState.RUNNING, JobState.COMPLETED, JobState.DEAD):
+        yield STATE_LABELS.get(job.state, job.state), job.started_at.timestamp(), end
+
+
+def list_details(job: Job, now: datetime) -> list[tuple[str, str]]:
+    """Labels and values of the Details panel, without the empty ones."""
+
+    def moment(at: datetime | None) -> str:
+        return f"{day(at, now)}, {clock(at, 'seconds')}" if at else ""
+
+    def length(seconds: float | None) -> str:
+        return "" if seconds is None else duration(seconds)
+
+    options, limit = job.options, max_attempts(job)
+    attempts = "Task default" if limit is None else f"{limit:,}" if limit else "Unlimited"
+    details = {
+        "Priority": f"{job.priority:,}",
+        "Created": moment(job.created_at) + (f" by {job.created_by}" if job.created_by else ""),
+        "Scheduled for": moment(job.scheduled_at),
+        "Max attempts": attempts + (" (task default)" if limit and options.max_attempts is None else ""),
+        "Timeout": length(options.timeout) or "Task default",
+        "Retry delay": length(options.retry_delay),
+        "Max retry delay": length(options.max_retry_delay),
+        "Manual retries": f"{job.replays:,}" if job.replays else "",
+        "Result kept for": length(options.keep_result),
+        "Failed on release": ", ".join(dict.fromkeys(a.release for a in job.history if a.release and a.error)),
+        "Key": f"{job.key}, {job.key_limit:,} at a time" if job.key_limit else job.key,
+        "Unique key": job.unique_key,
+        "Lease expiry": f"{relative(job.lease.expires_at, now)} (fence {job.lease.fence})" if job.lease else "",
+        "Content type": job.content_type if job.content_type != JSON else "",
+    }
+    return [(label, value) for label, value in details.items() if value]

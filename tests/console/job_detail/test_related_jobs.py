@@ -1,0 +1,35 @@
+"""The panels that lead from a job to its family, and from a queue to a part of its jobs."""
+
+import html
+import re
+from dataclasses import replace
+
+from leaseforge.jobs import Parent
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.validation import new_job
+from tests.console.browsing import Visitor, words
+
+
+async def test_a_follow_up_shows_its_removed_parent_and_its_sibling(operator: Visitor, store: Store) -> None:
+    parent = Parent(new_job("charge").id, "payments", "charge")
+    job, sibling = (replace(new_job("mail"), parent=parent, root=parent.id) for _ in range(2))
+    await store.run(enqueue_jobs([job, sibling]))
+
+    page = (await operator.get(f"/console/jobs/{job.id}")).text
+
+    assert "charge Removed from payments" in words(page)
+    assert f"/console/jobs/{sibling.id}" in page
+
+
+async def test_a_tag_on_the_queue_page_leads_to_its_jobs(operator: Visitor, store: Store) -> None:
+    tagged, other = new_job("mail", tags=("customer:Acme EU",)), new_job("mail")
+    await store.run(enqueue_jobs([tagged, other]))
+
+    page = (await operator.get("/console/queues/default")).text
+    [link] = re.findall(r'href="([^"]+)">customer:Acme EU<', page)
+    listed = (await operator.get(html.unescape(link))).text
+
+    assert "tag customer:Acme EU 1 50%" in words(page)
+    assert tagged.id in listed
+    assert other.id not in listed

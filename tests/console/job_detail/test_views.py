@@ -1,0 +1,93 @@
+from dataclasses import replace
+
+import pytest
+
+from leaseforge.jobs import Job, JobState, LogLine, Members, Options
+from leaseforge.search.family import Family, FamilyMember
+from leaseforge_console.job_detail import views
+from leaseforge_console.job_detail.history import list_events
+from tests.console.sample import NOW, ago, attempt, job
+
+TRACEBACK = """Traceback (most recent call last):
+  File "/app/shop/pay.py", line 48, in charge
+    bank.send(order)
+  File "/venv/site-packages/bank/api.py", line 7, in send
+    raise Timeout
+"""
+
+
+def test_history_counts_only_failures_and_puts_log_lines_under_their_attempt() -> None:
+    failures = [attempt(number, "failed", began_s=9, ended_s=8, kind="Timeout") for number in (2, 3)]
+    history = (attempt(1, "lost", began_s=50, ended_s=20), *failures)
+    failed = job(JobState.DEAD, attempts=3, failures=2, reason="attempts_exhausted", history=history, options=Options())
+
+    events = list_events(failed, [LogLine(1, NOW, failures[0].fence, "charging")], NOW)
+
+    assert [(event.title, len(event.log)) for event in events] == [
+        ("Created by checkout-api", 0),
+        ("Interrupted after 30 s", 0),
+        ("Attempt 1 of 2 failed after 1.0 s", 1),
+        ("Attempt 2 of 2 failed after 1.0 s", 0),
+    ]
+    assert events[-1].note == "Same error.\nNo attempts left."
+
+
+@pytest.mark.parametrize(
+    ("stored", "title"),
+    [
+        (job(JobState.RUNNING, started_at=ago(4.2)), "Running for 4.2 s"),
+        (job(JobState.COMPLETED, started_at=ago(5), finished_at=ago(3)), "Completed after 2.0 s"),
+        (job(JobState.RETRYING, due_at=ago(-14)), "Next attempt in 14 s"),
+        (job(JobState.READY, replays=1), "Retried manually"),
+        (job(JobState.SCHEDULED, waits_for="batch", members=Members(open=3)), "Waits for 3 jobs"),
+        (job(JobState.DEAD, history=(attempt(1, "damaged", began_s=5, ended_s=9),)), "damaged after 0 ms"),
+    ],
+)
+def test_history_describes_the_state_and_loses_no_log_line(stored: Job, title: str) -> None:
+    log = [LogLine(1, NOW, fence, "line") for fence in (1, 2)]
+
+    events = list_events(stored, log, NOW)
+
+    assert title in [event.title for event in events]
+    assert [line for event in events for line in event.log] == log
+
+
+@pytest.mark.parametrize(
+    ("group_frame", "expected"),
+    [
+        ("", ("shop/pay.py:48 in charge", "bank.send(order)")),
+        ("bank.api:send:9", ("bank/api.py:7 in send", "raise Timeout")),
+    ],
+)
+def test_own_frame_skips_libraries(group_frame: str, expected: tuple[str, str]) -> None:
+    assert views.find_own_frame(TRACEBACK, group_frame) == expected
+
+
+@pytest.mark.parametrize(
+    ("running", "is_clean"), [({"b"}, True), ({"a", "b"}, False), ({"b", ""}, False), (set(), False)]
+)
+def test_release_counts_as_clean_only_if_all_workers_run_it(running: set[str], is_clean: bool) -> None:
+    assert ("has not had" in views.describe_releases(["a"], running)) is is_clean
+
+
+def test_large_family_keeps_this_job_and_failed_ones_on_one_axis() -> None:
+    done = job(JobState.COMPLETED, created_at=ago(8), started_at=ago(6), finished_at=ago(4))
+    jobs = [replace(done, id=str(number)) for number in range(99)]
+    jobs.append(replace(done, id="failed", state=JobState.DEAD, finished_at=NOW))
+    family = Family("0", tuple(FamilyMember(each.id, "mail", "send", 0, each, 0) for each in jobs), False)
+
+    related = views.place_related(jobs[70], family, NOW)
+
+    assert related.summary == "1 of 100 failed, 40 shown"
+    assert [(member.id, spans[-1]) for member, _, spans in related.rows[-2:]] == [
+        ("70", ("completed", 0.25, 0.5)),
+        ("failed", ("failed", 0.25, 1)),
+    ]
+
+
+def test_details_show_the_options() -> None:
+    options = Options(max_attempts=0, timeout_ms=30_000, backoff_base_ms=2_000)
+
+    details = dict(views.list_details(job(options=options), NOW))
+
+    assert (details["Max attempts"], details["Timeout"], details["Retry delay"]) == ("Unlimited", "30 s", "2.0 s")

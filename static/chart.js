@@ -1,70 +1,63 @@
-// Values under the pointer, and under the arrow keys for those who use none.
+// Shows the values at the pointer in a chart's legend. Arrow keys move along the focused chart.
 "use strict";
 (() => {
-  const tip = document.createElement("div");
-  tip.className = "tip";
-  tip.setAttribute("role", "status");
+  const announcer = document.createElement("div");
+  announcer.className = "unseen";
+  announcer.setAttribute("aria-live", "polite");
   let chart = null;
-  let at = -1;
+  let index = 0;
 
-  const slots = () => chart.querySelectorAll(".slot");
+  const legendValues = () => [...(chart.closest("section")?.querySelectorAll("[data-chart-value]") ?? [])];
+  const pointCount = (figure) => JSON.parse(figure.dataset.chart)[0].length;
 
-  function point(index) {
-    const all = slots();
-    if (!all.length) return;
-    at = Math.max(0, Math.min(index, all.length - 1));
-    all.forEach((slot, i) => slot.classList.toggle("here", i === at));
-    const slot = all[at];
-    // Taken out, the browser's own tip stays away; live updates bring it back with new values.
-    const title = slot.querySelector("title");
-    if (title) {
-      slot.dataset.tip = title.textContent;
-      title.remove();
-    }
-    tip.textContent = slot.dataset.tip;
-    if (tip.parentElement !== chart) chart.append(tip);
-    const box = chart.getBoundingClientRect();
-    const mark = slot.querySelector("rect").getBoundingClientRect();
-    const left = mark.left - box.left + mark.width / 2;
-    const beyond = left + tip.offsetWidth + 12 > box.width;
-    tip.style.left = `${Math.max(beyond ? left - tip.offsetWidth - 10 : left + 10, 0)}px`;
+  function show(figure, position) {
+    if (figure !== chart) reset();
+    chart = figure;
+    const [times, ...series] = JSON.parse(chart.dataset.chart);
+    index = Math.max(0, Math.min(position, times.length - 1));
+    legendValues().forEach((value, i) => (value.textContent = series[i][index]));
+    const x = (100 * (index + 0.5)) / times.length;
+    const cursor = chart.querySelector(".cursor");
+    const [line, label] = cursor.children;
+    line.setAttribute("x1", `${x}%`);
+    line.setAttribute("x2", `${x}%`);
+    label.setAttribute("x", `${x}%`);
+    label.setAttribute("dx", x > 50 ? -6 : 6);
+    label.setAttribute("text-anchor", x > 50 ? "end" : "start");
+    label.textContent = times[index];
+    cursor.setAttribute("visibility", "visible");
   }
 
-  function leave() {
+  function reset() {
     if (!chart) return;
-    slots().forEach((slot) => slot.classList.remove("here"));
-    tip.remove();
+    legendValues().forEach((value) => (value.textContent = value.dataset.chartValue));
+    chart.querySelector(".cursor").setAttribute("visibility", "hidden");
     chart = null;
-    at = -1;
   }
 
-  document.addEventListener("pointerover", (event) => {
-    const slot = event.target.closest?.(".chart .slot");
-    if (!slot) {
-      if (chart && !chart.contains(event.target) && document.activeElement !== chart) leave();
-      return;
-    }
-    chart = slot.closest(".chart");
-    point([...slots()].indexOf(slot));
-  });
+  function followPointer(event) {
+    const figure = event.target.closest?.("[data-chart]");
+    if (!figure) return reset();
+    const box = figure.firstElementChild.getBoundingClientRect();
+    show(figure, Math.floor(((event.clientX - box.left) / box.width) * pointCount(figure)));
+  }
+
+  document.addEventListener("pointermove", followPointer);
+  document.addEventListener("pointerdown", followPointer);
   document.addEventListener("keydown", (event) => {
-    const focused = document.activeElement;
-    if (!focused?.matches(".chart")) return;
-    chart = focused;
-    const last = slots().length - 1;
-    const steps = { ArrowLeft: at < 0 ? last : at - 1, ArrowRight: at < 0 ? 0 : at + 1, Home: 0, End: last };
-    if (event.key === "Escape") leave();
-    else if (event.key in steps) {
-      event.preventDefault();
-      point(steps[event.key]);
-    }
+    const figure = event.target;
+    if (!figure.matches?.("[data-chart]") || event.altKey || event.metaKey) return;
+    if (event.key === "Escape") return reset();
+    const from = figure === chart ? index : pointCount(figure);
+    const position = { ArrowLeft: from - 1, ArrowRight: from + 1, Home: 0, End: Infinity }[event.key];
+    if (position === undefined) return;
+    event.preventDefault();
+    show(figure, position);
+    const parts = [figure.querySelector(".cursor"), ...legendValues().map((value) => value.parentElement)];
+    announcer.textContent = parts.map((part) => part.textContent.trim()).join(", ");
   });
-  document.addEventListener("focusout", (event) => {
-    if (event.target.matches?.(".chart")) leave();
-  });
-  // Live updates redraw the chart beneath the pointer: tell the values of the same place again.
-  document.addEventListener("htmx:after:swap", () => {
-    if (chart?.isConnected && at >= 0) point(at);
-    else leave();
-  });
+  document.addEventListener("focusout", (event) => event.target === chart && reset());
+  // A live update redraws the chart.
+  document.addEventListener("htmx:after:swap", () => (chart?.isConnected ? show(chart, index) : reset()));
+  document.body.append(announcer);
 })();

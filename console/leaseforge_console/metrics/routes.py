@@ -1,5 +1,79 @@
-"""Routes of the metrics pages."""
+"""The metrics page and its export."""
 
-from leaseforge_console.pages import metrics
+from typing import Annotated, Any, Literal
 
-routes = [metrics.show_metrics]
+from litestar import Response, get
+from litestar.di import NamedDependency, Provide
+from litestar.params import FromQuery, QueryParameter
+
+from leaseforge.errors import QueueNotFound
+from leaseforge.statistics.history import DAY_S
+from leaseforge.statistics.releases import list_releases
+from leaseforge.statistics.trends import History, get_history
+from leaseforge.store.async_store import Store
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.cache import TimedCache
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.metrics import views
+from leaseforge_console.metrics.views import MetricsData, MetricsQuery
+from leaseforge_console.tables import TableQuery
+
+
+async def _read_query(
+    job_type: Annotated[str, QueryParameter(name="type", max_length=256)] = "",
+    queue: FromQuery[str] = "",
+    period: Annotated[Literal["3h", "24h", "7d", "90d"], QueryParameter(name="range")] = "24h",
+    compare: FromQuery[Literal["week", "day", "none"]] = "week",
+) -> MetricsQuery:
+    return MetricsQuery(job_type, queue, period, compare)
+
+
+async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: MetricsQuery) -> MetricsData:
+    if query.queue and all(queue.name != query.queue for queue in snapshot.queues):
+        raise QueueNotFound(query.queue)
+
+    async def read(ago_s: int) -> History:
+        return await cache.get(
+            ("history", query.queue, query.seconds, ago_s),
+            lambda: store.run(get_history(query.queue or None, seconds=query.seconds, ago_s=ago_s)),
+            ttl_s=300 if ago_s or query.seconds > DAY_S else 30,
+        )
+
+    before = await read(views.COMPARISONS[query.compare][1]) if query.compared_with else None
+    return MetricsData(await read(0), before, await store.run(list_releases()))
+
+
+_DEPENDENCIES = {"metrics_query": Provide(_read_query)}
+
+
+@get("/metrics", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
+async def show_metrics(
+    ctx: NamedDependency[RequestContext],
+    metrics_query: NamedDependency[MetricsQuery],
+    table_query: NamedDependency[TableQuery],
+) -> Response[Any]:
+    """Charts of one job type or of all, and the table of types."""
+
+    def build(snapshot: Snapshot, data: MetricsData) -> views.MetricsPage:
+        return views.build_page(metrics_query, table_query, data, [queue.name for queue in snapshot.queues])
+
+    topic = Topic(_load, (ctx.console.cache, metrics_query))
+    return await ctx.render_live("metrics/index.html", LivePage(topic, PageInfo("Metrics", "metrics"), build))
+
+
+@get("/metrics/types.csv", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
+async def export_metrics(
+    ctx: NamedDependency[RequestContext], metrics_query: NamedDependency[MetricsQuery]
+) -> Response[str]:
+    """Downloads the table of types."""
+    data = await _load(ctx.store, await ctx.snapshot(), ctx.console.cache, metrics_query)
+    headers = {"Content-Disposition": f'attachment; filename="job-types-{metrics_query.range}.csv"'}
+    return Response(views.build_csv(data), media_type="text/csv", headers=headers)
+
+
+routes = [show_metrics, export_metrics]

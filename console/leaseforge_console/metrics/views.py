@@ -1,0 +1,222 @@
+"""The metrics page: is it slower than before, and since which release?"""
+
+import csv
+import io
+from collections.abc import Sequence
+from dataclasses import asdict, astuple, dataclass, fields, replace
+from datetime import datetime, timedelta
+from typing import Literal
+from urllib.parse import urlencode
+
+from leaseforge.statistics.history import DAY_S, WEEK_S
+from leaseforge.statistics.releases import Release
+from leaseforge.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
+from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
+from leaseforge_console.filters import duration, number, rate
+from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
+
+RANGES = {"3h": ("3 h", 10_800), "24h": ("24 h", DAY_S), "7d": ("7 d", WEEK_S), "90d": ("90 d", MAX_HISTORY_S)}
+COMPARISONS = {"week": ("last week", WEEK_S), "day": ("yesterday", DAY_S), "none": ("", 0)}
+
+_SLOWER = 0.2
+"""A smaller change can come from the histogram's classes alone."""
+_MIN_SLOW_MS = 20
+_TABLE: Table[TypeTrend] = Table(
+    "/metrics",
+    "job type",
+    columns=(
+        Column("change", "Change", lambda row: row.change or 0, "Greatest slowdown"),
+        Column("type", "Type", lambda row: row.type, "Name", descending=False),
+        Column("jobs", "Jobs", lambda row: row.now.finished, "Most jobs"),
+        Column("p50", "p50", lambda row: row.now.run_p50_ms or 0, "Longest p50"),
+        Column("p95", "p95", lambda row: row.now.run_p95_ms or 0, "Longest p95"),
+        Column("failed", "Failed", lambda row: row.now.dead_share, "Most failures"),
+    ),
+    filters=(),
+    search_texts=lambda row: iter([row.type]),
+    page_size=20,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsQuery:
+    """The query parameters. An empty type or queue means all."""
+
+    type: str = ""
+    queue: str = ""
+    range: str = "24h"
+    compare: str = "week"
+
+    @property
+    def seconds(self) -> int:
+        """The length of the period."""
+        return RANGES[self.range][1]
+
+    @property
+    def comparisons(self) -> dict[str, str]:
+        """Labels of the earlier periods that do not overlap this one."""
+        return {name: label for name, (label, ago_s) in COMPARISONS.items() if ago_s >= self.seconds}
+
+    @property
+    def compared_with(self) -> str:
+        """The label of the earlier period, or "" without a comparison."""
+        return self.comparisons.get(self.compare, "")
+
+    def path(self, base: str = "/metrics", **changes: str) -> str:
+        """A path with these parameters."""
+        return f"{base}?{urlencode({name: value for name, value in (asdict(self) | changes).items() if value})}"
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsData:
+    """The period, the earlier period if it is compared, and the releases."""
+
+    now: History
+    before: History | None
+    releases: Sequence[Release]
+
+
+@dataclass(frozen=True, slots=True)
+class Slowdown:
+    """A slower type. `since` is set if it slowed down within the period, `release` if one started then."""
+
+    trend: TypeTrend
+    since: datetime | None = None
+    release: Release | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MetricsPage:
+    """`charts` is keyed by title, `sparks` by job type."""
+
+    query: MetricsQuery
+    ranges: dict[str, str]
+    types: list[str]
+    queues: list[str]
+    total: Summary
+    slowdown: Slowdown | None
+    slower_types: set[str]
+    charts: dict[str, Chart]
+    table: TablePage[TypeTrend]
+    sparks: dict[str, Drawing]
+
+
+def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, queues: list[str]) -> MetricsPage:
+    """The charts show the selected type. The table always lists all types."""
+    trends = compare_histories(data.now, data.before)
+    slower = [row for row in trends if (row.change or 0) >= _SLOWER and (row.now.run_p95_ms or 0) >= _MIN_SLOW_MS]
+    table = _table(trends, query, table_query)
+    series = (
+        ("Time to run", _duration_series("run", query, data), duration),
+        ("Time waiting", _duration_series("wait", query, data), duration),
+        ("Completed per minute", _rate_series(query, data), rate),
+        ("Failed", _failure_series(query, data), number),
+    )
+    return MetricsPage(
+        query=query,
+        ranges={name: label for name, (label, _) in RANGES.items()},
+        types=sorted({*data.now.by_type, query.type} - {""}),
+        queues=queues,
+        total=data.now.timeline(query.type).total,
+        slowdown=next((_explain(trend, data) for trend in slower if query.type in ("", trend.type)), None),
+        slower_types={trend.type for trend in slower},
+        charts={
+            title: chart(title, data.now.start, data.now.step_s, lines, format_value=text, marks=data.releases)
+            for title, lines, text in series
+        },
+        table=table,
+        sparks={row.type: spark(_thin_out(row.run_p95_ms)) for row in table.rows},
+    )
+
+
+def build_csv(data: MetricsData) -> str:
+    """One row for each type, with the earlier period if there is one."""
+    text = io.StringIO()
+    writer = csv.writer(text)
+    names = [field.name for field in fields(Summary)]
+    writer.writerow(["type", *names, *(f"{name}_before" for name in names if data.before)])
+    for trend in compare_histories(data.now, data.before):
+        # Spreadsheets run cells that start like a formula.
+        name = f"'{trend.type}" if trend.type.startswith(("=", "+", "-", "@")) else trend.type
+        writer.writerow([name, *astuple(trend.now), *(astuple(trend.before) if data.before else ())])
+    return text.getvalue()
+
+
+def _table(trends: list[TypeTrend], query: MetricsQuery, table_query: TableQuery) -> TablePage[TypeTrend]:
+    """Its sort and page links keep the parameters of the page."""
+    offset = table_query.offset if table_query.offset < len(trends) else 0
+    table = _TABLE.page(trends, TableQuery(sort=table_query.sort, offset=offset))
+    heads = {
+        name: replace(head, path=f"{query.path()}&{head.path.partition('?')[2]}") for name, head in table.heads.items()
+    }
+    pager = offset_pager(query.path(sort=table_query.sort), offset, _TABLE.page_size, len(trends), _TABLE.noun)
+    return replace(table, heads=heads, pager=pager)
+
+
+def _thin_out(values: Values) -> Values:
+    size = max(len(values) // 24, 1)
+    return [max(filter(None, values[start : start + size]), default=None) for start in range(0, len(values), size)]
+
+
+def _explain(trend: TypeTrend, data: MetricsData) -> Slowdown:
+    """Finds the bucket that best splits the period into a fast and a slow part."""
+    threshold = ((trend.now.run_p95_ms or 0) + (trend.before.run_p95_ms or 0)) / 2
+    points = [(index, 1 if ms > threshold else -1) for index, ms in enumerate(trend.run_p95_ms) if ms is not None]
+    split = max(range(len(points)), key=lambda first: sum(vote for _, vote in points[first:]))
+    if split == 0 or points[split][1] < 0:
+        return Slowdown(trend)
+    step = timedelta(seconds=data.now.step_s)
+    last_fast, since = (data.now.start + step * points[position][0] for position in (split - 1, split))
+    releases = [release for release in data.releases if last_fast <= release.at < since + step]
+    return Slowdown(trend, since, releases[0] if len(releases) == 1 else None)
+
+
+def _earlier_points(query: MetricsQuery, now: History, before: History) -> list[Summary]:
+    """The earlier bucket for each bucket of `now`. Earlier buckets can be longer."""
+    points = before.timeline(query.type).points
+    offset_s = int((now.start - before.start).total_seconds()) - COMPARISONS[query.compare][1]
+    indexes = ((offset_s + index * now.step_s) // before.step_s for index in range(len(now.all_types.points)))
+    return [points[index] if 0 <= index < len(points) else Summary() for index in indexes]
+
+
+def _duration_series(kind: str, query: MetricsQuery, data: MetricsData) -> list[Series]:
+    def line(
+        name: str, field: str, style: Literal["l1", "l2", "was"], points: Sequence[Summary], total: Summary
+    ) -> Series:
+        values = [None if (ms := getattr(point, field)) is None else ms / 1000 for point in points]
+        return Series(name, values, style, duration((getattr(total, field) or 0) / 1000))
+
+    now = data.now.timeline(query.type)
+    lines = [
+        line("p95", f"{kind}_p95_ms", "l2", now.points, now.total),
+        line("p50", f"{kind}_p50_ms", "l1", now.points, now.total),
+    ]
+    if data.before:
+        points, total = _earlier_points(query, data.now, data.before), data.before.timeline(query.type).total
+        lines.append(line(f"p95 {query.compared_with}", f"{kind}_p95_ms", "was", points, total))
+    return lines
+
+
+def _rate_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
+    now, step_s = data.now.timeline(query.type), data.now.step_s
+    elapsed_s = (data.now.read_at - data.now.start).total_seconds()
+    lengths = (min(step_s, elapsed_s - index * step_s) for index in range(len(now.points)))
+    # Counts arrive up to a minute late, so a young bucket would look like a drop.
+    rates = [
+        60 * point.completed / length if length >= 300 else None
+        for point, length in zip(now.points, lengths, strict=True)
+    ]
+    lines = [Series("Completed", rates, "completed", rate(60 * now.total.completed / elapsed_s))]
+    if data.before and (completed := data.before.timeline(query.type).total.completed):
+        points = _earlier_points(query, data.now, data.before)
+        rates = [60 * point.completed / data.before.step_s if point.finished else None for point in points]
+        lines.append(Series(query.compared_with.capitalize(), rates, "was", rate(60 * completed / query.seconds)))
+    return lines
+
+
+def _failure_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
+    now = data.now.timeline(query.type)
+    return [
+        Series("Failed", [point.dead for point in now.points], "failed", number(now.total.dead)),
+        Series("Failed attempts", [point.failed for point in now.points], "completed", number(now.total.failed)),
+    ]

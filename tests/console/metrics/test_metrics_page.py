@@ -1,0 +1,59 @@
+"""The metrics page."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import redis
+
+from leaseforge.statistics.history import WEEK_S
+from leaseforge.statistics.releases import Release, record_releases
+from leaseforge.store.async_store import Store
+from tests.api.support import kill_job
+from tests.console.browsing import Visitor, words
+from tests.support.history import plant_runs
+
+
+@pytest.fixture
+def raw(redis_url: str) -> Iterator[redis.Redis]:
+    with redis.Redis.from_url(redis_url) as client:
+        yield client
+
+
+@pytest.mark.parametrize(
+    ("release_hours", "cause"), [((20, 3, 0), "with release v3"), ((20,), "around"), ((4, 3), "around")]
+)
+async def test_slowdown_names_a_release_only_if_exactly_one_fits(
+    viewer: Visitor, store: Store, raw: redis.Redis, release_hours: tuple[int, ...], cause: str
+) -> None:
+    plant_runs(raw, "charge", 2000, ago_s=WEEK_S)
+    for hours, run_ms in ((8, 2000), (5, 2000), (2, 4000), (1, 4000)):
+        plant_runs(raw, "charge", run_ms, ago_s=hours * 3600)
+    await store.run(record_releases(Release(datetime.now(UTC) - timedelta(hours=n), f"v{n}") for n in release_hours))
+
+    page = words((await viewer.get("/console/metrics")).text)
+
+    assert f"charge is 98% slower than last week. p95 rose from 2.0 s to 4.0 s. It started {cause}" in page
+    for query in ("type=other", "compare=none", "compare=day", "range=90d"):
+        assert "slower" not in await viewer.text(f"/console/metrics?{query}")
+
+
+async def test_links_and_export_keep_the_queue(viewer: Visitor, store: Store, raw: redis.Redis) -> None:
+    await kill_job(store, "mail")
+    for name in ("=<i>", *(f"type{n}" for n in range(20))):
+        plant_runs(raw, name, 100, queue="mail")
+
+    page = (await viewer.get("/console/metrics?queue=mail&range=7d")).text
+    export = (await viewer.get("/console/metrics/types.csv?queue=mail")).text
+
+    assert "=<i>" not in page
+    for parameter in ("sort=p95", "offset=20"):
+        assert f"?queue=mail&amp;range=7d&amp;compare=week&amp;{parameter}" in page
+    assert "\n'=<i>,50,0,0," in export
+    assert "\ntype9,50," in export
+
+
+async def test_page_handles_no_data_and_invalid_parameters(viewer: Visitor) -> None:
+    assert "No jobs ran in this period" in await viewer.text("/console/metrics?range=3h")
+    for query, status in (("queue=b%C3%A4d%00", 404), ("range=x", 400), ("compare=x", 400), ("sort=<b>&offset=9", 200)):
+        assert (await viewer.get(f"/console/metrics?{query}")).status_code == status

@@ -118,8 +118,8 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
         *("", "/queues", f"/queues?q={queue[:-1]}", f"/queues/{queue}"),
         *(f"/queues/{queue}?state={state}" for state in ("ready", "dead", "completed")),
         *(f"/queues/{queue}/purge", f"/queues/{queue}/settings"),
-        *("/jobs", "/jobs?state=ready", "/jobs?state=completed", "/jobs?type=type-7", "/jobs?tag=tenant-7"),
-        *("/jobs?text=moon", f"/jobs?queue={queue}", f"/jobs/{job}", "/jobs/new"),
+        *("/jobs", "/jobs?q=state:ready", "/jobs?q=state:completed", "/jobs?q=type:type-7", "/jobs?q=tag:tenant-7"),
+        *("/jobs?q=error:moon", f"/jobs?q=queue:{queue}", f"/jobs/{job}", "/jobs/new"),
         *(
             "/failed",
             f"/failed?q=queue:{queue}",
@@ -127,9 +127,14 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
             f"/jobs?q=state:dead+queue:{queue}",
             "/jobs?q=state:dead+type:rare",
         ),
-        *("/delayed", "/delayed?type=rare", "/operations", "/operations/new?action=retry&q=state:dead"),
+        *(
+            "/jobs?q=state:scheduled",
+            "/jobs?q=state:scheduled+type:rare",
+            "/operations",
+            "/operations/new?action=retry&q=state:dead",
+        ),
         *("/workers", f"/workers/host-{population.workers // 2:03}", f"/workers?queue={queue}", "/metrics", "/system"),
-        *(f"/find?q={queue[:-1]}", "/audit", "/users", "/tokens", "/account"),
+        *(f"/search?q={queue[:-1]}", "/audit", "/users", "/tokens", "/account"),
     )
     return (f"/console{path}" for path in paths)
 

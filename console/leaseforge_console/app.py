@@ -26,7 +26,6 @@ from leaseforge_console.jobs.routes import routes as jobs_routes
 from leaseforge_console.login.routes import routes as login_routes
 from leaseforge_console.metrics.routes import routes as metrics_routes
 from leaseforge_console.overview.routes import routes as overview_routes
-from leaseforge_console.pages.asked import asked_jobs
 from leaseforge_console.paths import HOME
 from leaseforge_console.queues.routes import routes as queues_routes
 from leaseforge_console.schedules.routes import routes as schedules_routes
@@ -106,7 +105,6 @@ def build_pages(settings: ConsoleSettings) -> Pages:
         dependencies={
             "console": Provide(lambda: console, sync_to_thread=False, use_cache=True),
             "ctx": Provide(provide_context),
-            "asked": Provide(asked_jobs),
             "table_query": Provide(read_table_query),
         },
         include_in_schema=False,

@@ -8,8 +8,8 @@ from litestar.datastructures import Cookie
 from leaseforge_console import flash, htmx
 from leaseforge_console.assets import StaticFiles, asset_dir
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.exports import Exports
 from leaseforge_console.flash import Flash
+from leaseforge_console.jobs.export_limits import ExportLimiter
 from leaseforge_console.layout import environment_class, read_theme
 from leaseforge_console.paths import HOME
 from leaseforge_console.settings import ConsoleSettings
@@ -24,7 +24,7 @@ class Console:
     def __init__(self, settings: ConsoleSettings) -> None:
         self.settings = settings
         self.cache = TimedCache()
-        self.exports = Exports()
+        self.exports = ExportLimiter()
         self.static = StaticFiles(asset_dir("static"), root_path=settings.root_path)
         self.cookie_path = f"{settings.root_path}{HOME}"
         self._templates = environment(settings, self.static)

@@ -1,19 +1,75 @@
-"""Routes of the jobs pages."""
+"""The list of jobs. Its only filter is `q`, a text in the search language."""
 
-from leaseforge_console.pages import delayed, export, job_history, jobs, saved_views
+from typing import Any
 
-routes = [
-    jobs.show_jobs,
-    job_history.show_history,
-    delayed.show_delayed,
-    delayed.promote_job,
-    delayed.confirm_cancel,
-    delayed.cancel_job,
-    export.export_jobs,
-    export.export_delayed,
-    export.export_dead,
-    saved_views.show_views,
-    saved_views.keep_view,
-    saved_views.give_name,
-    saved_views.forget_view,
-]
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.errors import BadInput, QueueNotFound
+from leaseforge.jobs import JobState
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.store.async_store import Store
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.accounts.saved_views import list_views
+from leaseforge_console.context import RequestContext
+from leaseforge_console.jobs import export, history, saved_views, suggestions
+from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_path
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
+
+INFO = PageInfo("Jobs", "jobs")
+
+
+async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
+    """Reads one page, and counts the matches in each state."""
+    found = await store.run(find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE))
+    counts = await store.run(count_jobs(query.without("state").narrow(state=JobState)))
+    total = found.total
+    if total is None and counts.by_state is not None:
+        total = sum(counts.by_state.get(state, 0) for state in query.states)
+    elif total is None and query.values("state"):
+        total = (await store.run(count_jobs(query))).total
+    claimed_ahead = 0
+    if query.states == (JobState.RUNNING,) and not _is_search(query):
+        claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
+    return JobList(query, cursor, found, counts, total, claimed_ahead)
+
+
+@get("/jobs", **permission(Permission.JOBS_READ))
+async def list_jobs(
+    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", add: FromQuery[str] = "", cursor: FromQuery[str] = ""
+) -> Response[Any]:
+    """Lists the jobs that match `q`. The search field sends new terms as `add`."""
+    saved = await list_views(ctx.store, ctx.user)
+    try:
+        query = parse_query(f"{q} {add}")
+        if add:
+            return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
+        if _is_search(query):
+            snapshot = await ctx.snapshot()
+            page = JobsPage(query, saved, await load_jobs(ctx.store, snapshot, query, cursor))
+            return await ctx.render("jobs/index.html", page, INFO, snapshot)
+        live_page = LivePage(Topic(load_jobs, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
+        return await ctx.render_live("jobs/index.html", live_page)
+    except BadInput as error:
+        problem = error.problems[0]
+        status, text = 400, problem.message if problem.field == "q" else f"{problem.field} {problem.message}"
+    except QueueNotFound as error:
+        status, text = 404, str(error)
+    page = JobsPage(JobQuery(), saved, typed=f"{q} {add}".strip(), error=text)
+    return await ctx.render("jobs/index.html", page, INFO, status=status)
+
+
+def _is_search(query: JobQuery) -> bool:
+    """Returns whether the query may read thousands of jobs, which is too costly for live updates."""
+    return bool(query.without("queue", "state").terms)
+
+
+routes = [list_jobs, suggestions.suggest_filters, history.show_history, export.export_jobs, *saved_views.routes]

@@ -1,5 +1,90 @@
-"""Routes of the search pages."""
+"""The global search: a page, and the options of the command palette (Ctrl K)."""
 
-from leaseforge_console.pages import find
+import re
+from contextlib import suppress
+from typing import Any
 
-routes = [find.find, find.look_up]
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge import limits
+from leaseforge.errors import BadInput, QueueNotFound
+from leaseforge.jobs import ENDED, Job, JobState
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.store.async_store import Store
+from leaseforge.validation import is_job_id
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import any_identity
+from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import plural
+from leaseforge_console.jobs.views import jobs_path
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+from leaseforge_console.search.views import Result, rank
+
+_MAX_TEXT = 200
+_MAX_MATCHES = 5
+_ID_PREFIX = re.compile(r"[0-9a-f]{6}[0-9a-f-]{0,29}")
+_UNFINISHED = tuple(state for state in JobState if state not in (*ENDED, JobState.DELETED))
+
+
+@get("/search", **any_identity())
+async def show_search(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[Any]:
+    """Lists the results. The id of a job or the name of a queue opens its page."""
+    text = q.strip()[:_MAX_TEXT]
+    results = await _search(ctx, text)
+    for result in results:
+        if (result.job and result.job.id == text.lower()) or (result.kind, result.label) == ("Queue", text):
+            return ctx.redirect(HOME + result.path)
+    return await ctx.render("search/index.html", {"text": text, "results": results}, PageInfo("Search", ""))
+
+
+@get("/search/options", **any_identity())
+async def list_options(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[str]:
+    """Lists the results for the command palette."""
+    return ctx.render_fragment("search/_options.html", await _search(ctx, q.strip()[:_MAX_TEXT]))
+
+
+async def _search(ctx: RequestContext, text: str) -> list[Result]:
+    jobs: list[Result] = []
+    if text and ctx.identity.can(Permission.JOBS_READ):
+        # Half-typed text is often invalid.
+        with suppress(BadInput, QueueNotFound):
+            jobs += await _find_jobs(ctx.store, text) or await _find_by_id_prefix(ctx.store, text.lower())
+            jobs += await _find_types(ctx, text.lower())
+    return rank(text, ctx.identity, await ctx.layout_snapshot(), jobs)
+
+
+async def _find_jobs(store: Store, text: str) -> list[Result]:
+    query = parse_query(text.lower() if is_job_id(text.lower()) else text)
+    page = await store.run(find_jobs(query, limit=_MAX_MATCHES))
+    results = [_job_result(job) for job in page.items]
+    if len(results) > 1 or page.next:
+        count = "All jobs" if page.total is None else plural(page.total, "job")
+        results.insert(0, Result(f"{count} matching {text}", "Jobs", jobs_path(query), "search"))
+    return results
+
+
+async def _find_by_id_prefix(store: Store, prefix: str) -> list[Result]:
+    """Prefixes have no index, so this checks one page of unfinished jobs and one of ended jobs."""
+    if not _ID_PREFIX.fullmatch(prefix):
+        return []
+    queries = [JobQuery().narrow(state=states) for states in (_UNFINISHED, ENDED)]
+    pages = [await store.run(find_jobs(query, limit=limits.MAX_PAGE)) for query in queries]
+    return [_job_result(job) for page in pages for job in page.items if job.id.startswith(prefix)]
+
+
+async def _find_types(ctx: RequestContext, prefix: str) -> list[Result]:
+    counts = await ctx.console.cache.get("search-types", lambda: ctx.store.run(count_jobs(JobQuery())), ttl_s=5)
+    names = [name for name in counts.by_type or () if name.lower().startswith(prefix)][:_MAX_MATCHES]
+    return [Result(name, "Job type", jobs_path(JobQuery().narrow(type=name)), "jobs") for name in names]
+
+
+def _job_result(job: Job) -> Result:
+    return Result(job.type, "Job", f"/jobs/{job.id}", "jobs", job=job)
+
+
+routes = [show_search, list_options]

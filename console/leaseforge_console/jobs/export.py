@@ -1,0 +1,53 @@
+"""The download of all jobs that match a search."""
+
+from collections.abc import AsyncIterator
+from datetime import UTC, datetime
+
+import structlog
+from litestar import get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+from litestar.response import Stream
+
+from leaseforge.observability import log_events
+from leaseforge.search.query import parse_query
+from leaseforge.search.sets import select_queues
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import NotPermitted
+from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_console.context import RequestContext
+from leaseforge_console.jobs.export_file import MEDIA_TYPES, Format, write_file
+
+log = structlog.get_logger()
+
+
+@get(["/export/jobs.csv", "/export/jobs.jsonl"], **permission(Permission.JOBS_READ, audit="jobs.export"))
+async def export_jobs(
+    ctx: NamedDependency[RequestContext],
+    sessions: NamedDependency[Sessions],
+    q: FromQuery[str] = "",
+    payloads: FromQuery[bool] = False,
+) -> Stream:
+    """Streams the file. All checks come first, because a later error could only break the download."""
+    if payloads and not ctx.identity.can(Permission.PAYLOADS_READ):
+        raise NotPermitted(Permission.PAYLOADS_READ)
+    query = parse_query(q)
+    if query.values("queue"):
+        await ctx.store.run(select_queues(query))  # Raises QueueNotFound.
+    reservation = ctx.console.exports.reserve(ctx.user)
+    format = Format(ctx.request.scope["path"].rpartition(".")[2])
+    ctx.audit(filter=str(query), format=format.value, payloads=payloads)
+    log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user)
+
+    async def has_ended() -> bool:
+        return bool(await sessions.ended([ctx.request.auth]))
+
+    async def chunks() -> AsyncIterator[bytes]:
+        with reservation:
+            async for chunk in write_file(ctx.store, query, format=format, with_content=payloads, has_ended=has_ended):
+                yield chunk
+
+    name = f"jobs-{datetime.now(UTC):%Y%m%d-%H%M%S}.{format}"
+    headers = {"Content-Disposition": f'attachment; filename="{name}"', "Cache-Control": "no-store"}
+    return Stream(chunks(), media_type=MEDIA_TYPES[format], headers=headers)

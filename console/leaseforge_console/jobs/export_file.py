@@ -1,0 +1,160 @@
+"""Writes jobs as CSV (RFC 4180) or JSON Lines, with masked payloads and results.
+
+Spreadsheets run cells that start with `=`, `+`, `-` or `@`, so such text gets a leading apostrophe. Some locales split
+cells at `;` even inside quotes, so the same applies after `;` and line ends.
+"""
+
+import csv
+import io
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from datetime import datetime
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+
+from leaseforge.jobs import Job
+from leaseforge.observability.masking import MaskedText, shown
+from leaseforge.search.export import export_jobs
+from leaseforge.search.query import JobQuery
+from leaseforge.store.async_store import Store
+from leaseforge_api.server.offload import content_size, run_sized
+from leaseforge_console.filters import iso
+from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
+
+MAX_JOBS = 100_000
+MAX_JOBS_WITH_PAYLOADS = 10_000
+
+_SIGNS = "=+-@\uff1d\uff0b\uff0d\uff20"
+_FORMULA = tuple(f"{_SIGNS}\t\r")
+_NEW_CELL = re.compile(rf"([;\t\r\n][ \"]*)(?=[{re.escape(_SIGNS)}])")
+Value = str | int | list[str] | bool | msgspec.Raw | None
+
+
+class Format(StrEnum):
+    """The file extension."""
+
+    CSV = "csv"
+    JSONL = "jsonl"
+
+
+MEDIA_TYPES: Mapping[Format, str] = {
+    Format.CSV: "text/csv",
+    Format.JSONL: "application/x-ndjson",
+}
+
+COLUMNS: Mapping[str, Callable[[Job], Value]] = {
+    "id": lambda job: job.id,
+    "queue": lambda job: job.queue,
+    "type": lambda job: job.type,
+    "state": lambda job: job.state.value,
+    "priority": lambda job: job.priority,
+    "attempts": lambda job: job.attempts,
+    "failures": lambda job: job.failures,
+    "recoveries": lambda job: job.recoveries,
+    "replays": lambda job: job.replays,
+    "created_at": lambda job: _instant(job.created_at),
+    "scheduled_at": lambda job: _instant(job.scheduled_at),
+    "due_at": lambda job: _instant(job.due_at),
+    "started_at": lambda job: _instant(job.started_at),
+    "finished_at": lambda job: _instant(job.finished_at),
+    "worker": lambda job: job.worker,
+    "created_by": lambda job: job.created_by,
+    "tags": lambda job: list(job.tags),
+    "reason": lambda job: job.reason,
+    "error_kind": lambda job: job.error.kind if job.error else None,
+    "error_message": lambda job: job.error.message if job.error else None,
+}
+CONTENTS = ("content_type", "payload", "payload_base64", "payload_masked", "result", "result_base64", "result_masked")
+
+
+async def write_file(
+    store: Store, query: JobQuery, *, format: Format, with_content: bool, has_ended: Callable[[], Awaitable[bool]]
+) -> AsyncIterator[bytes]:
+    """Yields the file in chunks. If it is incomplete, its last line says reason."""
+    write = _csv_line if format is Format.CSV else _json_line
+    limit = MAX_JOBS_WITH_PAYLOADS if with_content else MAX_JOBS
+    names = [*COLUMNS, *(CONTENTS if with_content else ())]
+    if format is Format.CSV:
+        yield _csv_line(dict.fromkeys(names) | {name: name for name in names})
+    written = 0
+    try:
+        async for jobs in while_signed_in(export_jobs(store, query, with_content=with_content, limit=limit), has_ended):
+            fitting = jobs[: limit - written]
+            written += len(fitting)
+            if not with_content:
+                yield b"".join([write(_values(job)) for job in fitting])
+            else:
+                for job in fitting:
+                    yield await run_sized(content_size(job), _line_with_content, job, write)
+            if len(fitting) < len(jobs):
+                yield _truncation_line(names, limit, format, "there are more")
+                return
+    except SessionEnded:
+        yield _truncation_line(names, written, format, "your session has ended")
+
+
+def _values(job: Job) -> dict[str, Value]:
+    return {name: read(job) for name, read in COLUMNS.items()}
+
+
+def _line_with_content(job: Job, write: Callable[[Mapping[str, Value]], bytes]) -> bytes:
+    return write(_values(job) | _contents(job))
+
+
+def _contents(job: Job) -> dict[str, Value]:
+    payload, result = shown(job.payload, job.content_type), shown(job.result)
+    return {"content_type": job.content_type, **_content("payload", payload), **_content("result", result)}
+
+
+def _content(name: str, content: MaskedText) -> dict[str, Value]:
+    return {
+        # Producers may send indented JSON.
+        name: None if content.json is None else msgspec.Raw(msgspec.json.format(content.json, indent=-1)),
+        f"{name}_base64": content.base64,
+        f"{name}_masked": content.is_masked,
+    }
+
+
+def _truncation_line(names: list[str], written: int, format: Format, reason: str) -> bytes:
+    message = f"CUT: only the first {written:,} jobs are in this file; {reason}"
+    if format is Format.CSV:
+        return _csv_line(dict.fromkeys(names) | {names[0]: message})
+    return msgspec.json.encode({"cut": {"jobs": written, "message": message}}) + b"\n"
+
+
+def _json_line(values: Mapping[str, Any]) -> bytes:
+    return msgspec.json.encode(values) + b"\n"
+
+
+def _csv_line(values: Mapping[str, Any]) -> bytes:
+    text = io.StringIO(newline="")
+    csv.writer(text).writerow([_cell(value) for value in values.values()])
+    return text.getvalue().encode("utf-8", "replace")
+
+
+def _cell(value: Value) -> str | int:
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "true" if value else "false"
+        case int():
+            return value
+        case msgspec.Raw():
+            return _escape_formulas(bytes(value).decode())
+        case list():
+            return _escape_formulas(", ".join(value))
+        case _:
+            return _escape_formulas(value)
+
+
+def _escape_formulas(text: str) -> str:
+    """Keeps spreadsheets from reading the text as a formula."""
+    text = _NEW_CELL.sub(r"\1'", text)
+    return f"'{text}" if text.lstrip(" ").startswith(_FORMULA) else text
+
+
+def _instant(moment: datetime | None) -> str | None:
+    return None if moment is None else iso(moment)

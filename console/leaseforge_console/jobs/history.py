@@ -1,0 +1,58 @@
+"""Ended jobs in the Postgres journal, also those that Redis no longer has."""
+
+from dataclasses import dataclass
+from urllib.parse import urlencode
+
+from litestar import Response, get
+from litestar.di import NamedDependency
+
+from leaseforge.jobs import ENDED, Job
+from leaseforge_api.jobs.reader import JobReader
+from leaseforge_api.paging import PageRequest
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.jobs.views import STATE_LABELS
+from leaseforge_console.layout import PageInfo
+
+PATH = "/jobs/history"
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryPage:
+    """The page. `filters` has all fields of the form by name; `older` is the path of the next page."""
+
+    jobs: tuple[Job, ...]
+    filters: dict[str, str]
+    states: tuple[tuple[str, str], ...]
+    older: str | None
+    is_on: bool
+
+
+@get(PATH, **permission(Permission.JOBS_READ))
+async def show_history(
+    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], page: NamedDependency[PageRequest]
+) -> Response[str]:
+    """A page of ended jobs, newest first."""
+    query = ctx.request.query_params
+    filters = {name: query.get(name, "") for name in ("queue", "type", "state", "tag", "created_by")}
+    jobs: tuple[Job, ...] = ()
+    older = None
+    if job_reader.history is not None:
+        found = await job_reader.history.search(
+            queue=filters["queue"] or None,
+            type=filters["type"] or None,
+            state=next((state for state in ENDED if state == filters["state"]), None),
+            tag=filters["tag"] or None,
+            created_by=filters["created_by"] or None,
+            place=page.place,
+            limit=page.limit,
+        )
+        jobs = found.items
+        if found.next:
+            # The cursor is valid only with exactly the same filters.
+            kept = [(name, value) for name, value in query.multi_items() if name != "cursor"]
+            older = f"{PATH}?{urlencode([*kept, ('cursor', page.at(found.next))])}"
+    states = (("", "Any"), *((state.value, STATE_LABELS[state].capitalize()) for state in ENDED))
+    shown = HistoryPage(jobs, filters, states, older, is_on=job_reader.history is not None)
+    return await ctx.render("jobs/history.html", shown, PageInfo("Job history", "jobs"))

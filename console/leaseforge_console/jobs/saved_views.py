@@ -1,0 +1,74 @@
+"""Saved views: named searches that only their owner sees."""
+
+from typing import Any
+from urllib.parse import parse_qsl, urlencode
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery
+
+from leaseforge.errors import BadInput
+from leaseforge.search.query import parse_query
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.accounts import saved_views
+from leaseforge_console.context import RequestContext
+from leaseforge_console.jobs.views import jobs_path
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+
+_SAVE = PageInfo("Save view", "jobs")
+
+
+@get("/views", **permission(Permission.JOBS_READ))
+async def list_views(ctx: NamedDependency[RequestContext]) -> Response[str]:
+    """Lists the user's views with their searches."""
+    views = await saved_views.list_views(ctx.store, ctx.user)
+    rows = [(view, dict(parse_qsl(view.query)).get("q")) for view in views]
+    return await ctx.render("jobs/views.html", rows, PageInfo("Saved views", "jobs"))
+
+
+@get("/views/new", **permission(Permission.JOBS_READ))
+async def new_view(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[str]:
+    """Asks for the name."""
+    return await ctx.render_dialog("jobs/save_view.html", {"q": str(parse_query(q)), "name": "", "error": ""}, _SAVE)
+
+
+@post("/views", **permission(Permission.JOBS_READ, audit="view.save"))
+async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Saves a search under a name."""
+    form = await ctx.form()
+    query, name = parse_query(form.text("q")), form.text("name")
+    try:
+        view = await saved_views.save_view(
+            ctx.store, ctx.user, list_name="jobs", name=name, query=urlencode({"q": query})
+        )
+    except BadInput as error:
+        page = {"q": str(query), "name": name, "error": _describe(error)}
+        return await ctx.render_dialog("jobs/save_view.html", page, _SAVE, status=422)
+    ctx.audit(name=view.name)
+    return ctx.redirect(HOME + jobs_path(query), f"Saved the view {view.name}.")
+
+
+@post("/views/{view_id:str}/rename", **permission(Permission.JOBS_READ, audit="view.rename"))
+async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
+    """Renames one of the user's views."""
+    try:
+        name = await saved_views.rename_view(ctx.store, ctx.user, view_id, (await ctx.form()).text("name"))
+    except BadInput as error:
+        return ctx.refuse(f"{HOME}/views", _describe(error))
+    return ctx.redirect(f"{HOME}/views", f"Renamed the view to {name}.")
+
+
+@post("/views/{view_id:str}/delete", **permission(Permission.JOBS_READ, audit="view.delete"))
+async def delete_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
+    """Deletes one of the user's views."""
+    await saved_views.delete_view(ctx.store, ctx.user, view_id)
+    return ctx.redirect(f"{HOME}/views", "Deleted the view.")
+
+
+def _describe(error: BadInput) -> str:
+    return " ".join(f"The {problem.field} {problem.message}." for problem in error.problems)
+
+
+routes = [list_views, new_view, save_view, rename_view, delete_view]

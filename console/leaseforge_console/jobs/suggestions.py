@@ -1,0 +1,124 @@
+"""Suggestions for the last term in the search field of the job list."""
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.errors import BadInput, QueueNotFound
+from leaseforge.jobs import JobState
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.fields import list_search_fields
+from leaseforge.search.find import find_jobs
+from leaseforge.search.query import WORD, JobQuery, Term, parse_query
+from leaseforge.store.async_store import Store
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import plural
+from leaseforge_console.jobs.views import PERIODS, STATE_LABELS, jobs_path
+
+MAX_SUGGESTIONS = 12
+_MAX_COUNTED = 3
+_FILTERS = {
+    "type": "Job type",
+    "queue": "Queue name",
+    "state": "waiting, running, failed…",
+    "tag": "Exact tag",
+    "error": "Text in the last error",
+    "created": "1h, 7d or a date",
+    "finished": "1h, 7d or a date",
+    "key": "Fairness key",
+    "creator": "User or token",
+    "priority": "5, >=5 or 1..9",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Suggestion:
+    """A complete term leads to `path`. A filter without a value puts `completion` into the field."""
+
+    term: Term
+    note: str
+    path: str
+    completion: str = ""
+
+
+@get("/jobs/suggestions", **permission(Permission.JOBS_READ))
+async def suggest_filters(
+    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", add: FromQuery[str] = ""
+) -> Response[str]:
+    """Completes `add`, within the jobs that match `q`."""
+    found: list[Suggestion] = []
+    # Half-typed text is often invalid.
+    with suppress(BadInput, QueueNotFound):
+        async for suggestion in _suggest(ctx, q, add):
+            found.append(suggestion)
+            if len(found) == MAX_SUGGESTIONS:
+                break
+    return ctx.render_fragment("jobs/_suggestions.html", found)
+
+
+async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterator[Suggestion]:
+    before, space, last = typed.rpartition(" ")
+    query = parse_query(f"{applied} {before}")
+    sign = last[0] if last.startswith(("-", "+")) else ""
+    last = last.removeprefix(sign)
+    name, text = last.split(":", 1) if ":" in last else (WORD, last)
+    values, fields = await ctx.console.cache.get("job-suggestions", lambda: _read_vocabulary(ctx), ttl_s=5)
+
+    def complete(name: str, value: str, note: str) -> Suggestion:
+        term = Term(name, value, sign)
+        return Suggestion(term, note, jobs_path(_add(query, term)))
+
+    if text and not sign and name in (WORD, "tag", *fields):
+        for term in await _matching_terms(ctx.store, query, Term(name, text)):
+            yield complete(term.name, term.value, await _count_text(ctx.store, _add(query, term)))
+    if name == WORD:
+        for field, note in (dict.fromkeys(fields, "Search field") | _FILTERS).items():
+            if field.startswith(text) and (text or field not in fields[3:]):
+                yield Suggestion(Term(field, "", sign), note, jobs_path(query), f"{before}{space}{sign}{field}:")
+    for field in (name,) if name or not text else ("state", "queue", "type"):
+        for value in values.get(field, ()):
+            if text.lower() in value.lower():
+                yield complete(field, value, PERIODS.get(value, ""))
+    if text and name == WORD:
+        yield complete("error", text, _FILTERS["error"])
+
+
+async def _read_vocabulary(ctx: RequestContext) -> tuple[dict[str, list[str]], list[str]]:
+    """Returns the known values of each filter, and the names of the search fields."""
+    values = {
+        "type": list((await ctx.store.run(count_jobs(JobQuery()))).by_type or ()),
+        "queue": [queue.name for queue in (await ctx.snapshot()).queues],
+        "state": list(STATE_LABELS.values()),
+        "created": list(PERIODS),
+        "finished": list(PERIODS),
+    }
+    return values, sorted({field.name for field in await ctx.store.run(list_search_fields())})
+
+
+async def _matching_terms(store: Store, query: JobQuery, term: Term) -> list[Term]:
+    """Names a bare value: `4711` becomes `order:4711` if jobs have this order."""
+    if term.name != WORD:
+        return [term]
+    candidates: list[Term] = []
+    for job in (await store.run(find_jobs(_add(query, term)))).items:
+        candidates += [Term(*tag.split(":", 1)) for tag in job.search]
+        candidates += [Term("id", job.id), *(Term("tag", tag) for tag in job.tags)]
+    return [match for match in dict.fromkeys(candidates) if match.value == term.value][:_MAX_COUNTED]
+
+
+async def _count_text(store: Store, query: JobQuery) -> str:
+    counts = await store.run(count_jobs(query))
+    if counts.total is None:
+        return f"Up to {plural(counts.candidates, 'job')}"
+    failed = (counts.by_state or {}).get(JobState.DEAD)
+    return plural(counts.total, "job") + (f", {failed:,} failed" if failed else "")
+
+
+def _add(query: JobQuery, term: Term) -> JobQuery:
+    return parse_query(f"{query} {term}")

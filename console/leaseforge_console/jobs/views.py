@@ -1,0 +1,126 @@
+"""The list of jobs: its filter chips, state tabs and pager."""
+
+from dataclasses import dataclass
+from urllib.parse import urlencode
+
+from leaseforge.jobs import JobState
+from leaseforge.search.counts import JobCounts
+from leaseforge.search.find import JobPage
+from leaseforge.search.query import WORD, JobQuery, Term
+from leaseforge.search.ranges import RANGE_NAMES
+from leaseforge_auth.accounts.saved_views import SavedView
+from leaseforge_console.bulk.selection import SelectionBar, selection_bar
+from leaseforge_console.filters import plural
+from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS
+
+PAGE_SIZE = 50
+STATE_LABELS: dict[str, str] = {
+    JobState.READY: "waiting",
+    JobState.RUNNING: "running",
+    JobState.SCHEDULED: "scheduled",
+    JobState.RETRYING: "retrying",
+    JobState.DEAD: "failed",
+    JobState.COMPLETED: "completed",
+    JobState.CANCELLED: "cancelled",
+    JobState.DELETED: "deleted",
+}
+PERIODS = {"15m": "last 15 min", "1h": "last hour", "24h": "last 24 hours", "7d": "last 7 days"}
+
+
+def jobs_path(query: JobQuery, cursor: str = "") -> str:
+    """The path of the list of these jobs."""
+    parameters = {name: value for name, value in (("q", str(query)), ("cursor", cursor)) if value}
+    return f"/jobs?{urlencode(parameters)}" if parameters else "/jobs"
+
+
+@dataclass(frozen=True, slots=True)
+class Chip:
+    """A filter in the search field."""
+
+    name: str
+    value: str
+    remove_path: str
+
+
+@dataclass(frozen=True, slots=True)
+class Tab:
+    """A state, or all states. `count` is None if there are too many jobs to count."""
+
+    label: str
+    path: str
+    is_current: bool
+    count: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class JobList:
+    """One page of matches. `counts` covers all states, for the tabs."""
+
+    query: JobQuery
+    cursor: str
+    found: JobPage
+    counts: JobCounts
+    total: int | None
+    claimed_ahead: int
+
+    @property
+    def tabs(self) -> list[Tab]:
+        """The tabs keep all filters except the state."""
+        rest, by_state = self.query.without("state"), self.counts.by_state
+
+        def tab(label: str, query: JobQuery) -> Tab:
+            is_current = set(query.terms) == set(self.query.terms)
+            count = None if by_state is None else sum(by_state.get(state, 0) for state in query.states)
+            return Tab(label.capitalize(), jobs_path(query), is_current, self.total if is_current else count)
+
+        return [tab("all", rest), *(tab(label, rest.narrow(state=state)) for state, label in STATE_LABELS.items())]
+
+    @property
+    def summary(self) -> str:
+        """Says how many jobs match, or how far the search came."""
+        count = len(self.found.items)
+        if self.total is None:
+            return f"{count:,} found. Searched {self.found.searched:,} of {plural(self.found.candidates, 'job')}."
+        return f"{count:,} of {plural(self.total, 'job')}" if count < self.total else plural(count, "job")
+
+    @property
+    def page_links(self) -> list[tuple[str, str, str]]:
+        """Path, label and `rel` of the pager's buttons. Cursors only lead forward."""
+        links = [(jobs_path(self.query), "First page", "first")] if self.cursor else []
+        if self.found.next:
+            label = "Next" if len(self.found.items) == PAGE_SIZE else "Continue search"
+            links.append((jobs_path(self.query, self.found.next), label, "next"))
+        return links
+
+    @property
+    def selection(self) -> SelectionBar:
+        """The bar of bulk actions."""
+        return selection_bar(self.query, self.total)
+
+
+@dataclass(frozen=True, slots=True)
+class JobsPage:
+    """The page. After an invalid search it has an `error` instead of `jobs`, and the field keeps the `typed` text."""
+
+    query: JobQuery
+    saved_views: tuple[SavedView, ...]
+    jobs: JobList | None = None
+    typed: str = ""
+    error: str = ""
+    export_limits: tuple[int, int] = (MAX_JOBS, MAX_JOBS_WITH_PAYLOADS)
+
+    @property
+    def chips(self) -> list[Chip]:
+        """One chip for each filter. Alternative values share a chip."""
+        groups: dict[object, list[Term]] = {}
+        for term in self.query.terms:
+            stands_alone = term.sign == "+" or term.name == WORD or term.name in RANGE_NAMES
+            groups.setdefault(term if stands_alone else (term.name, term.sign), []).append(term)
+        return [self._chip(terms) for terms in groups.values()]
+
+    def _chip(self, terms: list[Term]) -> Chip:
+        name = terms[0].name
+        labels = STATE_LABELS if name in ("state", "was") else PERIODS if name in RANGE_NAMES else {}
+        values = ", ".join(labels.get(term.value, term.value) for term in terms)
+        rest = JobQuery(tuple(term for term in self.query.terms if term not in terms))
+        return Chip(name, f"not {values}" if terms[0].sign == "-" else values, jobs_path(rest))

@@ -1,0 +1,128 @@
+"""Ranks the pages, queues, workers and actions that match a few typed letters."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from urllib.parse import quote, urlencode
+
+from leaseforge.errors import BadInput
+from leaseforge.jobs import Job, JobState
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.workers.model import WorkerState
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_console.layout import SIDEBAR
+
+MAX_RESULTS = 20
+_EXACT, _PREFIX, _WORD_START, _INSIDE, _SCATTERED = 10_000, 800, 600, 400, 200
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A link in the search results. Only users with `permission` see it."""
+
+    label: str
+    kind: str
+    path: str
+    icon: str
+    permission: Permission | None = None
+    opens_dialog: bool = False
+    job: Job | None = None
+
+
+_PAGES = (
+    *(Result(item.label, "Page", item.path, item.section, item.permission) for item in SIDEBAR),
+    Result("API reference", "Page", "/api", "open"),
+    Result("Account", "Page", "/account", "user"),
+)
+_SHORTCUTS = (
+    Result("New job", "Action", "/jobs/new", "jobs", Permission.JOBS_ENQUEUE),
+    Result("Saved views", "Page", "/views", "save", Permission.JOBS_READ),
+    Result("Scheduled jobs", "Jobs", "/jobs?q=state:scheduled", "jobs", Permission.JOBS_READ),
+    Result("Deleted jobs", "Jobs", "/jobs?q=state:deleted", "jobs", Permission.JOBS_READ),
+    Result(
+        "Delete failed jobs…", "Action", "/operations/new?action=delete&q=state:dead", "failed", Permission.DLQ_WRITE
+    ),
+    Result("New user", "Action", "/new-user", "users", Permission.USERS_WRITE),
+    Result("API tokens", "Page", "/tokens", "users", Permission.TOKENS_READ),
+    Result("New API token", "Action", "/account/tokens/new", "user"),
+    Result("Change password", "Action", "/account", "user"),
+    Result("Change time zone…", "Action", "/time-zone", "user", opens_dialog=True),
+    Result("Sign out everywhere…", "Action", "/account/logout", "user", opens_dialog=True),
+)
+
+
+def rank(text: str, identity: Identity, snapshot: Snapshot | None, jobs: Sequence[Result] = ()) -> list[Result]:
+    """Returns the best results that the user may open, or the pages for an empty text."""
+    results = list(_PAGES)
+    if words := text.lower().split():
+        candidates = [*_PAGES, *_SHORTCUTS, *(_queues_and_workers(snapshot) if snapshot else ())]
+        scores = {result: score for result in candidates if (score := _score(result.label, words))}
+        ranked = sorted(scores, key=lambda result: (-scores[result], len(result.label)))
+        # A page or queue with exactly this name comes before jobs that have the name as a tag.
+        exact = [result for result in ranked if scores[result] == _EXACT]
+        results = [*exact, *jobs, *ranked[len(exact) :], *_retry_command(text)]
+    return [result for result in results if not result.permission or identity.can(result.permission)][:MAX_RESULTS]
+
+
+def _queues_and_workers(snapshot: Snapshot) -> Iterator[Result]:
+    for queue in snapshot.queues:
+        name, path = queue.name, f"/queues/{queue.name}"
+        yield Result(name, "Queue", path, "queues", Permission.QUEUES_READ)
+        for verb in ("Resume" if queue.paused else "Pause", "Purge"):
+            yield Result(
+                f"{verb} {name}…",
+                "Action",
+                f"{path}/{verb.lower()}",
+                "queues",
+                Permission.QUEUES_WRITE,
+                opens_dialog=True,
+            )
+        yield Result(f"Settings of {name}", "Action", f"{path}/settings", "queues", Permission.QUEUES_WRITE)
+        yield Result(f"Jobs in {name}", "Jobs", f"/jobs?q=queue:{name}", "jobs", Permission.JOBS_READ)
+        if queue.counts[JobState.DEAD]:
+            yield Result(f"Failed jobs in {name}", "Jobs", f"/failed?q=queue:{name}", "failed", Permission.DLQ_READ)
+            yield _retry(f"in {name}", f"queue:{name} state:dead")
+    for worker in snapshot.workers:
+        name, path = f"{worker.host}:{worker.pid}", f"/workers/{quote(worker.id, safe='')}"
+        yield Result(name, "Worker", path, "workers", Permission.WORKERS_READ)
+        if worker.state is not WorkerState.LOST:
+            yield Result(
+                f"Stop {name}…", "Action", f"{path}/stop", "workers", Permission.WORKERS_WRITE, opens_dialog=True
+            )
+
+
+def _retry_command(text: str) -> Iterator[Result]:
+    """Reads `retry keyerror` as an error text, and `retry order:4711` as a search."""
+    verb, _, rest = text.partition(" ")
+    if verb.lower() == "retry":
+        with suppress(BadInput):
+            query = parse_query(rest) if ":" in rest else JobQuery().narrow(error=rest)
+            yield _retry(f"with {query}", str(query.narrow(state=JobState.DEAD)))
+
+
+def _retry(scope: str, query: str) -> Result:
+    path = f"/operations/new?{urlencode({'action': 'retry', 'q': query})}"
+    return Result(f"Retry failed jobs {scope}…", "Action", path, "retrying", Permission.DLQ_WRITE, opens_dialog=True)
+
+
+def _score(label: str, words: list[str]) -> int:
+    """Returns how well the label matches, or 0 if it lacks one of the words."""
+    label, text = label.lower().rstrip("…"), " ".join(words)
+    if label == text:
+        return _EXACT
+    scores = [_score_word(label, word) for word in words]
+    return sum(scores) // len(scores) + (_PREFIX if label.startswith(text) else 0) if all(scores) else 0
+
+
+def _score_word(label: str, word: str) -> int:
+    start = label.find(word)
+    if start >= 0:
+        return _PREFIX if start == 0 else _INSIDE if label[start - 1].isalnum() else _WORD_START
+    # The letters in order, with gaps: `blng` finds `billing`.
+    end = -1
+    for letter in word:
+        if (end := label.find(letter, end + 1)) < 0:
+            return 0
+    return max(_SCATTERED - 40 * (end - label.find(word[0]) - len(word)), 0)

@@ -1,0 +1,54 @@
+// On wide screens, a click or Space on a row shows the job beside the list. Enter opens its page.
+"use strict";
+(() => {
+  const wide = matchMedia("(min-width: 1180px)");
+  const panel = () => document.getElementById("job-panel");
+  const rowLink = (event) => wide.matches && event.target.closest("#jobs a.row");
+  let request = null;
+
+  function markRow() {
+    const id = panel()?.firstElementChild?.dataset.row;
+    for (const row of document.querySelectorAll("#jobs tbody tr")) row.ariaCurrent = row.id === id ? "true" : null;
+  }
+
+  async function show(link) {
+    request?.abort();
+    request = new AbortController();
+    try {
+      const response = await fetch(`${link.href}/panel`, { signal: request.signal, redirect: "error" });
+      if (!response.ok) throw new Error(response.statusText);
+      panel().innerHTML = await response.text();
+      htmx.process(panel());
+      markRow();
+    } catch (error) {
+      // The job's page explains a missing job or an ended session.
+      if (error.name !== "AbortError") location.assign(link.href);
+    }
+  }
+
+  function close() {
+    request?.abort();
+    panel()?.replaceChildren();
+    document.querySelector("#jobs [aria-current] a.row")?.focus();
+    markRow();
+  }
+
+  document.addEventListener("click", (event) => {
+    if (event.target.closest("[data-close-panel]")) close();
+    if (!rowLink(event) || event.detail !== 1 || event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    show(rowLink(event));
+  });
+  document.addEventListener("keydown", (event) => {
+    if (event.key === "Escape" && !document.querySelector("dialog[open]")) close();
+    if (!rowLink(event)) return;
+    if (event.key === " ") {
+      event.preventDefault();
+      show(rowLink(event));
+    } else if (["j", "k"].includes(event.key) && panel().firstElementChild) {
+      // keys.js has already moved the focus.
+      show(document.activeElement);
+    }
+  });
+  document.addEventListener("htmx:after:swap", markRow);
+})();

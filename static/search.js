@@ -1,0 +1,81 @@
+// Search fields with options from the server: the command palette (Ctrl K) and the field of the job list.
+"use strict";
+(() => {
+  const palette = document.getElementById("palette");
+  const paletteField = document.getElementById("palette-q");
+  const FIELD = "input[role=combobox][aria-controls]";
+  let answeredText = null;
+  let isEnterPending = false;
+
+  const options = (field) => [...document.getElementById(field.getAttribute("aria-controls")).children];
+  const selected = (field) => options(field).find((option) => option.ariaSelected === "true");
+
+  function select(field, option) {
+    for (const other of options(field)) other.ariaSelected = String(other === option);
+    if (!option) return field.removeAttribute("aria-activedescendant");
+    field.setAttribute("aria-activedescendant", option.id);
+    option.scrollIntoView({ block: "nearest" });
+  }
+
+  function onField(type, handle) {
+    document.addEventListener(type, (event) => event.target.matches?.(FIELD) && handle(event.target, event));
+  }
+
+  function openPalette() {
+    if (document.querySelector("dialog[open]")) return;
+    isEnterPending = false;
+    palette.showModal();
+    paletteField.select();
+  }
+
+  document.addEventListener("htmx:after:swap", ({ detail: { ctx } }) => {
+    const field = ctx.sourceElement;
+    if (!field?.matches(FIELD)) return;
+    const count = options(field).length;
+    field.ariaExpanded = String(count > 0 && field === document.activeElement);
+    if (field !== paletteField) return select(field, null);
+    select(field, options(field)[0]);
+    document.getElementById("palette-status").textContent = count === 1 ? "1 result" : `${count || "No"} results`;
+    answeredText = new URL(ctx.request.action, location.href).searchParams.get("q") ?? "";
+    if (isEnterPending && palette.open && answeredText === field.value) selected(field)?.click();
+  });
+
+  onField("keydown", (field, event) => {
+    if (event.isComposing) return;
+    const all = options(field);
+    const index = all.indexOf(selected(field));
+    if (event.key === "ArrowDown") select(field, all[(index + 1) % all.length]);
+    else if (event.key === "ArrowUp") select(field, all.at(Math.max(index, 0) - 1));
+    // Enter right after typing waits for the results of the complete text.
+    else if (event.key === "Enter" && field === paletteField && answeredText !== field.value) isEnterPending = true;
+    else if (event.key === "Enter" && index >= 0) all[index].click();
+    else return;
+    event.preventDefault();
+  });
+  onField("input", (field) => {
+    isEnterPending = false;
+    if (field !== paletteField) select(field, null);
+  });
+  onField("focusout", (field) => (field.ariaExpanded = "false"));
+
+  // Keeps the focus in the field.
+  document.addEventListener("mousedown", (event) => event.target.closest("a[role=option]") && event.preventDefault());
+  document.addEventListener("click", (event) => {
+    const option = event.target.closest("a[role=option]");
+    if (event.target.closest("[data-palette]")) {
+      event.preventDefault();
+      openPalette();
+    } else if (option?.dataset.completion) {
+      event.preventDefault();
+      const field = option.closest("form").querySelector(FIELD);
+      field.value = option.dataset.completion;
+      field.dispatchEvent(new Event("input", { bubbles: true }));
+    } else if (option && !event.ctrlKey && !event.metaKey) palette.close();
+  });
+  document.addEventListener("keydown", (event) => {
+    if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.altKey || event.shiftKey) return;
+    event.preventDefault();
+    if (palette.open) palette.close();
+    else openPalette();
+  });
+})();

@@ -1,0 +1,139 @@
+"""The job list: search, tabs, pages and suggestions."""
+
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from html import unescape
+from typing import Any
+
+import pytest
+
+from leaseforge import limits
+from leaseforge.search.fields import publish_search_fields
+from leaseforge.search.query import parse_query
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.transitions.operator import delete_job
+from leaseforge.validation import new_job
+from leaseforge_auth.access.permissions import Role
+from leaseforge_console.jobs.views import JobsPage
+from tests.api.support import kill_job
+from tests.console.browsing import Visitor, live_regions, words
+
+
+@pytest.fixture
+async def ids(store: Store, _clean: None) -> dict[str, str]:
+    dead = await kill_job(store, "mail")
+    await store.run(publish_search_fields({"charge": ["order"]}))
+    jobs = {
+        "order": replace(new_job("charge", queue="pay"), search=("order:4711",), key="acme"),
+        "later": new_job("<b>", queue="mail", delay_ms=600_000, tags=["vip"]),
+        "deleted": new_job("charge", queue="pay"),
+    }
+    found = {name: (await store.run(enqueue_job(job))).id for name, job in jobs.items()}
+    await store.run(delete_job(found["deleted"]))
+    return found | {"dead": dead}
+
+
+def listed(page: str) -> list[str]:
+    return re.findall(r'<tr id="job-([^"]+)"', page)
+
+
+async def next_page(visitor: Visitor, page: str) -> str:
+    [path] = re.findall(r'href="([^"]+)" rel="next"', page)
+    return (await visitor.get(unescape(path))).text
+
+
+@pytest.mark.parametrize(
+    ("q", "names", "text", "is_live"),
+    [
+        ("", "order later dead", "All 3 Waiting 1 Running 0 Scheduled 1", True),
+        ("queue:mail state:failed", "dead", "ValueError", True),
+        ("state:deleted", "deleted", "All 3", True),
+        ("4711", "order", "charge order 4711 Waiting", False),
+        ("key:acme", "order", "key: acme", False),
+        ("tag:vip", "later", "<b> vip", False),
+        ("type:charge", "order", "Deleted 1", False),
+        ("type:other", "", "No job matches", False),
+    ],
+)
+async def test_the_query_selects_rows_and_counts(
+    viewer: Visitor, ids: dict[str, str], *, q: str, names: str, text: str, is_live: bool
+) -> None:
+    page = (await viewer.get(f"/console/jobs?q={q}")).text
+
+    assert listed(page) == [ids[name] for name in names.split()]
+    assert text in words(page)
+    assert ('data-stream=""' in page) == is_live
+    assert "data-select-row" not in page
+
+
+async def test_typed_terms_join_the_query(viewer: Visitor) -> None:
+    answer = await viewer.get("/console/jobs?q=tag:a&add=state:failed+tag:a")
+
+    assert answer.headers["location"] == "/console/jobs?q=tag%3Aa+state%3Adead"
+
+
+def test_a_chip_removes_only_its_filter() -> None:
+    chips = JobsPage(parse_query("queue:a -state:dead queue:b"), ()).chips
+
+    assert [(chip.value, chip.remove_path) for chip in chips] == [
+        ("a, b", "/jobs?q=-state%3Adead"),
+        ("not failed", "/jobs?q=queue%3Aa+queue%3Ab"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("query", "status", "kept"),
+    [("q=vip&add=state:odd", 400, "vip state:odd"), ("q=queue:none", 404, "queue:none"), ("q=a&cursor=x", 400, "a")],
+)
+async def test_an_invalid_search_stays_in_the_field(viewer: Visitor, query: str, status: int, kept: str) -> None:
+    answer = await viewer.get(f"/console/jobs?{query}")
+
+    assert answer.status_code == status
+    assert f'value="{kept}"' in answer.text
+
+
+async def test_pages_are_small_and_hold_each_job_once(operator: Visitor, store: Store) -> None:
+    jobs = await store.run(enqueue_jobs([new_job("echo") for _ in range(60)]))
+
+    first = (await operator.get("/console/jobs")).text
+
+    assert "50 of 60 jobs" in live_regions(first)["jobs"]
+    assert len(first) < 100_000
+    assert listed(first) + listed(await next_page(operator, first)) == [job.id for job in jobs]
+
+
+async def test_a_long_search_stops_and_continues(
+    viewer: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "MAX_SEARCHED", 50)
+    jobs = await store.run(enqueue_jobs([*(new_job("echo") for _ in range(70)), new_job("echo", priority=1)]))
+
+    first = (await viewer.get("/console/jobs?q=priority:1")).text
+
+    assert re.search(r"Searched \d+ of 71 jobs. Continue search", live_regions(first)["jobs"])
+    assert listed(await next_page(viewer, first)) == [jobs[-1].id]
+
+
+@pytest.mark.usefixtures("ids")
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("4711", "order: 4711 1 job error: 4711 Text in the last error"),
+        ("ord", "order: Search field error: ord Text in the last error"),
+        ("type:cha", "type: charge"),
+        ("vip -state:fa", "-state: failed"),
+        ('error:"half typed', ""),
+    ],
+)
+async def test_suggestions_complete_the_last_term(viewer: Visitor, typed: str, expected: str) -> None:
+    assert await viewer.text(f"/console/jobs/suggestions?add={typed}") == expected
+
+
+async def test_producers_see_no_jobs(visit: Callable[[Role], Any], ids: dict[str, str]) -> None:
+    producer: Visitor = await visit(Role.PRODUCER)
+
+    for path in ("jobs", "jobs/suggestions", "jobs/history"):
+        assert (await producer.get(f"/console/{path}")).status_code == 403
+    assert ids["order"] not in (await producer.get("/console/search/options?q=4711")).text

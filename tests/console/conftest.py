@@ -57,6 +57,7 @@ def _clean(redis_url: str) -> None:
 @pytest.fixture
 async def stranger(app: Litestar, _clean: None) -> AsyncIterator[Visitor]:
     """Somebody who is not logged in."""
+    app.state.live.refresh()  # drops the incidents of the previous test
     transport = httpx.ASGITransport(app=cast(Any, app), raise_app_exceptions=False)
     async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1") as client:
         yield Visitor(client)
@@ -65,6 +66,7 @@ async def stranger(app: Litestar, _clean: None) -> AsyncIterator[Visitor]:
 @pytest.fixture
 async def another(app: Litestar) -> AsyncIterator[Callable[[], Visitor]]:
     """Opens further browsers, each with cookies of its own."""
+    app.state.live.refresh()
     clients: list[httpx.AsyncClient] = []
 
     def browser() -> Visitor:

@@ -8,8 +8,6 @@ from leaseforge.queries.queues import QueueInfo
 from leaseforge.statistics.history import Point, Throughput
 from leaseforge.workers.model import ReportedJob, WorkerInfo, WorkerState
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.views.overview import Reading
-from leaseforge_console.views.signs import Signs
 
 NOW = datetime(2026, 11, 29, 4, 0, tzinfo=UTC)
 
@@ -127,8 +125,3 @@ def throughput(*completed: int, step_s: int = 10, until_s: float = 0) -> Through
         Point(ago(first - step_s * index), count, count, 0, 0, 0, 0, 0) for index, count in enumerate(completed)
     )
     return Throughput(step_s, points)
-
-
-def reading(*completed: int) -> Reading:
-    """What the Overview reads where nothing is wrong."""
-    return Reading(throughput(*completed), {}, Signs())

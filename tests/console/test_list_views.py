@@ -1,80 +1,12 @@
 from dataclasses import replace
-from datetime import timedelta
 from typing import Any
 
 from leaseforge.jobs import JobState
 from leaseforge.queries.jobs import Page
-from leaseforge.statistics.history import Rate, TypeStatistics
+from leaseforge.statistics.history import Rate
 from leaseforge.workers.model import WorkerState
-from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_console.views import overview, queue, queues, workers
+from leaseforge_console.views import queue, queues, workers
 from tests.console import sample
-
-
-def test_the_overview_sums_up_states_and_ranks_backlog_and_runs() -> None:
-    snapshot = sample.snapshot(
-        sample.queue("a", ready=5, running=2, dead=1, oldest_s=2),
-        sample.queue("b", ready=50, completed=9, oldest_s=60),
-        sample.worker(running=(sample.run("short", 2), sample.run("long", 90))),
-        sample.worker(id="gone", state=WorkerState.LOST, running=(sample.run("stale", 999),)),
-    )
-
-    page = overview.build(snapshot, sample.reading(*[10] * 90), 900)
-
-    assert {stat.state: stat.count for stat in page.stats}[JobState.READY] == 55
-    assert [stat.state for stat in page.stats if stat.alarm] == [JobState.DEAD]
-    assert [row.name for row in page.backlog] == ["b", "a"]
-    assert [run.id for run in page.longest] == ["long", "short"]
-    assert page.summary == "2 queues · 1 worker · 16 slots, 2 busy"
-
-
-def test_failing_types_come_before_slow_ones() -> None:
-    def shape(name: str, failed: int, run_class: int) -> TypeStatistics:
-        run = tuple(int(index == run_class) for index in range(16))
-        return TypeStatistics(name, 100 - failed, failed, 0, run, run)
-
-    reading = replace(sample.reading(), shapes={"q": [shape("fast", 0, 3), shape("slow", 0, 14), shape("bad", 18, 5)]})
-
-    page = overview.build(sample.snapshot(), reading, 900)
-
-    assert [row.name for row in page.types] == ["bad", "slow", "fast"]
-
-
-def test_the_step_that_is_not_over_is_not_drawn() -> None:
-    snapshot = sample.snapshot(sample.queue())
-
-    chart = overview.throughput_chart(sample.throughput(10, 10, 1, until_s=-5), snapshot)
-
-    assert chart is not None
-    assert [slot.values[0] for slot in chart.slots] == ["1.0", "1.0"]
-
-
-def test_a_long_step_is_drawn_before_it_is_over_at_the_rate_of_its_time_so_far() -> None:
-    hours = sample.throughput(*[0] * 167, 1800, step_s=3600, until_s=-3600)
-    half_past = replace(sample.snapshot(), now=sample.NOW + timedelta(minutes=30))
-
-    chart = overview.throughput_chart(hours, half_past)
-
-    assert chart is not None
-    assert chart.slots[-1].values[0] == "1.0"
-    assert {slot.values[0] for slot in chart.slots[:-1]} == {"0"}
-
-
-def test_a_long_time_is_drawn_in_longer_steps_without_losing_jobs() -> None:
-    snapshot = sample.snapshot(sample.queue())
-
-    chart = overview.throughput_chart(sample.throughput(*[4] * 360), snapshot)
-
-    assert chart is not None
-    assert len(chart.slots) == 90
-    assert {slot.values[0] for slot in chart.slots} == {"0.4"}
-
-
-def test_an_installation_without_queues_is_empty() -> None:
-    page = overview.build(Snapshot.of([], []), sample.reading(), 900)
-
-    assert page.empty
-    assert page.chart is None
 
 
 def test_jobs_claimed_ahead_do_not_count_as_running() -> None:
@@ -88,10 +20,9 @@ def test_jobs_claimed_ahead_do_not_count_as_running() -> None:
     )
 
     rows = {row.name: row for row in queues.build(snapshot).rows}
-    page = overview.build(snapshot, sample.reading(), 900)
 
     assert {name: row.running for name, row in rows.items()} == {"mail": 12, "bills": 4, "reports": 3}
-    assert next(stat.count for stat in page.stats if stat.state is JobState.RUNNING) == 19
+    assert snapshot.total(JobState.RUNNING) == 19
     assert [queue.size for queue in snapshot.queues] == [396, 400, 3]
 
 
@@ -200,18 +131,3 @@ def test_a_queue_tells_when_it_would_be_drained() -> None:
     assert drained(Rate(1, 1), ready=120)[1] == "as much comes as goes"
     assert drained(Rate(1, 3), ready=0)[1] == "nothing waits"
     assert drained(Rate(1, 3), ready=9, paused=True)[1] == "it is paused"
-
-
-def test_each_count_of_the_overview_leads_to_its_list() -> None:
-    page = overview.build(sample.snapshot(), sample.reading(), 900)
-
-    assert {stat.state.value: stat.path for stat in page.stats} == {
-        "ready": "/jobs?state=ready",
-        "running": "/jobs?state=running",
-        "scheduled": "/delayed?state=scheduled",
-        "retrying": "/delayed?state=retrying",
-        "completed": "/jobs?state=completed",
-        "dead": "/dead",
-        "cancelled": "/jobs?state=cancelled",
-    }
-    assert [each.label for each in page.ranges] == ["15 min", "1 h", "24 h", "7 d"]

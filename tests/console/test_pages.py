@@ -20,24 +20,6 @@ async def enqueue(store: Store, queue: str = "mail", count: int = 1, **fields: A
     return [enqueued.id for enqueued in await store.run(enqueue_jobs(jobs))]
 
 
-async def test_the_first_overview_teaches_how_to_submit_a_job(operator: Visitor) -> None:
-    page = words((await operator.get("/console")).text)
-
-    assert "No job has been submitted yet" in page
-    assert "/api/jobs" in page
-
-
-async def test_the_overview_tells_what_is_wrong_and_how_much_there_is(operator: Visitor, store: Store) -> None:
-    await enqueue(store, count=3)
-    await kill_job(store, "billing")
-
-    page = words((await operator.get("/console")).text)
-
-    assert "No worker is running: 3 jobs in 1 queue wait." in page
-    assert "Dead letters in billing : 1 job failed for good." in page
-    assert page.index("No worker") < page.index("Throughput")
-
-
 async def test_the_queues_are_listed_with_their_counts(operator: Visitor, store: Store) -> None:
     await enqueue(store, "mail", 2)
     await enqueue(store, "media", delay_ms=60_000)

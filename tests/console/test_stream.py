@@ -147,7 +147,7 @@ async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, sto
 @pytest.mark.parametrize(
     ("path", "part"),
     [
-        ("/console?seconds=3600", "#notices"),
+        ("/console?seconds=3600", "#incidents"),
         ("/console/queues/default?state=dead&offset=0", "#jobs"),
         ("/console/jobs/{job}", "#job-head"),
         ("/console/workers", "#workers"),

@@ -15,6 +15,7 @@ from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
 from leaseforge.workers.model import WorkerState
 from leaseforge_api.incidents.model import Action, Incident, Signals
 from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.queues.diagnosis import diagnose
 from leaseforge_auth.access.permissions import Permission
 
 NO_WORKER_S = 60
@@ -38,7 +39,7 @@ SEE_SYSTEM = Action("See system", "/system", Permission.SYSTEM_READ)
 def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]:
     """Returns all open incidents, critical ones first. Keys are unique."""
     found = [
-        *find_storage_incidents(signals),
+        *_check_storage(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
         *_check_workers(snapshot),
@@ -47,10 +48,17 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
     ]
     # An unknown type can have both dead and waiting jobs.
     by_key = {incident.key: incident for incident in found}
-    return tuple(sorted(by_key.values(), key=lambda incident: not incident.is_critical))
+    return tuple(sorted(by_key.values(), key=_rank))
 
 
-def find_storage_incidents(signals: Signals) -> Iterator[Incident]:
+def _rank(incident: Incident) -> int:
+    """Warnings about the setup last for long, so they come after warnings about jobs."""
+    if incident.is_critical:
+        return 0
+    return 2 if incident.action == SEE_SYSTEM else 1
+
+
+def _check_storage(signals: Signals) -> Iterator[Incident]:
     """Yields the incidents of the Postgres journal and of each Redis server."""
     if signals.journal_error:
         yield Incident("journal_failing", "The journal is failing", signals.journal_error, SEE_SYSTEM, is_critical=True)
@@ -202,7 +210,8 @@ def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iter
         rate = signals.rates.get(name)
         is_slow = wait_s >= max(BEHIND_S, BEHIND_FACTOR * signals.usual_wait_s.get(name, 0))
         if is_slow and rate and rate.enqueued >= rate.completed:
-            cause = f"Jobs in the last minute: {rate.enqueued * 60:,.0f} in, {rate.completed * 60:,.0f} out."
+            diagnosis = diagnose(queue, workers)
+            cause = f"{diagnosis.text}." if diagnosis else "Jobs arrive faster than they finish."
             yield backlog("queue_behind", f"{name} is falling behind", cause, open_queue)
     elif count and wait_s >= NO_WORKER_S:
         former = next((worker for worker in snapshot.workers if name in worker.queues), None)

@@ -1,5 +1,50 @@
-"""Routes of the overview pages."""
+"""The overview page."""
 
-from leaseforge_console.pages import overview
+from functools import partial
+from typing import Any
 
-routes = [overview.show_overview]
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.statistics.history import DAY_S, WEEK_S, BucketSize, get_rates, get_throughput, get_waiting
+from leaseforge.statistics.releases import list_releases
+from leaseforge.statistics.trends import compare_types
+from leaseforge.store.async_store import Store
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.cache import TimedCache
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.overview import views
+
+
+async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, seconds: int) -> views.OverviewData:
+    """Reads the statistics of the last `seconds`, and those of the stuck queues."""
+    stuck = views.find_stuck_queues(snapshot)
+    names = [queue.name for queue, _ in stuck]
+    step = BucketSize.FIVE_MINUTES if seconds < DAY_S else BucketSize.HOUR
+    return views.OverviewData(
+        seconds=seconds,
+        queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),
+        throughput=await store.run(get_throughput(seconds=seconds, step=step)),
+        last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),
+        releases=await store.run(list_releases()),
+        types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60),
+    )
+
+
+@get("/", **permission(Permission.QUEUES_READ))
+async def show_overview(
+    ctx: NamedDependency[RequestContext], seconds: FromQuery[int] = views.DEFAULT_RANGE_S, offset: FromQuery[int] = 0
+) -> Response[Any]:
+    """Shows what is broken and what to do first. `offset` pages the incidents."""
+    topic = Topic(load_overview, (ctx.console.cache, seconds if seconds in views.RANGES else views.DEFAULT_RANGE_S))
+    build = partial(views.overview_page, identity=ctx.identity, offset=offset)
+    return await ctx.render_live("overview/index.html", LivePage(topic, PageInfo("Overview", "overview"), build))
+
+
+routes = [show_overview]

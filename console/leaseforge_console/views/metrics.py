@@ -9,7 +9,6 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import plural
 from leaseforge_console.views.figures import Figures, Histogram, Shapes, by_queue, by_type, histogram
 from leaseforge_console.views.line_chart import Chart
-from leaseforge_console.views.overview import Range
 from leaseforge_console.views.trends import RANGES, SHAPES_S, THROUGHPUT, TROUBLE, per_second
 
 MOST_QUEUES = 20
@@ -22,6 +21,15 @@ _KEYS: dict[str, Callable[[Figures], tuple[float, ...]]] = {
     "slowest": lambda row: (-(row.run.p95 or 0), -(row.wait.p95 or 0)),
     "failing": lambda row: (-(row.failing or 0), -row.failed),
 }
+
+
+@dataclass(frozen=True, slots=True)
+class Range:
+    """A choice of how much throughput to show."""
+
+    label: str
+    path: str
+    current: bool
 
 
 @dataclass(frozen=True, slots=True)

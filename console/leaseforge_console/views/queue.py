@@ -16,8 +16,8 @@ from leaseforge_console.filters import NOTHING, compact, duration, exact, plural
 from leaseforge_console.tables import Pager, range_text
 from leaseforge_console.views import queues
 from leaseforge_console.views.line_chart import Chart
-from leaseforge_console.views.overview import throughput_chart
 from leaseforge_console.views.queue_limits import in_short
+from leaseforge_console.views.trends import THROUGHPUT, per_second
 
 PAGE_SIZE = 50
 _SHARES_PER_KIND = 5
@@ -145,7 +145,7 @@ def build(
         jobs=tuple(_row(job, snapshot.now) for job in jobs.items),
         order=_ORDER.get(state, "newest first") + waiting_in_workers(state, info.claimed_ahead),
         pages=_pages(name, state, jobs),
-        chart=throughput_chart(reading.throughput, snapshot),
+        chart=per_second("Jobs per second", THROUGHPUT, reading.throughput, snapshot),
         composition=tuple(_share_rows(composition)) if composition else (),
         with_worker=state is JobState.RUNNING,
         with_error=state in (JobState.RETRYING, JobState.DEAD, JobState.CANCELLED),

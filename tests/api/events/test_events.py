@@ -13,7 +13,7 @@ import httpx
 import pytest
 from litestar import Litestar
 
-from leaseforge.bulk.actions import create_operation
+from leaseforge.bulk.actions import create_operation, list_operations
 from leaseforge.bulk.model import BulkAction, BulkRequest
 from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
@@ -233,14 +233,13 @@ async def test_fifty_streams_ask_redis_no_more_than_one(
     headers = bearer(Role.VIEWER)
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     readings = 0
-    asked = store.info
 
-    async def counted() -> dict[str, Any]:
+    def counted(*, limit: int) -> Any:
         nonlocal readings
         readings += 1
-        return await asked()
+        return list_operations(limit=limit)
 
-    monkeypatch.setattr(store, "info", counted)
+    monkeypatch.setattr("leaseforge_api.events.feed.list_operations", counted)
     opened = [running.listening(headers) for _ in range(50)]
     listeners = await asyncio.gather(*(one.__aenter__() for one in opened))
     await asyncio.gather(*(one.hears("synced") for one in listeners))
@@ -250,7 +249,7 @@ async def test_fifty_streams_ask_redis_no_more_than_one(
     await store.run(pause_queue("mail"))
     await asyncio.gather(*(one.hears("queue", paused=True) for one in listeners))
 
-    assert readings - before <= 3  # one is enough; a slow machine may come to its next turn meanwhile
+    assert 1 <= readings - before <= 3  # a slow machine may come to its next turn meanwhile
     for one in opened:
         await one.__aexit__(None, None, None)
     await eventually(lambda: running.app.state.live.topics == 0, within_s=20)
@@ -357,13 +356,13 @@ async def test_trouble_is_told_and_what_was_missed_comes_later(
 ) -> None:
     from leaseforge.errors import StoreUnavailable
 
-    async def away() -> None:
+    def away(**_: Any) -> None:
         raise StoreUnavailable("Redis is away")
 
     async with running.listening(bearer(Role.VIEWER), "?topics=queues") as listener:
         await listener.hears("synced")
         with monkeypatch.context() as broken:
-            broken.setattr(store, "servers", away)
+            broken.setattr("leaseforge_api.events.feed.list_operations", away)
             assert "away" in (await listener.hears("trouble"))["detail"]
             await store.run(enqueue_job(new_job("echo", queue="mail")))
         await listener.hears("queue", name="mail")

@@ -1,0 +1,142 @@
+"""The data of the overview page."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from leaseforge.jobs import JobState
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.search.query import JobQuery
+from leaseforge.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
+from leaseforge.statistics.releases import Release
+from leaseforge.statistics.trends import TypeTrend
+from leaseforge.workers.model import WorkerState
+from leaseforge_api.incidents.model import Incident
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge_auth.access.identity import Identity
+from leaseforge_console import charts
+from leaseforge_console.filters import number
+from leaseforge_console.layout import visible_incidents
+from leaseforge_console.tables import Pager, offset_pager
+
+DEFAULT_RANGE_S = 3 * 3600
+RANGES = {3600: "1 h", DEFAULT_RANGE_S: "3 h", DAY_S: "24 h", WEEK_S: "7 d"}
+INCIDENTS_PER_PAGE = 10
+MAX_QUEUES = 8
+MAX_TYPES = 5
+MAX_RETRY_GROUPS = 100
+_STATES = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING, JobState.COMPLETED, JobState.DEAD)
+_TONES = {WaitCause.DAMAGED: "failed", WaitCause.NO_WORKER: "failed", WaitCause.PAUSED: "paused"}
+
+
+@dataclass(frozen=True, slots=True)
+class IncidentRow:
+    """`retry_query` selects the incident's failed jobs. It is empty if a retry is not the main action."""
+
+    incident: Incident
+    spark: charts.Drawing
+    retry_query: str
+
+
+@dataclass(frozen=True, slots=True)
+class QueueRow:
+    """A queue whose jobs wait. `tone` is a state class of the stylesheet."""
+
+    queue: QueueInfo
+    reason: str
+    tone: str
+    rate: Rate
+    spark: charts.Drawing
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewData:
+    """The statistics that all users share."""
+
+    seconds: int
+    queues: Sequence[QueueRow]
+    throughput: Throughput
+    last_week: Throughput
+    releases: Sequence[Release]
+    types: Sequence[TypeTrend]
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewPage:
+    """The page for one user. Lost workers are not counted."""
+
+    incidents: Sequence[IncidentRow]
+    pager: Pager
+    queues: Sequence[QueueRow]
+    queue_count: int
+    seconds: int
+    ranges: Mapping[int, str]
+    chart: charts.Chart
+    types: Sequence[TypeTrend]
+    totals: Mapping[JobState, int]
+    workers: int
+    slots: int
+
+
+def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity, offset: int) -> OverviewPage:
+    """Builds the page. An offset beyond the last incident shows the first ones."""
+    incidents = visible_incidents(snapshot, identity)
+    offset = offset if 0 <= offset < len(incidents) else 0
+    workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
+    return OverviewPage(
+        incidents=[_incident_row(each, data.queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]],
+        pager=offset_pager(f"/?seconds={data.seconds}", offset, INCIDENTS_PER_PAGE, len(incidents), "incident"),
+        queues=data.queues,
+        queue_count=len(snapshot.queues),
+        seconds=data.seconds,
+        ranges=RANGES,
+        chart=finished_chart(data.throughput, data.last_week, data.releases),
+        types=data.types[:MAX_TYPES],
+        totals={state: snapshot.total(state) for state in _STATES},
+        workers=len(workers),
+        slots=sum(worker.slots for worker in workers),
+    )
+
+
+def find_stuck_queues(snapshot: Snapshot) -> list[tuple[QueueInfo, Diagnosis]]:
+    """Returns the worst queues: first those that cannot run, then those with the oldest jobs."""
+    stuck = [(queue, why) for queue in snapshot.queues if (why := diagnose(queue, snapshot.workers_of(queue.name)))]
+    stuck.sort(key=lambda pair: (_TONES.get(pair[1].cause) != "failed", -(pair[0].oldest_ready_s or 0)))
+    return stuck[:MAX_QUEUES]
+
+
+def queue_rows(
+    stuck: Sequence[tuple[QueueInfo, Diagnosis]], rates: Sequence[Rate], history: Sequence[Waiting]
+) -> list[QueueRow]:
+    """Joins the stuck queues with their statistics, which have the same order."""
+    return [
+        QueueRow(queue, why.text, _TONES.get(why.cause, "warn"), rate, charts.spark([*waiting.values, queue.waiting]))
+        for (queue, why), rate, waiting in zip(stuck, rates, history, strict=True)
+    ]
+
+
+def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequence[Release]) -> charts.Chart:
+    """Draws finished jobs. Last week has only hourly counts, which are spread evenly over shorter steps."""
+    points, step_s = throughput.points, throughput.step_s
+    completed, failed = [point.completed for point in points], [point.dead for point in points]
+    series = [
+        charts.Series("Completed", completed, "completed", number(sum(completed))),
+        charts.Series("Failed", failed, "failed", number(sum(failed))),
+    ]
+    by_hour = {point.at + timedelta(weeks=1): point.completed for point in last_week.points}
+    hours = [point.at.replace(minute=0) for point in points]
+    before = [by_hour[hour] * step_s / last_week.step_s for hour in hours if hour in by_hour]
+    if any(before) and len(before) == len(points):
+        series.append(charts.Series("Last week", before, "was", number(round(sum(before)))))
+    return charts.chart("Finished jobs", points[0].at, step_s, series, marks=releases)
+
+
+def _incident_row(incident: Incident, queues: Sequence[QueueRow]) -> IncidentRow:
+    spark = charts.spark_bars(incident.trend) if incident.trend else charts.Drawing(width=1, paths=())
+    if not incident.subject:
+        spark = next((row.spark for row in queues if row.queue.name == incident.queue), spark)
+    if not 0 < len(incident.groups) <= MAX_RETRY_GROUPS:
+        return IncidentRow(incident, spark, "")
+    query = JobQuery().narrow(queue=incident.queue, state=JobState.DEAD, group=incident.groups)
+    return IncidentRow(incident, spark, str(query))

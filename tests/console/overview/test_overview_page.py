@@ -1,0 +1,84 @@
+"""The overview page, the bell and the counts in the sidebar."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from leaseforge.queries.error_groups import list_error_groups
+from leaseforge.statistics.history import WEEK_S
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_job
+from leaseforge.validation import new_job
+from leaseforge_api.incidents import rules
+from leaseforge_api.incidents.model import Signals
+from leaseforge_console.layout import visible_incidents
+from leaseforge_console.overview import views
+from tests.api.support import kill_job, report_worker
+from tests.console import sample
+from tests.console.browsing import Visitor, live_regions, words
+
+
+async def test_empty_installation_explains_how_to_enqueue(viewer: Visitor) -> None:
+    page = words((await viewer.get("/console?seconds=-1&offset=-9")).text)
+
+    assert "No jobs yet" in page
+    assert "POST /api/jobs" in page
+
+
+async def test_new_error_is_shown_everywhere_and_only_operators_can_retry(
+    operator: Visitor, viewer: Visitor, store: Store
+) -> None:
+    await kill_job(store, "billing")
+    await report_worker(store, "one")
+    [group] = (await store.run(list_error_groups())).items
+
+    html = (await operator.get("/console")).text
+    regions = live_regions(html)
+    read_only = (await viewer.get("/console")).text
+
+    assert "New error in billing. ValueError: no such address 1 job failed" in words(regions["incidents"])
+    assert " failed" in words(regions["bell"])
+    assert "Failed 1 new" in words(regions["sidebar"])
+    assert "Failed 1 Workers 1 4 slots" in words(regions["totals"])
+    assert f"queue:billing state:dead group:{group.key}" in html
+    assert "Retry…" not in read_only
+    assert "See errors" in read_only
+
+
+async def test_incidents_are_paged(viewer: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rules, "NO_WORKER_S", 0)
+    for number in range(12):
+        await store.run(enqueue_job(new_job("echo", queue=f"q{number}")))
+
+    first, second = [live_regions((await viewer.get(f"/console?offset={offset}")).text) for offset in (0, 10)]
+
+    assert [page["incidents"].count("No worker runs q") for page in (first, second)] == [10, 2]
+    assert first["queues"].count("No worker runs this queue") == views.MAX_QUEUES
+
+
+def test_errors_are_hidden_from_users_who_may_not_read_failed_jobs() -> None:
+    snapshot = sample.snapshot(sample.queue(ready=1, oldest_s=99))
+    incidents = rules.find_incidents(snapshot, Signals(error_groups=[sample.error_group()]))
+
+    visible = visible_incidents(replace(snapshot, incidents=incidents), Mock(can=lambda name: name != "dlq:read"))
+
+    assert [incident.kind for incident in visible] == ["no_worker"]
+
+
+def test_queues_that_cannot_run_come_first_and_healthy_ones_are_left_out() -> None:
+    waits = {"healthy": 1, "slow": 50, "slower": 90, "unserved": 2}
+    queues = [sample.queue(name, ready=5, oldest_s=seconds) for name, seconds in waits.items()]
+
+    stuck = views.find_stuck_queues(sample.snapshot(*queues, sample.worker("healthy", "slow", "slower")))
+
+    assert [queue.name for queue, _ in stuck] == ["unserved", "slower", "slow"]
+
+
+@pytest.mark.parametrize(("steps", "totals"), [(6, ["60", "0", "120"]), (13, ["130", "0"])])
+def test_last_week_is_drawn_only_if_it_covers_the_range(steps: int, totals: list[str]) -> None:
+    last_week = sample.throughput(240, step_s=3600, until_s=WEEK_S)
+
+    chart = views.finished_chart(sample.throughput(*[10] * steps, step_s=300), last_week, [])
+
+    assert [value for _, _, value in chart.legend] == totals

@@ -1,0 +1,61 @@
+"""The system page."""
+
+from dataclasses import replace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from leaseforge.journal.changes import enable_journal
+from leaseforge.journal.lag import JournalLag
+from leaseforge.store.async_store import Store
+from leaseforge.store.server_report import SlowCall
+from leaseforge_console.system.views import system_page
+from tests.console.browsing import Visitor, words
+from tests.console.sample import ago, snapshot
+from tests.support.server_reports import HEALTHY, MEMORY
+
+
+def test_slow_calls_are_grouped_by_script_with_the_slowest_first() -> None:
+    calls = (SlowCall(ago(1), 40, "KEYS"), SlowCall(ago(5), 20, "claim"), SlowCall(ago(9), 90, "claim"))
+
+    page = system_page(snapshot(), [replace(HEALTHY, slow=calls)], JournalLag())
+
+    rows = [(row.name, row.count, row.longest_ms, row.last_at) for row in page.slow_calls or ()]
+    assert rows == [("claim", 2, 90, ago(5)), ("KEYS", 1, 40, ago(1))]
+
+
+async def test_page_shows_redis_and_the_journal(viewer: Visitor, store: Store) -> None:
+    off = words((await viewer.get("/console/system")).text)
+    await store.run(enable_journal(max_entries=5000, when_full="refuse"))
+    on = words((await viewer.get("/console/system")).text)
+
+    assert "noeviction, 0 keys evicted" in off
+    assert "The journal is off" in off
+    assert "Up to date Buffer 5,000 changes per queue When full Rejects new jobs" in on
+
+
+async def test_full_redis_is_reported_here_and_on_the_overview(
+    viewer: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    full = replace(HEALTHY, memory=replace(MEMORY, limit=90), clock_ahead_ms=-90_000)
+    monkeypatch.setattr(Store, "servers", AsyncMock(return_value=[full]))
+
+    page = words((await viewer.get("/console/system")).text)
+
+    assert "Redis is 111% full. At 100% new jobs are rejected." in page
+    assert "100 B of 90 B (111%)" in page
+    assert "1 min 30 s behind this server" in page
+    assert "System 1 nearly full" in page
+    assert "Critical: Redis is 111% full" in words((await viewer.get("/console")).text)
+
+
+async def test_forbidden_commands_are_named(viewer: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
+    report = replace(
+        HEALTHY, software=None, memory=None, persistence=None, slow=None, clock_ahead_ms=None, refused=("INFO", "TIME")
+    )
+    monkeypatch.setattr(Store, "servers", AsyncMock(return_value=[report]))
+
+    page = words((await viewer.get("/console/system")).text)
+
+    assert "This Redis user may not run INFO, TIME." in page
+    assert "Slow log unavailable" in page

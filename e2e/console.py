@@ -31,18 +31,22 @@ class Console:
 
     def purge(self, queue: str) -> None:
         """Asks for the purge of a queue on the Queues page."""
-        self.queue_row(queue).get_by_role("link", name=f"Purge… {queue}").click()
+        self._choose_action(queue, "Purge")
 
     def pause(self, queue: str, *, reason: str = "") -> None:
         """Pauses a queue from the Queues page."""
-        self.queue_row(queue).get_by_role("link", name=f"Pause… {queue}").click()
+        self._choose_action(queue, "Pause")
         self.page.get_by_label("Reason").fill(reason)
-        self.page.get_by_role("button", name="Pause the queue").click()
+        self.page.get_by_role("button", name="Pause", exact=True).click()
 
     def resume(self, queue: str) -> None:
         """Resumes a queue from the Queues page."""
-        self.queue_row(queue).get_by_role("link", name=f"Resume… {queue}").click()
-        self.page.get_by_role("button", name="Resume the queue").click()
+        self._choose_action(queue, "Resume")
+        self.page.get_by_role("button", name="Resume", exact=True).click()
+
+    def _choose_action(self, queue: str, label: str) -> None:
+        self.queue_row(queue).locator("summary").click()
+        self.queue_row(queue).locator(".sheet").get_by_role("link", name=label).click()
 
     def queue_row(self, queue: str) -> Locator:
         """A queue's row on the Queues page."""
@@ -50,7 +54,7 @@ class Console:
 
     def cell(self, queue: str, label: str) -> Locator:
         """A count in a queue's row."""
-        return self.queue_row(queue).locator(f"[data-label='{label}']")
+        return self.queue_row(queue).locator(f"[data-label='{label}'], [data-after='{label.lower()}']")
 
     def expect_message(self, text: str) -> None:
         """Waits for a message with this text."""

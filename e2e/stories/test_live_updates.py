@@ -20,7 +20,7 @@ def test_a_page_follows_a_queue_except_while_updates_are_paused_or_the_tab_is_hi
 ) -> None:
     enqueue(product, queue)
     console = visit()
-    page, ready = console.page, console.cell(queue, "Ready")
+    page, ready = console.page, console.cell(queue, "Waiting")
 
     # On a slow line the script for live updates arrives after all others.
     late: list[Route] = []

@@ -23,34 +23,6 @@ async def is_paused(store: Store, queue: str = "mail") -> bool:
     return (await store.run(get_queue(queue))).paused
 
 
-async def ready(store: Store, queue: str = "mail") -> int:
-    return (await store.run(get_queue(queue))).counts[JobState.READY]
-
-
-async def test_pausing_leads_back_and_the_next_page_tells_about_it_once(operator: Visitor, store: Store) -> None:
-    await enqueue(store)
-    await operator.get("/console/queues")
-
-    answer = await operator.post("/console/queues/mail/pause")
-
-    assert (answer.status_code, answer.headers["location"]) == (303, "/console/queues")
-    assert await is_paused(store)
-    assert "Paused mail." in words((await operator.get("/console/queues")).text)
-    assert "Paused mail." not in words((await operator.get("/console/queues")).text)
-
-
-async def test_pausing_twice_is_fine_and_resuming_undoes_it(operator: Visitor, store: Store) -> None:
-    await enqueue(store)
-    await operator.get("/console/queues/mail")
-
-    await operator.post("/console/queues/mail/pause")
-    await operator.post("/console/queues/mail/pause")
-    assert "mail was already paused." in words((await operator.get("/console/queues/mail")).text)
-    await operator.post("/console/queues/mail/resume")
-
-    assert not await is_paused(store)
-
-
 async def test_with_htmx_the_page_on_screen_is_refreshed_and_another_one_opened(
     operator: Visitor, store: Store
 ) -> None:
@@ -64,68 +36,6 @@ async def test_with_htmx_the_page_on_screen_is_refreshed_and_another_one_opened(
 
     assert (stay.status_code, stay.headers["location"]) == (303, "/console/queues")
     assert (leave.status_code, leave.headers["hx-redirect"]) == (200, "/console/queues/mail?state=dead")
-
-
-async def test_a_purge_removes_what_was_shown_and_nothing_later(operator: Visitor, store: Store) -> None:
-    await enqueue(store, count=12)
-    page = (await operator.get("/console/queues/mail/purge")).text
-    assert "12 ready jobs" in words(page)
-    fields = hidden_fields(page, "/console/queues/mail/purge")
-    [late] = await enqueue(store)
-
-    answer = await operator.post("/console/queues/mail/purge", fields)
-
-    assert answer.headers["location"] == "/console/queues/mail"
-    assert "Purged 12 ready jobs" in words((await operator.get("/console/queues/mail")).text)
-    assert await ready(store) == 1
-    assert (await store.run(get_job(late))).state is JobState.READY
-    await operator.post("/console/queues/mail/purge", fields)
-    assert await ready(store) == 1
-
-
-async def test_more_than_a_thousand_are_purged_only_with_the_word(operator: Visitor, store: Store) -> None:
-    await enqueue(store, count=1001)
-    fields = hidden_fields((await operator.get("/console/queues/mail/purge")).text, "/console/queues/mail/purge")
-
-    refused = await operator.post("/console/queues/mail/purge", fields, word="no")
-
-    assert refused.status_code == 422
-    assert "Type the word purge to confirm." in words(refused.text)
-    assert hidden_fields(refused.text, "/console/queues/mail/purge") == fields
-    assert await ready(store) == 1001
-    await operator.post("/console/queues/mail/purge", fields, word="purge")
-    assert await ready(store) == 0
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {},
-        {"sequence": "x", "as_of_ms": "1", "count": "1", "seal": "x"},
-        {"sequence": "1", "as_of_ms": "1"},
-        {"sequence": "-1", "as_of_ms": "-5", "count": "-1", "seal": "x"},
-        {"sequence": "9" * 400, "as_of_ms": "9" * 400, "count": "1", "seal": "\u00fc"},
-    ],
-)
-async def test_a_purge_with_broken_fields_changes_nothing(
-    operator: Visitor, store: Store, fields: dict[str, str]
-) -> None:
-    await enqueue(store, count=3)
-    await operator.get("/console/queues/mail/purge")
-
-    answer = await operator.post("/console/queues/mail/purge", fields)
-
-    assert answer.status_code in (400, 403)
-    assert await ready(store) == 3
-
-
-async def test_an_empty_queue_has_nothing_to_purge(operator: Visitor, store: Store) -> None:
-    await kill_job(store, "mail")
-
-    page = (await operator.get("/console/queues/mail/purge")).text
-
-    assert "There is no ready job" in words(page)
-    assert 'action="/console/queues/mail/purge"' not in page
 
 
 async def test_a_dead_job_is_retried_once_however_often_the_form_is_sent(operator: Visitor, store: Store) -> None:

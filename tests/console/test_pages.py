@@ -10,7 +10,7 @@ from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.validation import new_job
 from leaseforge_api.live import poller
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.views import queues
+from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker
 from tests.console.browsing import Visitor, words
 
@@ -18,40 +18,6 @@ from tests.console.browsing import Visitor, words
 async def enqueue(store: Store, queue: str = "mail", count: int = 1, **fields: Any) -> list[str]:
     jobs = [new_job("send_email", {"to": "ada"}, queue=queue, **fields) for _ in range(count)]
     return [enqueued.id for enqueued in await store.run(enqueue_jobs(jobs))]
-
-
-async def test_the_queues_are_listed_with_their_counts(operator: Visitor, store: Store) -> None:
-    await enqueue(store, "mail", 2)
-    await enqueue(store, "media", delay_ms=60_000)
-    await report_worker(store, "w1")
-
-    page = words((await operator.get("/console/queues")).text)
-
-    assert "2 queues · 2 ready" in page
-    assert "no worker" in page
-
-
-async def test_a_queue_lists_its_jobs_by_state_in_pages(operator: Visitor, store: Store) -> None:
-    ids = await enqueue(store, count=120)
-
-    first = (await operator.get("/console/queues/mail")).text
-    last = (await operator.get("/console/queues/mail?state=ready&offset=100")).text
-
-    assert "1\N{EN DASH}50 of 120" in first
-    assert 'href="/console/queues/mail?state=ready&amp;offset=50" rel="next"' in first
-    assert f'id="job-{ids[0]}"' in first
-    assert "101\N{EN DASH}120 of 120" in last
-    assert f'id="job-{ids[-1]}"' in last
-    assert 'rel="next"' not in last
-
-
-@pytest.mark.parametrize("query", ["state=nonsense", "offset=-1", "offset=x", "offset=99999999999999999999"])
-async def test_nonsense_in_the_address_is_answered_not_crashed_on(operator: Visitor, store: Store, query: str) -> None:
-    await enqueue(store)
-
-    answer = await operator.get(f"/console/queues/mail?{query}")
-
-    assert answer.status_code in (200, 400)
 
 
 async def test_a_job_page_reads_from_state_to_facts(operator: Visitor, store: Store) -> None:
@@ -165,7 +131,7 @@ async def test_a_fault_of_ours_is_told_with_its_reference(operator: Visitor, mon
     def broken(*_: Any) -> Any:
         raise RuntimeError("a defect with a secret in it")
 
-    monkeypatch.setattr(queues, "build", broken)
+    monkeypatch.setattr(views, "QueueList", broken)
 
     answer = await operator.get("/console/queues")
 

@@ -148,7 +148,7 @@ async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, sto
     ("path", "part"),
     [
         ("/console?seconds=3600", "#incidents"),
-        ("/console/queues/default?state=dead&offset=0", "#jobs"),
+        ("/console/queues/default?range=3h", "#queue-summary"),
         ("/console/jobs/{job}", "#job-head"),
         ("/console/workers", "#workers"),
     ],

@@ -20,7 +20,7 @@ from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account
-from leaseforge_console.views.queue_limits import SETTINGS
+from leaseforge_console.queues.settings import SETTINGS
 from tests.api.test_routes import ROUTES, Route
 from tests.console.browsing import Visitor, words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH

@@ -179,3 +179,11 @@ class SettingType(click.ParamType[Any]):
             return self._parse(value) if isinstance(value, str) else value
         except ValueError as error:
             self.fail(str(error), param, ctx)
+
+
+def parse_time(text: str) -> str:
+    """Converts a time, by default local, to RFC 3339."""
+    try:
+        return datetime.fromisoformat(text).astimezone().isoformat()
+    except (ValueError, OverflowError):
+        raise ValueError("must be a time such as 2030-01-31 or 2030-01-31T08:00Z") from None

@@ -18,6 +18,7 @@ from leaseforge_cli.api_client.output import (
     erase_option,
     json_option,
     limit_option,
+    parse_time,
     print_fields,
     print_json,
     print_page,
@@ -147,11 +148,12 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
 
 @queues.command()
 @name_argument
+@click.option("--until", type=SettingType(parse_time), metavar="TIME", help="end of the pause, by default local time")
 @reason_option
 @json_option
-def pause(name: str, reason: str | None, as_json: bool) -> None:
+def pause(name: str, until: str | None, reason: str | None, as_json: bool) -> None:
     """Pause a queue. Running jobs continue."""
-    _act(name, "pause", reason, as_json=as_json)
+    _act(name, "pause", reason, as_json=as_json, until=until)
 
 
 @queues.command()
@@ -197,9 +199,9 @@ def rates(queue: Any) -> str:
     return f"{rate['enqueued']:.1f} in, {rate['completed']:.1f} out"
 
 
-def _act(name: str, verb: str, reason: str | None, *, as_json: bool) -> None:
+def _act(name: str, verb: str, reason: str | None, *, as_json: bool, **fields: Any) -> None:
     with api_client() as client:
-        queue = _post(client, name, verb, reason)
+        queue = _post(client, name, verb, reason, **fields)
     if as_json:
         print_json(queue)
     else:

@@ -1,7 +1,6 @@
 """`leaseforge schedules`: lists, previews and changes schedules."""
 
 import uuid
-from datetime import datetime
 from typing import Any, get_args
 
 import click
@@ -20,6 +19,7 @@ from leaseforge_cli.api_client.output import (
     duration,
     json_option,
     limit_option,
+    parse_time,
     print_fields,
     print_json,
     print_page,
@@ -60,13 +60,6 @@ every_option = click.option(
     help="interval, such as 30, 5m or 12h",
 )
 timezone_option = click.option("--timezone", default="UTC", show_default=True, help="time zone of --cron")
-
-
-def _parse_time(text: str) -> str:
-    try:
-        return datetime.fromisoformat(text).astimezone().isoformat()
-    except (ValueError, OverflowError):
-        raise ValueError("must be a time such as 2030-01-31 or 2030-01-31T08:00Z") from None
 
 
 @click.group()
@@ -166,7 +159,7 @@ def save(name: str, type: str | None, payload: str, as_json: bool, **options: An
 
 @schedules.command()
 @name_argument
-@click.option("--until", type=SettingType(_parse_time), metavar="TIME", help="end of the pause, by default local time")
+@click.option("--until", type=SettingType(parse_time), metavar="TIME", help="end of the pause, by default local time")
 @queue_option
 @reason_option
 @json_option

@@ -1,17 +1,108 @@
-"""Routes of the queues pages."""
+"""The list of queues and the page of one queue."""
 
-from leaseforge_console.pages import queue, queue_pause, queue_settings, queues
+from functools import partial
+from typing import Annotated, Any
 
-routes = [
-    queues.show_queues,
-    queue_pause.confirm_pause,
-    queue_pause.pause_queue,
-    queue_pause.confirm_resume,
-    queue_pause.resume_queue,
-    queues.confirm_purge,
-    queues.purge_queue,
-    queue.show_queue,
-    queue_settings.show_settings,
-    queue_settings.review_settings,
-    queue_settings.change_settings,
-]
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery, QueryParameter
+
+from leaseforge.errors import QueueNotFound, WrongKeyType
+from leaseforge.jobs import JobState
+from leaseforge.queries.held_keys import held_keys_call
+from leaseforge.queries.jobs import list_jobs
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.search.composition import composition_call
+from leaseforge.statistics.history import (
+    BucketSize,
+    get_rates,
+    get_throughput,
+    get_type_statistics,
+    get_waiting,
+    quantile,
+)
+from leaseforge.store.async_store import Store
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console import charts
+from leaseforge_console.cache import TimedCache
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.queues import action_routes, views
+from leaseforge_console.tables import TableQuery
+
+
+@get("/queues", **permission(Permission.QUEUES_READ))
+async def list_queues(ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery]) -> Response[Any]:
+    """Lists the queues, problems first."""
+    topic = Topic(_load_list, (table_query, ctx.console.cache))
+    return await ctx.render_live(
+        "queues/index.html", LivePage(topic, PageInfo("Queues", "queues"), lambda _, page: page)
+    )
+
+
+@get("/queues/{queue:str}", **permission(Permission.QUEUES_READ))
+async def show_queue(
+    ctx: NamedDependency[RequestContext],
+    queue: FromPath[str],
+    by: FromQuery[str] = "",
+    time_range: Annotated[str, QueryParameter(name="range")] = "",
+) -> Response[Any]:
+    """Shows what waits in a queue, and why."""
+    snapshot = await ctx.snapshot()
+    _find_queue(snapshot, queue)
+    time_range = time_range if time_range in views.RANGES else "1h"
+    # Not live: a sample costs Redis milliseconds, and its numbers would flicker.
+    groups = views.slice_groups(await ctx.store.run(composition_call(queue, JobState.READY)))
+    page = LivePage(
+        Topic(_load_queue, (queue, views.RANGES[time_range])),
+        PageInfo(queue, "queues"),
+        lambda _, data: views.queue_page(data, groups, by, time_range),
+    )
+    return await ctx.render_live("queues/show.html", page, snapshot=snapshot)
+
+
+async def _load_list(store: Store, snapshot: Snapshot, query: TableQuery, cache: TimedCache) -> views.QueueList:
+    table = views.TABLE.page([views.queue_row(info, snapshot) for info in snapshot.queues], query)
+    names = [row.info.name for row in table.rows]
+    rates, histories = await store.run(get_rates(names)), await store.run(get_waiting(names))
+    trends = {}
+    for name, rate, waiting in zip(names, rates, histories, strict=True):
+        wait_p95_ms = await cache.get(("wait_p95", name), partial(_read_wait_p95, store, name), ttl_s=30)
+        trends[name] = views.Trend(rate, charts.spark(waiting.values), wait_p95_ms)
+    return views.QueueList(table, trends)
+
+
+async def _read_wait_p95(store: Store, name: str) -> float | None:
+    try:
+        types = await store.run(get_type_statistics(name))
+    except WrongKeyType:
+        return None
+    return quantile([sum(counts) for counts in zip(*(each.wait for each in types), strict=True)], 0.95)
+
+
+async def _load_queue(store: Store, snapshot: Snapshot, name: str, seconds: int) -> views.QueueData:
+    step = BucketSize.TEN_SECONDS if seconds <= BucketSize.HOUR else None
+    return views.QueueData(
+        row=views.queue_row(_find_queue(snapshot, name), snapshot),
+        rate=(await store.run(get_rates([name])))[0],
+        last_day=await store.run(get_throughput(seconds=86_400, step=BucketSize.HOUR, queue=name)),
+        waiting=(await store.run(get_waiting([name], seconds=seconds, step=step)))[0],
+        running=await store.run(list_jobs(name, JobState.RUNNING, limit=views.PANEL_ROWS)),
+        held_keys=await store.run(held_keys_call(name, 0, views.PANEL_ROWS)),
+    )
+
+
+def _find_queue(snapshot: Snapshot, name: str) -> QueueInfo:
+    info = next((queue for queue in snapshot.queues if queue.name == name), None)
+    if info is None:
+        raise QueueNotFound(name)
+    if info.error:
+        raise WrongKeyType(info.error)
+    return info
+
+
+routes = [list_queues, show_queue, *action_routes.routes]

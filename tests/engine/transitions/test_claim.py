@@ -3,7 +3,8 @@
 import pytest
 
 from leaseforge.jobs import JobState, Options, ResultCode
-from leaseforge.transitions.operator import pause_queue
+from leaseforge.queries.queues import get_queue
+from leaseforge.transitions.operator import pause_call, pause_queue
 from leaseforge.transitions.worker import exchange_call
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
@@ -64,6 +65,19 @@ def test_an_empty_queue_answers_empty(line: LiveQueue) -> None:
     answer = line.exchange(5)
 
     assert (answer.status, answer.claimed, answer.more, answer.wait_ms) == (ResultCode.EMPTY, (), False, None)
+
+
+@pytest.mark.parametrize(("until_ms", "is_over"), [(0, False), (2**42, False), (1, True)])
+def test_sweep_resumes_a_queue_after_the_end_of_its_pause(line: LiveQueue, until_ms: int, is_over: bool) -> None:
+    line.add()
+    line.run(pause_call(line.name, until_ms))
+    line.take_wake_token()
+    assert line.run(get_queue(line.name)).paused is not is_over
+
+    line.sweep()
+
+    assert line.take_wake_token() is is_over
+    assert bool(line.claim()) is is_over
 
 
 def test_a_paused_queue_answers_paused_and_gives_nothing_out(line: LiveQueue) -> None:

@@ -17,7 +17,7 @@ from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from leaseforge_console.forms import FormData
-from leaseforge_console.views import queue_settings as view
+from leaseforge_console.queues import action_routes, settings
 from tests.api.support import claim_job, settle
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words
@@ -40,16 +40,13 @@ async def limits_of(store: Store) -> QueueLimits:
 
 
 def test_what_is_typed_becomes_the_engines_values() -> None:
-    values = view.read_form(
-        typed(
-            max_running="1,000", rate="0.5", keep_ms="1.5", keep_ms_unit="h", dead_keep_ms="30", dead_keep_ms_unit="d"
-        )
-    )
+    values = settings.read_values(typed(max_running="1,000", rate="0.5", keep_ms="1.5 h", dead_keep_ms="30 d"))
 
     assert values == {
         "max_running": 1000,
         "rate": 0.5,
         "burst": None,
+        "key_limit": None,
         "keep_ms": 5_400_000,
         "keep": None,
         "dead_keep_ms": 30 * 86_400_000,
@@ -62,50 +59,47 @@ def test_what_is_typed_becomes_the_engines_values() -> None:
     [
         ({"max_running": "0"}, ["max_running"]),
         ({"max_running": "1.5", "rate": "fast"}, ["max_running", "rate"]),
+        ({"rate": "0,5"}, ["rate"]),
         ({"rate": "-1"}, ["rate"]),
         ({"rate": "1e400"}, ["rate"]),
         ({"burst": "9" * 20}, ["burst"]),
-        ({"keep_ms": "10", "keep_ms_unit": "s"}, ["keep_ms"]),
-        ({"keep_ms": "10", "keep_ms_unit": "weeks"}, ["keep_ms"]),
+        ({"keep_ms": "10 s"}, ["keep_ms"]),
+        ({"keep_ms": "10 weeks"}, ["keep_ms"]),
         ({"keep_ms": "10"}, ["keep_ms"]),
         ({"dead_keep": "\N{ARABIC-INDIC DIGIT THREE}"}, ["dead_keep"]),
     ],
 )
 def test_what_cannot_be_is_named_with_its_bounds(fields: dict[str, str], wrong: list[str]) -> None:
     with pytest.raises(BadInput) as caught:
-        view.read_form(typed(**fields))
+        settings.read_values(typed(**fields))
 
     assert [problem.field for problem in caught.value.problems] == wrong
     assert all(" to " in problem.message for problem in caught.value.problems)
 
 
-def test_the_form_reads_back_what_it_shows() -> None:
-    limits = QueueLimits(max_running=7, rate=2.5, burst=3, keep_ms=5_400_000, keep=0, dead_keep_ms=86_400_000)
+def test_unedited_form_changes_nothing() -> None:
+    limits = QueueLimits(
+        max_running=7, rate=1 / 3, burst=3, keep_ms=5_400_001, keep=0, dead_keep_ms=86_400_000, key_limit=2
+    )
     info = replace(sample.queue("mail"), limits=limits)
 
-    shown = {}
-    for _, fields in view.form(info).groups:
-        for field in fields:
-            shown[field.setting.name] = field.text
-            if field.units:
-                shown[f"{field.setting.name}_unit"] = next(unit.value for unit in field.units if unit.is_selected)
-
-    assert view.changed(info, view.read_form(typed(**shown))) == {}
+    assert settings.differences(info, settings.read_values(typed(**settings.form_texts(info)))) == {}
 
 
-def test_what_a_change_deletes_is_counted() -> None:
+@pytest.mark.parametrize(
+    ("changes", "effects"),
+    [
+        ({"max_running": 4}, ["9 jobs are running"]),
+        ({"burst": 4}, ["The burst has no effect without a rate."]),
+        ({"keep": 1000, "dead_keep": None}, ["Up to 500 finished jobs will be deleted"]),
+        ({"dead_keep_ms": 3_600_000}, ["Up to 3,000 finished jobs will be deleted"]),
+        ({"keep_ms": 7 * 86_400_000}, []),
+    ],
+)
+def test_review_warns_about_effects(changes: settings.Values, effects: list[str]) -> None:
     info = sample.queue("mail", running=9, completed=1500, cancelled=20, dead=3000)
 
-    fewer = view.review(info, {"max_running": 4, "keep": 1000, "dead_keep": None}, back="")
-    sooner = view.review(info, {"dead_keep_ms": 3_600_000}, back="", word="no")
-    longer = view.review(info, {"keep_ms": 7 * 86_400_000}, back="")
-
-    assert fewer.effects == (
-        "9 jobs are claimed: no other is until fewer than 4 are.",
-        "Up to 500 completed jobs will be deleted. They cannot be brought back.",
-    )
-    assert (fewer.deletes, fewer.word, longer.deletes) == (500, None, 0)
-    assert (sooner.deletes, sooner.word, sooner.is_refused) == (3000, "change", True)
+    assert [text.split(". ")[0] for text in settings.describe_effects(info, changes)] == effects
 
 
 async def test_old_and_new_are_shown_and_only_the_change_is_made(
@@ -114,18 +108,18 @@ async def test_old_and_new_are_shown_and_only_the_change_is_made(
     await make_queue(store, max_running=10, burst=5)
     form = (await operator.get(SETTINGS)).text
     assert 'name="max_running" value="10"' in " ".join(form.split())
-    query = urlencode({"max_running": "2", "rate": "", "burst": "5", "keep_ms": "2", "keep_ms_unit": "d"})
+    query = urlencode({"max_running": "2", "rate": "", "burst": "5", "keep_ms": "2 d"})
 
     review = (await operator.get(f"{SETTINGS}/review?{query}")).text
 
-    assert "Cap 10 2" in words(review)
-    assert "Keep ended jobs for 1 d (default) 2 d" in words(review)
+    assert "At a time from 10 to 2" in words(review)
+    assert "Keep completed jobs for from 1 d to 2 d" in words(review)
     assert "Burst" not in words(review)
     assert await limits_of(store) == QueueLimits(max_running=10, burst=5)
     answer = await operator.post(SETTINGS, hidden_fields(review, SETTINGS), reason="the provider is slow")
     assert answer.headers["location"] == "/console/queues/mail"
     assert await limits_of(store) == QueueLimits(max_running=2, burst=5, keep_ms=172_800_000)
-    assert "Changed mail: cap 2, keep ended jobs for 2 d." in words((await operator.get("/console/queues/mail")).text)
+    assert "Saved the settings of mail." in words((await operator.get("/console/queues/mail")).text)
     [entry] = [
         row.entry
         for row in (await search(store, Filter(action="queue.configure"), before=None, limit=9)).rows
@@ -146,8 +140,8 @@ async def test_a_change_made_meanwhile_is_shown_and_not_overwritten(operator: Vi
     answer = await operator.post(SETTINGS, fields)
 
     assert answer.status_code == 422
-    assert "Somebody else changed these settings meanwhile." in words(answer.text)
-    assert "Cap 50 2" in words(answer.text)
+    assert "These settings have changed since you opened them." in words(answer.text)
+    assert "At a time from 50 to 2" in words(answer.text)
     assert (await limits_of(store)).max_running == 50
     await operator.post(SETTINGS, hidden_fields(answer.text, SETTINGS))
     assert (await limits_of(store)).max_running == 2
@@ -163,17 +157,17 @@ async def test_wrong_values_come_back_as_they_were_typed(operator: Visitor, stor
     assert "Must be 1 to 1,000,000." in words(wrong.text)
     assert 'value="many"' in wrong.text
     assert 'value="3"' in wrong.text
-    assert "These are the values it has already." in words(same.text)
+    assert "The queue already has these settings." in words(same.text)
 
 
 @pytest.mark.parametrize(
     "fields",
     [
         {},
-        {"name_max_running": "1", "after_max_running": "0"},
-        {"name_max_running": "1", "after_max_running": "x"},
-        {"name_rate": "1", "before_rate": "nan", "after_rate": "1"},
-        {"name_everything": "1", "after_everything": "1"},
+        {"after_max_running": "0"},
+        {"after_max_running": "x"},
+        {"before_rate": "nan", "after_rate": "1"},
+        {"after_everything": "1"},
     ],
 )
 async def test_broken_fields_change_nothing(operator: Visitor, store: Store, fields: dict[str, str]) -> None:
@@ -186,15 +180,19 @@ async def test_broken_fields_change_nothing(operator: Visitor, store: Store, fie
     assert await limits_of(store) == QueueLimits()
 
 
-async def test_more_than_a_thousand_are_deleted_only_with_the_word(operator: Visitor, store: Store) -> None:
+async def test_deleting_many_jobs_needs_the_queue_name(
+    operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(action_routes, "TYPE_NAME_ABOVE", 1)
     for _ in range(3):
         await settle(store, await claim_job(store, "mail"), Outcome.COMPLETE)
     await make_queue(store)
     review = (await operator.get(f"{SETTINGS}/review?keep=1")).text
 
-    assert "Up to 2 completed jobs will be deleted." in words(review)
-    assert 'name="word"' not in review
-    await operator.post(SETTINGS, hidden_fields(review, SETTINGS))
+    assert "Up to 2 finished jobs will be deleted." in words(review)
+    assert 'name="typed"' not in (await operator.get(f"{SETTINGS}/review?keep=2")).text
+    assert (await operator.post(SETTINGS, hidden_fields(review, SETTINGS))).status_code == 422
+    await operator.post(SETTINGS, hidden_fields(review, SETTINGS), typed="mail")
     assert (await limits_of(store)).keep == 1
 
 
@@ -204,26 +202,9 @@ async def test_viewers_see_limits_and_cannot_change_them(visit: Callable[[Role],
 
     page = (await viewer.get("/console/queues/mail")).text
 
-    assert "cap 10 · rate 2.5 jobs/s" in words(page)
+    assert "At a time 10 Per key set by each job Rate 2.5/s" in words(page)
     assert "/settings" not in page
     for path in (SETTINGS, f"{SETTINGS}/review?max_running=1"):
         assert (await viewer.get(path)).status_code == 403
-    assert (await viewer.post(SETTINGS, name_max_running="1", after_max_running="1")).status_code == 403
+    assert (await viewer.post(SETTINGS, after_max_running="1")).status_code == 403
     assert (await limits_of(store)).max_running == 10
-
-
-async def test_a_pause_is_asked_about_and_its_reason_kept(operator: Visitor, store: Store) -> None:
-    await make_queue(store)
-    asked = words((await operator.get("/console/queues/mail/pause")).text)
-    assert "1 ready job waits meanwhile" in asked
-    assert "Reason" in asked
-
-    answer = await operator.post("/console/queues/mail/pause", reason="the provider is down")
-
-    assert answer.headers["location"] == "/console/queues/mail"
-    assert "The queue is paused already." in words((await operator.get("/console/queues/mail/pause")).text)
-    assert "Workers take jobs of the queue again" in words((await operator.get("/console/queues/mail/resume")).text)
-    await operator.post("/console/queues/mail/resume", reason="it is back")
-    assert "The queue is not paused." in words((await operator.get("/console/queues/mail/resume")).text)
-    found = await search(store, Filter(target="mail"), before=None, limit=9)
-    assert [row.entry.reason for row in found.rows if row.entry] == ["it is back", "the provider is down"]

@@ -11,9 +11,9 @@ from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 
 PAGES = (
-    *("", "/queues", "/queues/fine", "/queues/fine?state=dead", "/jobs", "/jobs?state=completed", "/jobs?type=echo"),
-    *("/jobs/new", "/delayed", "/dead", "/dead/jobs", "/operations", "/operations/new?action=retry", "/workers"),
-    *("/metrics", "/system", "/find?q=ma", "/account"),
+    *("", "/queues", "/queues/fine", "/jobs", "/jobs?state=completed", "/jobs?type=echo"),
+    *("/jobs/new", "/failed", "/operations", "/operations/new?action=retry&q=state:dead", "/workers"),
+    *("/metrics", "/system", "/search?q=ma", "/account"),
 )
 
 

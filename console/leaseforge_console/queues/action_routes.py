@@ -1,0 +1,212 @@
+"""Dialogs and forms that pause, resume, purge and configure a queue."""
+
+import hmac
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.jobs import JobState
+from leaseforge.queries.queues import QueueInfo, get_queue
+from leaseforge_api.actions import queues as actions
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import CrossSiteRequest
+from leaseforge_console import undo
+from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import TIME_ZONE, local, plural, when
+from leaseforge_console.forms import FormData, FromForm, by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+from leaseforge_console.queues import settings
+
+TYPE_NAME_ABOVE = 1_000
+"""To delete more jobs than this, the user types the name of the queue."""
+
+
+@dataclass(frozen=True, slots=True)
+class PurgeSelection:
+    """The ready jobs that the dialog counted. A purge deletes no later ones."""
+
+    count: int
+    sequence: int
+    as_of_ms: int
+
+    def sign(self, queue: str, key: str) -> str:
+        """Signs the numbers, so that a form cannot delete more than its dialog showed."""
+        text = f"purge:{queue}:{self.count}:{self.sequence}:{self.as_of_ms}"
+        return hmac.digest(key.encode(), text.encode(), "sha256").hex()
+
+
+@get("/queues/{queue:str}/pause", **permission(Permission.QUEUES_WRITE))
+async def confirm_pause(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+    """Asks for the end of the pause and a reason."""
+    return await _render_pause(ctx, queue)
+
+
+@post("/queues/{queue:str}/pause", **permission(Permission.QUEUES_WRITE, audit="queue.pause"))
+async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+    """Pauses the queue, or changes the end of its pause."""
+    text = (await ctx.form()).text("until")
+    try:
+        until = _parse_until(text) if text else None
+        is_new = await actions.pause_queue(ctx.action, queue, until)
+    except BadInput as error:
+        return await _render_pause(ctx, queue, text, " ".join(by_field(error).values()))
+    end = f" until {when(until, datetime.now(UTC))}" if until else ""
+    message = f"Paused {queue}{end}. Running jobs continue." if is_new else f"{queue} was already paused."
+    return ctx.redirect(_return_path(ctx, queue), message)
+
+
+@get("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE))
+async def confirm_resume(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+    """Shows how many jobs will start, and asks for a reason."""
+    return await _render_dialog(ctx, "resume", await ctx.store.run(get_queue(queue)))
+
+
+@post("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE, audit="queue.resume"))
+async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+    """Resumes the queue."""
+    is_new = await actions.resume_queue(ctx.action, queue)
+    return ctx.redirect(_return_path(ctx, queue), f"Resumed {queue}." if is_new else f"{queue} was not paused.")
+
+
+@get("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE))
+async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+    """Counts the jobs that a purge deletes."""
+    info = await ctx.store.run(get_queue(queue))
+    return await _render_purge(ctx, info, PurgeSelection(info.counts[JobState.READY], info.sequence, info.as_of_ms))
+
+
+@post("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE, audit="queue.purge"))
+async def purge_queue(
+    ctx: NamedDependency[RequestContext], queue: FromPath[str], data: FromForm[PurgeSelection]
+) -> Response[Any]:
+    """Deletes the jobs that the dialog counted."""
+    form = await ctx.form()
+    if not hmac.compare_digest(form.text("signature").encode(), data.sign(queue, ctx.identity.csrf_token).encode()):
+        raise CrossSiteRequest("the confirmation does not belong to this session")
+    if error := _typed_name_error(form, queue, data.count):
+        return await _render_purge(ctx, await ctx.store.run(get_queue(queue)), data, error)
+    purge = await actions.purge_queue(ctx.action, queue, sequence=data.sequence, as_of_ms=data.as_of_ms)
+    message = f"Purged {plural(purge.removed, 'waiting job')} from {queue}."
+    return undo.redirect_after_purge(ctx, _return_path(ctx, queue), message, purge)
+
+
+@get("/queues/{queue:str}/settings", **permission(Permission.QUEUES_WRITE))
+async def show_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+    """Shows the form. Query parameters replace the current values."""
+    return await _render_settings(ctx, await ctx.store.run(get_queue(queue)), {})
+
+
+@get("/queues/{queue:str}/settings/review", **permission(Permission.QUEUES_WRITE))
+async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+    """Compares old and new values."""
+    info = await ctx.store.run(get_queue(queue))
+    try:
+        values = settings.read_values(FormData(list(_settings_texts(ctx, info).items())))
+    except BadInput as error:
+        return await _render_settings(ctx, info, by_field(error))
+    return await _render_review(ctx, info, settings.differences(info, values))
+
+
+@post("/queues/{queue:str}/settings", **permission(Permission.QUEUES_WRITE, audit="queue.configure"))
+async def change_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+    """Saves the reviewed values, unless someone else has changed them since."""
+    form = await ctx.form()
+    before, after = settings.read_values(form, "before_"), settings.read_values(form, "after_")
+    changes = {name: value for name, value in after.items() if value != before[name]}
+    if not changes:
+        raise BadInput([FieldProblem("settings", "change at least one value")])
+    info = await ctx.store.run(get_queue(queue))
+    if changes.keys() & settings.differences(info, before).keys():
+        conflict = "These settings have changed since you opened them. Review them again."
+        return await _render_review(ctx, info, settings.differences(info, changes), conflict)
+    if error := _typed_name_error(form, queue, settings.count_deleted(info, changes)):
+        return await _render_review(ctx, info, changes, error)
+    await actions.configure_queue(ctx.action, queue, changes)
+    return ctx.redirect(f"{HOME}/queues/{queue}", f"Saved the settings of {queue}.")
+
+
+def _parse_until(text: str) -> datetime:
+    try:
+        until = datetime.fromisoformat(text)
+    except ValueError as error:
+        raise BadInput([FieldProblem("until", "enter a date and a time")]) from error
+    return until if until.tzinfo else until.replace(tzinfo=TIME_ZONE.get())
+
+
+def _return_path(ctx: RequestContext, queue: str) -> str:
+    return ctx.page_behind_dialog(f"{HOME}/queues/{queue}")
+
+
+def _typed_name_error(form: FormData, queue: str, count: int) -> str:
+    return "Type the name of the queue." if count > TYPE_NAME_ABOVE and form.text("typed").strip() != queue else ""
+
+
+def _settings_texts(ctx: RequestContext, info: QueueInfo) -> dict[str, str]:
+    return {name: ctx.request.query_params.get(name, text) for name, text in settings.form_texts(info).items()}
+
+
+async def _render_dialog(
+    ctx: RequestContext, verb: str, info: QueueInfo, error: str = "", **values: object
+) -> Response[str]:
+    reason = (await ctx.form()).text("reason") if error else ""
+    page = {"queue": info, "path": f"/queues/{info.name}", "error": error, "reason": reason, **values}
+    title = PageInfo(f"{verb.capitalize()} {info.name}", "queues")
+    return await ctx.render_dialog(f"queues/confirm_{verb}.html", page, title, status=422 if error else 200)
+
+
+async def _render_pause(ctx: RequestContext, queue: str, until: str = "", error: str = "") -> Response[str]:
+    info = await ctx.store.run(get_queue(queue))
+    if info.paused_until and not until:
+        until = f"{local(info.paused_until):%Y-%m-%dT%H:%M}"
+    return await _render_dialog(ctx, "pause", info, error, until=until, zone=str(TIME_ZONE.get()))
+
+
+async def _render_purge(
+    ctx: RequestContext, info: QueueInfo, selection: PurgeSelection, error: str = ""
+) -> Response[str]:
+    fields = asdict(selection) | {"signature": selection.sign(info.name, ctx.identity.csrf_token)}
+    notice, needs_name = await undo.deletion_notice(ctx.store), selection.count > TYPE_NAME_ABOVE
+    return await _render_dialog(ctx, "purge", info, error, fields=fields, notice=notice, needs_name=needs_name)
+
+
+async def _render_settings(ctx: RequestContext, info: QueueInfo, errors: dict[str, str]) -> Response[str]:
+    page = {"queue": info, "groups": settings.GROUPS, "texts": _settings_texts(ctx, info), "errors": errors}
+    title = PageInfo(f"Settings of {info.name}", "queues")
+    return await ctx.render("queues/settings.html", page, title, status=422 if errors else 200)
+
+
+async def _render_review(
+    ctx: RequestContext, info: QueueInfo, changes: settings.Values, error: str = ""
+) -> Response[str]:
+    deleted = settings.count_deleted(info, changes)
+    return await _render_dialog(
+        ctx,
+        "change",
+        info,
+        error,
+        changes=[(settings.BY_NAME[name], getattr(info.limits, name), value) for name, value in changes.items()],
+        texts={name: settings.BY_NAME[name].to_input(value) for name, value in changes.items()},
+        effects=settings.describe_effects(info, changes),
+        destroys=deleted > 0,
+        needs_name=deleted > TYPE_NAME_ABOVE,
+    )
+
+
+routes = [
+    confirm_pause,
+    pause_queue,
+    confirm_resume,
+    resume_queue,
+    confirm_purge,
+    purge_queue,
+    show_settings,
+    review_settings,
+    change_settings,
+]

@@ -1,0 +1,144 @@
+"""The settings of a queue: their labels, their form, and the effects of a change."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from leaseforge import limits
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.jobs import JobState
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.validation import LIMIT_BOUNDS, check_limits
+from leaseforge_console.filters import duration, number, plural
+from leaseforge_console.forms import FormData
+
+Values = Mapping[str, float | None]
+_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1}
+_VALUE = re.compile(r"((?:[1-9]\d{0,2}(?:,\d{3}){1,3}|\d{1,12})(?:\.\d+)?) *([a-z]*)", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """One field of `QueueLimits`. `default` is the value that applies without it, or a description."""
+
+    name: str
+    label: str
+    hint: str
+    default: int | str = "no limit"
+
+    @property
+    def is_duration(self) -> bool:
+        """Whether the value is in milliseconds."""
+        return self.name.endswith("_ms")
+
+    def format(self, value: float | None) -> str:
+        """The value for reading."""
+        if value is None:
+            return self.default if isinstance(self.default, str) else self.format(self.default)
+        if self.is_duration:
+            return duration(value / 1000)
+        return f"{value:,.10g}/s" if self.name == "rate" else number(value)
+
+    def to_input(self, value: float | None) -> str:
+        """The exact value for a form field."""
+        if value is None:
+            return ""
+        if self.is_duration:
+            return next(f"{int(value // size)} {unit}" for unit, size in _UNITS_MS.items() if value % size == 0)
+        return str(value).removesuffix(".0")
+
+    def parse(self, text: str) -> float | None:
+        """Reads a form field. Raises ValueError."""
+        if not text.strip():
+            return None
+        match = _VALUE.fullmatch(text.strip().lower())
+        if not match or match[2] not in (_UNITS_MS if self.is_duration else [""]):
+            raise ValueError(text)
+        digits = match[1].replace(",", "")
+        if self.is_duration:
+            return round(float(digits) * _UNITS_MS[match[2]])
+        return float(digits) if self.name == "rate" else int(digits)
+
+
+GROUPS = {
+    "Limits": (
+        Setting("max_running", "At a time", "Jobs that may run at once, on all workers together."),
+        Setting(
+            "key_limit",
+            "Per key",
+            "Jobs with the same key, such as a customer, that may run at once. Jobs without a key are not limited. "
+            "Replaces the limits of the jobs, except a limit of 1.",
+            "set by each job",
+        ),
+        Setting("rate", "Rate", "Jobs that may start per second, on all workers together."),
+        Setting("burst", "Burst", "Jobs that may start at once after a quiet period. Needs a rate.", "10% of the rate"),
+    ),
+    "Retention": (
+        Setting(
+            "keep_ms",
+            "Keep completed jobs for",
+            "Such as 90 min or 12 h. Also for cancelled jobs.",
+            limits.KEEP_ENDED_MS,
+        ),
+        Setting("keep", "Completed jobs to keep", "The same number of cancelled jobs is kept.", limits.KEEP_ENDED),
+        Setting("dead_keep_ms", "Keep failed jobs for", "Such as 12 h or 30 d.", limits.KEEP_DEAD_MS),
+        Setting("dead_keep", "Failed jobs to keep", "The oldest are deleted first.", limits.KEEP_DEAD),
+    ),
+}
+SETTINGS = tuple(setting for group in GROUPS.values() for setting in group)
+BY_NAME = {setting.name: setting for setting in SETTINGS}
+
+
+def form_texts(info: QueueInfo) -> dict[str, str]:
+    """The form's fields for the queue's current settings."""
+    return {each.name: each.to_input(getattr(info.limits, each.name)) for each in SETTINGS}
+
+
+def read_values(form: FormData, prefix: str = "") -> Values:
+    """Reads all settings; an empty field is None. Raises BadInput with every invalid field."""
+    values, problems = {}, []
+    for setting in SETTINGS:
+        try:
+            values[setting.name] = setting.parse(form.text(prefix + setting.name))
+            check_limits({setting.name: values[setting.name]})
+        except (BadInput, ValueError):
+            low, high = map(setting.format, LIMIT_BOUNDS[setting.name])
+            unit = ", with the unit min, h or d" if setting.is_duration else ""
+            problems.append(FieldProblem(setting.name, f"must be {low} to {high}{unit}"))
+    if problems:
+        raise BadInput(problems)
+    return values
+
+
+def differences(info: QueueInfo, values: Values) -> Values:
+    """The values that differ from the queue's settings."""
+    return {name: value for name, value in values.items() if value != getattr(info.limits, name)}
+
+
+def count_deleted(info: QueueInfo, changes: Values) -> int:
+    """The most jobs that a shorter retention deletes."""
+
+    def effective(name: str, value: float | None) -> int:
+        return int(BY_NAME[name].default if value is None else value)
+
+    deleted = 0
+    for state, keep in ((JobState.COMPLETED, "keep"), (JobState.CANCELLED, "keep"), (JobState.DEAD, "dead_keep")):
+        age = f"{keep}_ms"
+        if age in changes and effective(age, changes[age]) < effective(age, getattr(info.limits, age)):
+            deleted += info.counts[state]
+        elif keep in changes:
+            deleted += max(info.counts[state] - effective(keep, changes[keep]), 0)
+    return deleted
+
+
+def describe_effects(info: QueueInfo, changes: Values) -> list[str]:
+    """Warnings about a change."""
+    effects = []
+    running, limit = info.counts[JobState.RUNNING], changes.get("max_running")
+    if limit is not None and running > limit:
+        effects.append(f"{running:,} jobs are running. The next one starts when fewer than {number(limit)} are left.")
+    if changes.get("burst") and changes.get("rate", info.limits.rate) is None:
+        effects.append("The burst has no effect without a rate.")
+    if deleted := count_deleted(info, changes):
+        effects.append(f"Up to {plural(deleted, 'finished job')} will be deleted. This cannot be undone.")
+    return effects

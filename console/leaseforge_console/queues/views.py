@@ -1,0 +1,183 @@
+"""View models of the list of queues and of one queue."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from leaseforge.jobs import Job, JobState
+from leaseforge.queries.held_keys import HeldKey
+from leaseforge.queries.jobs import Page
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.search.composition import Composition, Share
+from leaseforge.search.query import Term
+from leaseforge.statistics.history import Rate, Throughput, Waiting
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge_console.charts import Chart, Drawing, Series, chart
+from leaseforge_console.filters import NOTHING, duration
+from leaseforge_console.queues.settings import SETTINGS
+from leaseforge_console.tables import Column, Table, TablePage
+
+RANGES = {"1h": 3600, "3h": 3 * 3600, "24h": 86_400, "7d": 7 * 86_400}
+PANEL_ROWS = 8
+_MAX_TAG_GROUPS = 2
+_MIN_FLOOD_JOBS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class QueueRow:
+    """A queue and its workers. They may share their `slots` with other queues."""
+
+    info: QueueInfo
+    diagnosis: Diagnosis | None
+    workers: int
+    slots: int
+
+    @property
+    def cause(self) -> WaitCause | None:
+        """Why jobs wait, if they do."""
+        return self.diagnosis.cause if self.diagnosis else None
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether no job can start although nobody paused the queue."""
+        return self.cause in (WaitCause.NO_WORKER, WaitCause.DAMAGED)
+
+    @property
+    def limits(self) -> dict[str, str]:
+        """The text of each setting by name."""
+        return {each.name: each.format(getattr(self.info.limits, each.name)) for each in SETTINGS}
+
+    def time_to_empty(self, rate: Rate) -> str:
+        """The time until no job waits at this rate, or one word if there is no such time."""
+        if not self.info.waiting:
+            return NOTHING
+        if self.info.paused or self.is_stuck:
+            return "paused" if self.info.paused else "never"
+        if not rate.completed:
+            return "unknown"
+        if rate.completed <= rate.enqueued:
+            return "growing" if self.diagnosis and rate.completed < rate.enqueued else "steady"
+        return duration(max(self.info.waiting / (rate.completed - rate.enqueued), 1))
+
+
+def queue_row(info: QueueInfo, snapshot: Snapshot) -> QueueRow:
+    """Joins a queue with its workers."""
+    workers = snapshot.workers_of(info.name)
+    slots = sum(worker.slots for worker in workers)
+    return QueueRow(info, diagnose(info, workers), len(workers), min(slots, info.limits.max_running or slots))
+
+
+TABLE: Table[QueueRow] = Table(
+    path="/queues",
+    noun="queue",
+    columns=(
+        # Healthy queues stay in the order of their names, so that rows do not jump with each update.
+        Column("status", "Status", lambda row: row.info.waiting if row.diagnosis else -1, "Problems first"),
+        Column("name", "Queue", lambda row: row.info.name, "Name", descending=False),
+        Column("waiting", "Waiting", lambda row: row.info.waiting, "Most waiting"),
+        Column("oldest", "Oldest", lambda row: row.info.oldest_ready_s or 0, "Longest wait"),
+        Column("running", "Running", lambda row: row.info.counts[JobState.RUNNING], "Most running"),
+    ),
+    filters=(
+        ("", "All queues", lambda _: True),
+        ("waiting", "With waiting jobs", lambda row: row.info.waiting > 0),
+        ("unserved", "Without a worker", lambda row: row.cause is WaitCause.NO_WORKER),
+        ("paused", "Paused", lambda row: row.info.paused),
+        ("dead", "With failed jobs", lambda row: row.info.counts[JobState.DEAD] > 0),
+    ),
+    search_texts=lambda row: iter([row.info.name]),
+    page_size=40,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Trend:
+    """The statistics in a row of the list."""
+
+    rate: Rate
+    waiting: Drawing
+    wait_p95_ms: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class QueueList:
+    """The list page. `trends` has the queues of this page by name."""
+
+    table: TablePage[QueueRow]
+    trends: Mapping[str, Trend]
+
+
+@dataclass(frozen=True, slots=True)
+class Slice:
+    """The ready jobs that share a value. `query` finds them."""
+
+    label: str
+    share: Share
+    query: str
+    is_estimate: bool
+
+
+def slice_groups(composition: Composition) -> dict[str, list[Slice]]:
+    """The slices by the label of their tab. Frequent tags like `customer:acme` get a tab Customer."""
+
+    def slices(term: str, shares: tuple[Share, ...], prefix: str = "") -> list[Slice]:
+        scope = f"queue:{composition.queue} state:{composition.state}"
+        is_estimate = term != "type" and composition.sampled < composition.total
+        return [
+            Slice(share.value.removeprefix(prefix), share, f"{scope} {Term(term, share.value)}", is_estimate)
+            for share in shares
+            if share.value.startswith(prefix) and share.value != prefix
+        ]
+
+    groups = {"Type": slices("type", composition.types)}
+    names = dict.fromkeys(tag.value.partition(":")[0] for tag in composition.tags if ":" in tag.value and tag.count > 1)
+    for name in list(filter(str.isidentifier, names))[:_MAX_TAG_GROUPS]:
+        groups.setdefault(name.capitalize(), slices("tag", composition.tags, f"{name}:"))
+    groups["Tag"] = slices("tag", composition.tags)
+    groups["Created by"] = slices("creator", composition.creators)
+    groups["Priority"] = slices("priority", composition.priorities)
+    return {label: group for label, group in groups.items() if group}
+
+
+@dataclass(frozen=True, slots=True)
+class QueueData:
+    """The live data of one queue."""
+
+    row: QueueRow
+    rate: Rate
+    last_day: Throughput
+    waiting: Waiting
+    running: Page[Job]
+    held_keys: Page[HeldKey]
+
+    @property
+    def failed_share(self) -> float | None:
+        """The share of the last day's finished jobs that failed for good."""
+        dead = sum(point.dead for point in self.last_day.points)
+        finished = dead + sum(point.completed for point in self.last_day.points)
+        return dead / finished if finished else None
+
+
+@dataclass(frozen=True, slots=True)
+class QueuePage:
+    """The page of one queue. `main_tag` is a tag that most waiting jobs have."""
+
+    data: QueueData
+    chart: Chart
+    range: str
+    groups: Mapping[str, list[Slice]]
+    group: str
+    main_tag: Slice | None
+    ranges: tuple[str, ...] = tuple(RANGES)
+
+
+def queue_page(data: QueueData, groups: Mapping[str, list[Slice]], group: str, time_range: str) -> QueuePage:
+    """Builds the page. Without a valid `group` it shows the group of the main tag, or the types."""
+    tags = (tag for tag in groups.get("Tag", ()) if tag.share.fraction > 0.5 and tag.share.count >= _MIN_FLOOD_JOBS)
+    # A tag on all jobs, like env:production, explains less than a tag on most of them.
+    main_tag = min(tags, key=lambda tag: tag.share.fraction == 1, default=None)
+    main_group = main_tag.label.partition(":")[0].capitalize() if main_tag else ""
+    group = next((label for label in (group, main_group) if label in groups), "Type")
+    series = Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,}")
+    plot = chart("Waiting jobs", data.waiting.start, data.waiting.step_s, [series])
+    return QueuePage(data, plot, time_range, groups, group, main_tag)

@@ -1,0 +1,147 @@
+"""The list of queues and the page of one queue."""
+
+import pytest
+
+from leaseforge.search.composition import get_composition
+from leaseforge.search.counts import count_jobs
+from leaseforge.search.query import parse_query
+from leaseforge.statistics.history import Rate
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.transitions.worker import exchange_call
+from leaseforge.validation import new_job
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_console.queues import views
+from leaseforge_console.tables import TablePage, TableQuery
+from tests.console import sample
+from tests.console.browsing import Visitor
+
+SNAPSHOT = sample.snapshot(
+    sample.queue("mail", ready=5, oldest_s=9.0),
+    sample.queue("mail-bulk", ready=70, paused=True, oldest_s=400.0),
+    sample.queue("billing", dead=3),
+)
+
+
+def table_of(snapshot: Snapshot, query: TableQuery) -> TablePage[views.QueueRow]:
+    return views.TABLE.page([views.queue_row(info, snapshot) for info in snapshot.queues], query)
+
+
+@pytest.mark.parametrize(
+    ("query", "names"),
+    [
+        (TableQuery(), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(sort="-name"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(sort="waiting"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(sort="-waiting"), ["billing", "mail", "mail-bulk"]),
+        (TableQuery(sort="oldest"), ["mail-bulk", "mail", "billing"]),
+        (TableQuery(search="AIL-"), ["mail-bulk"]),
+        (TableQuery(only="paused"), ["mail-bulk"]),
+        (TableQuery(only="unserved"), ["mail"]),
+        (TableQuery(only="dead"), ["billing"]),
+        (TableQuery(search="x"), []),
+        (TableQuery(only="nonsense", sort="nonsense", offset=500), ["mail-bulk", "mail", "billing"]),
+    ],
+)
+def test_queues_are_narrowed_and_sorted(query: TableQuery, names: list[str]) -> None:
+    snapshot = sample.snapshot(*SNAPSHOT.queues, sample.worker("billing"))
+
+    assert [row.info.name for row in table_of(snapshot, query).rows] == names
+
+
+def test_heads_lead_to_their_order_and_back() -> None:
+    table = table_of(SNAPSHOT, TableQuery(search="m", sort="waiting"))
+
+    assert (table.heads["waiting"].path, table.heads["waiting"].order) == ("/queues?q=m&sort=-waiting", "descending")
+    assert (table.heads["name"].path, table.heads["name"].order) == ("/queues?q=m&sort=name", "")
+    assert table_of(SNAPSHOT, TableQuery(sort="-waiting")).heads["waiting"].order == "ascending"
+    assert [choice.value for choice in table.sorts if choice.is_selected] == ["waiting"]
+
+
+def test_a_table_is_shown_a_page_at_a_time() -> None:
+    snapshot = sample.snapshot(*(sample.queue(f"q{number:03}") for number in range(200)))
+
+    first, last = (table_of(snapshot, TableQuery(offset=offset)) for offset in (0, 160))
+
+    assert first.pager.text == "1 to 40 of 200 queues"
+    assert (first.pager.previous, first.pager.next) == (None, "/queues?offset=40")
+    assert (len(last.rows), last.pager.previous, last.pager.next) == (40, "/queues?offset=120", None)
+
+
+@pytest.mark.parametrize("query", ["offset=-5", "offset=99999999999", "sort=%00&by=x&range=y", "only=x&q=%F0%9F%90%9D"])
+async def test_nonsense_in_the_address_shows_a_list(operator: Visitor, store: Store, query: str) -> None:
+    await store.run(enqueue_job(new_job("echo", {}, queue="mail")))
+
+    for path in ("/console/queues", "/console/workers", "/console/queues/mail"):
+        answer = await operator.get(f"{path}?{query}")
+        assert answer.status_code == 200
+
+
+@pytest.mark.parametrize(
+    ("served", "rate", "text"),
+    [
+        ("mail", Rate(1, 3), "5 min"),
+        ("mail", Rate(3, 1), "growing"),
+        ("mail", Rate(2, 2), "steady"),
+        ("mail", Rate(0, 0), "unknown"),
+        ("other", Rate(1, 3), "never"),
+    ],
+)
+def test_time_to_empty(served: str, rate: Rate, text: str) -> None:
+    info = sample.queue("mail", ready=600, oldest_s=60)
+
+    assert views.queue_row(info, sample.snapshot(info, sample.worker(served))).time_to_empty(rate) == text
+
+
+async def test_list_of_many_queues_stays_small(operator: Visitor, store: Store) -> None:
+    await store.run(enqueue_jobs([new_job("echo", queue=f"a-queue-with-a-long-name-{n}") for n in range(60)]))
+
+    assert len((await operator.get("/console/queues")).content) < 150_000
+    assert "No queue matches" in await operator.text("/console/queues?q=nowhere")
+
+
+async def test_page_names_the_customer_who_fills_the_queue(operator: Visitor, viewer: Visitor, store: Store) -> None:
+    customers = ["acme"] * 24 + ["globex"] * 6
+    await store.run(
+        enqueue_jobs([new_job("echo", queue="mail", tags=[f"customer:{name}", "eu"]) for name in customers])
+    )
+
+    text = await operator.text("/console/queues/mail")
+
+    assert "No worker runs this queue. 80% of the waiting jobs have customer:acme." in text
+    assert "globex 6 20% Move to another queue" in text
+    assert "Move to" not in await viewer.text("/console/queues/mail")
+
+
+async def test_query_of_a_slice_finds_exactly_its_jobs(store: Store) -> None:
+    jobs = [
+        new_job(f"type{n % 2}", queue=queue, priority=n - 1, tags=[f"customer:c{n % 3}"], created_by=f"user {n % 2}")
+        for n in range(5)
+        for queue in ("mail", "other")
+    ]
+    await store.run(enqueue_jobs(jobs))
+
+    groups = views.slice_groups(await store.run(get_composition("mail")))
+
+    assert list(groups) == ["Type", "Customer", "Tag", "Created by", "Priority"]
+    for part in (part for group in groups.values() for part in group):
+        assert (await store.run(count_jobs(parse_query(part.query)))).total == part.share.count, part.query
+
+
+async def test_jobs_held_by_a_key_limit_show_as_waiting(viewer: Visitor, store: Store) -> None:
+    await store.run(enqueue_jobs([new_job("echo", queue="mail", key="acme", key_limit=1) for _ in range(4)]))
+    await store.run(exchange_call("mail", run_id="worker", number=1, lease_ms=60_000, want=4, settlements=[]))
+
+    text = await viewer.text("/console/queues/mail")
+
+    assert "Waiting 3 Running 1 Scheduled 0" in text
+    assert "Waiting for the limit per key 3 Key Waiting Running acme 3 1 of 1" in text
+
+
+def test_jobs_claimed_ahead_count_as_waiting() -> None:
+    worker = sample.worker("mail", "bills", running_count=16, running_by_queue={"mail": 12, "bills": 4})
+    snapshot = sample.snapshot(sample.queue("mail", running=400), sample.queue("bills", running=396), worker)
+
+    rows = table_of(snapshot, TableQuery()).rows
+
+    assert [(row.info.waiting, row.info.size, row.slots) for row in rows] == [(392, 396, 16), (388, 400, 16)]

@@ -28,6 +28,7 @@ from leaseforge_auth.accounts.store import (
     note_login,
     read_account,
     read_token,
+    set_time_zone,
     spend_token,
 )
 from leaseforge_auth.accounts.throttle import LoginThrottle, _counter_keys
@@ -59,6 +60,7 @@ CALLS: list[Call[Any]] = [
     list_accounts(offset=0, count=1),
     account_info("ada"),
     note_login("ada"),
+    set_time_zone("ada", "Europe/Berlin"),
     list_views_call("ada"),
     save_view_call("ada", SavedView("0", "jobs", "mine", "queue=mail")),
     rename_view_call("ada", "0", "ours"),

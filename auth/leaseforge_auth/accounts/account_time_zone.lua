@@ -6,6 +6,7 @@
 -- KEYS[2] account    hash  time_zone
 -- ARGV[1] time_zone  text  IANA name
 -- returns answer (ok, not_found)
+-- flags allow-oom
 local function account_time_zone(K, A)
   if redis.call('EXISTS', K.account) == 0 then
     return 'not_found'

@@ -334,7 +334,7 @@ async def test_a_provider_that_is_down_is_told(serve: Serve, fake: FakeProvider)
 
     for page in (back, fresh):
         assert page.status_code == 503
-        assert "The login provider does not answer" in words(page.text)
+        assert "The sign-in provider is not answering" in words(page.text)
         assert page.headers["retry-after"] == "5"
         assert "Traceback" not in page.text
 

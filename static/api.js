@@ -1,23 +1,23 @@
-// The page about the API. A token that is given to it is kept by this page alone, and sent to this server only.
+// Starts Swagger UI. It keeps the token in memory and sends it only to this server.
 "use strict";
 
-const place = document.getElementById("api");
+const container = document.getElementById("api");
 const root = document.documentElement;
 const system = window.matchMedia("(prefers-color-scheme: dark)");
-// What Swagger UI calls its dark mode follows the console's theme.
+// Swagger UI's dark mode follows the console's theme.
 const followTheme = () =>
   root.classList.toggle("dark-mode", root.dataset.theme === "dark" || (root.dataset.theme !== "light" && system.matches));
 followTheme();
 system.addEventListener("change", followTheme);
 new MutationObserver(followTheme).observe(root, { attributeFilter: ["data-theme"] });
 window.SwaggerUIBundle({
-  url: place.dataset.document,
-  domNode: place,
+  url: container.dataset.document,
+  domNode: container,
   deepLinking: true,
   defaultModelsExpandDepth: 0,
   docExpansion: "list",
   filter: true,
   persistAuthorization: false,
-  // Would ask a server elsewhere.
+  // The default sends a request to an external validator.
   validatorUrl: null,
 });

@@ -86,6 +86,11 @@ def relative(moment: datetime, now: datetime) -> str:
     return f"{text} ago" if moment < now else f"in {text}"
 
 
+def from_ms(unix_ms: int) -> datetime:
+    """Converts the times of accounts, sessions and tokens."""
+    return datetime.fromtimestamp(unix_ms / 1000, UTC)
+
+
 def local(moment: datetime) -> datetime:
     """Converts to the user's time zone."""
     return moment.astimezone(TIME_ZONE.get())
@@ -139,6 +144,7 @@ FILTERS = {
         size,
         duration,
         relative,
+        from_ms,
         exact,
         clock,
         day,

@@ -13,24 +13,32 @@ def test_a_new_user_logs_in_and_loses_permissions_at_once(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
     enqueue(product, queue)
-    admin = visit("/new-user")
-    admin.page.get_by_label("Name", exact=True).fill("dora")
+    admin = visit("/users")
+    admin.page.get_by_role("link", name="New user…").click()
+    admin.page.get_by_label("Username", exact=True).fill("dora")
     admin.page.get_by_label("operator").check()
-    admin.page.get_by_role("button", name="Make the user").click()
+    admin.page.get_by_role("button", name="Create user").click()
     password = admin.page.locator("#secret").inner_text()
-    dora = visit("/queues", login=("dora", password))
-    purge = dora.queue_row(queue).get_by_role("link", name="Purge…")
-    expect(purge).to_be_visible()
+    dora = visit(f"/queues/{queue}", login=("dora", password))
+    pause = dora.page.get_by_role("link", name="Pause…")
+    expect(pause).to_be_visible()
 
     with dora.watch.expecting(401):
         admin.open("/users/dora")
+        admin.page.get_by_role("link", name="Change roles…").click()
         admin.page.get_by_label("operator").uncheck()
         admin.page.get_by_label("viewer").check()
         admin.page.get_by_role("button", name="Save roles").click()
         expect(dora.heading()).to_have_text("Sign in to Leaseforge")
     dora.log_in("dora", password)
-    expect(dora.queue_row(queue)).to_be_visible()
-    expect(purge).to_have_count(0)
+    expect(dora.heading()).to_contain_text(queue)
+    expect(pause).to_have_count(0)
+
+    admin.open("/audit")
+    admin.page.get_by_label("Search the audit log").fill("dora changed")
+    admin.page.keyboard.press("Enter")
+    expect(admin.page.locator(".audit li")).to_have_count(1)
+    expect(admin.page.locator(".audit li")).to_contain_text("changed user dora: roles from")
 
 
 def test_a_new_token_is_tried_out_on_the_api_page(visit: Callable[..., Console], product: Product) -> None:
@@ -38,7 +46,7 @@ def test_a_new_token_is_tried_out_on_the_api_page(visit: Callable[..., Console],
     page = console.page
     page.get_by_role("textbox", name="Name").fill("reports")
     page.get_by_role("radio", name="viewer").check()
-    page.get_by_role("button", name="Make the token").click()
+    page.get_by_role("button", name="Create token").click()
     token = page.locator("#secret").inner_text()
 
     foreign: list[str] = []
@@ -46,7 +54,8 @@ def test_a_new_token_is_tried_out_on_the_api_page(visit: Callable[..., Console],
         "request",
         lambda request: None if request.url.startswith((product.url, "data:")) else foreign.append(request.url),
     )
-    console.go_to("API")
+    page.get_by_role("link", name="Done").click()
+    page.locator("main").get_by_role("link", name="API reference").click()
     expect(console.heading()).to_have_text("API")
     # Swagger UI draws all routes before any can be used, which takes long on a busy machine.
     page.locator("#operations-queues-list_queues .opblock-summary-control").click(timeout=60_000)

@@ -35,7 +35,7 @@ async def create_operation(
     check_bulk_permission(context.identity, request)
     request = replace(request, about=await _describe_errors(context.store, request))
     about = {"about": request.about} if request.about else {}
-    context.note(action=request.action, **_audit_fields(request.query), **about)
+    context.note(action=request.action, **audit_fields(request.query), **about)
     if change := str(request.change):
         context.note(change=change)
     operation = await context.store.run(engine.create_operation(operation_id, request))
@@ -45,7 +45,7 @@ async def create_operation(
     return operation
 
 
-def _audit_fields(query: JobQuery) -> dict[str, str | int]:
+def audit_fields(query: JobQuery) -> dict[str, str | int]:
     """Shortens a long query for the audit trail. The operation keeps all of it."""
     if len(text := str(query)) <= MAX_AUDITED_QUERY:
         return {"q": text}
@@ -98,5 +98,6 @@ async def _run(context: ActionContext, event: str, operation_id: str, plan: Plan
     operation = await context.store.run(plan)
     counts = operation.counts
     context.note(action=operation.order.action, state=operation.state, total=counts.total, done=counts.done)
+    context.note(run=operation.run, **audit_fields(operation.order.query))
     context.log(event, operation=operation.id, done=counts.done, total=counts.total)
     return operation

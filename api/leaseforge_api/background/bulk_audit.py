@@ -4,6 +4,7 @@ import uuid
 
 from leaseforge.bulk.model import BulkState
 from leaseforge.bulk.steps import BulkProgress
+from leaseforge_api.actions.bulk import audit_fields
 from leaseforge_auth.audit.entries import MAX_REASON, Entry, Result, Step
 
 
@@ -19,6 +20,8 @@ def bulk_audit_entry(work: BulkProgress) -> Entry:
         "changed": counts.changed,
         "gone": counts.gone,
         "failed": dict(counts.failed),
+        "run": operation.run,
+        **audit_fields(operation.order.query),
     }
     return Entry(
         id=uuid.uuid5(uuid.NAMESPACE_OID, f"{operation.id} {operation.run} {operation.state}").hex,

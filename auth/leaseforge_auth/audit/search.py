@@ -1,6 +1,6 @@
 """Search and export of the audit trail, with one row per action."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 import msgspec
@@ -27,6 +27,7 @@ class Filter:
     since_ms: int | None = None
     until_ms: int | None = None
     id: str = ""
+    predicate: Callable[[Entry], bool] | None = None
 
     def matches(self, entry: Entry) -> bool:
         """Returns whether the action matches."""
@@ -39,6 +40,7 @@ class Filter:
             and (self.result is None or entry.result == self.result)
             and (self.since_ms is None or began >= self.since_ms)
             and (self.until_ms is None or began < self.until_ms)
+            and (self.predicate is None or self.predicate(entry))
         )
 
     def is_past(self, entry: Entry) -> bool:

@@ -1,5 +1,44 @@
-"""Routes of the audit pages."""
+"""The audit log and its export."""
 
-from leaseforge_console.pages import audit
+from typing import Annotated
 
-routes = [audit.show_audit, audit.export_audit]
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import QueryParameter
+from litestar.response import Stream
+
+from leaseforge.errors import BadInput
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
+from leaseforge_auth.audit.search import Found, export, search
+from leaseforge_console.audit.views import PAGE_SIZE, AuditQuery, audit_page
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import by_field
+from leaseforge_console.layout import PageInfo
+
+
+@get("/audit", **permission(Permission.AUDIT_READ))
+async def show_audit(
+    ctx: NamedDependency[RequestContext], before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None
+) -> Response[str]:
+    """Lists matching actions, newest first."""
+    query = AuditQuery(ctx.request.query_params)
+    errors: dict[str, str] = {}
+    try:
+        found = await search(ctx.store, query.page_filter(), before=before, limit=PAGE_SIZE)
+    except BadInput as error:
+        found, errors = Found((), 0, 0, None), by_field(error)
+    page = audit_page(query, found, errors, is_first=before is None)
+    return await ctx.render("audit/index.html", page, PageInfo("Audit log", "audit"), status=400 if errors else 200)
+
+
+@get("/audit/export", **permission(Permission.AUDIT_READ))
+async def export_audit(ctx: NamedDependency[RequestContext]) -> Stream:
+    """Downloads all matching actions as JSON lines, oldest first."""
+    rows = export(ctx.store, AuditQuery(ctx.request.query_params).export_filter())
+    headers = {"Content-Disposition": f'attachment; filename="{FILE_NAME}"', "Cache-Control": "no-store"}
+    return Stream((as_line(row) async for row in rows), media_type=MEDIA_TYPE, headers=headers)
+
+
+routes = [show_audit, export_audit]

@@ -1,13 +1,109 @@
-"""Routes of the tokens pages."""
+"""API tokens: all of them under /tokens, the user's own under /account/tokens."""
 
-from leaseforge_console.pages import own_tokens, tokens
+from dataclasses import replace
+from typing import Any
 
-routes = [
-    own_tokens.ask_for_token,
-    own_tokens.make_token,
-    own_tokens.confirm_revoke,
-    own_tokens.revoke_token,
-    tokens.show_tokens,
-    tokens.confirm_revoke,
-    tokens.revoke_token,
-]
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.errors import BadInput
+from leaseforge_api.actions import tokens as actions
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import any_identity, permission
+from leaseforge_auth.errors import TokenNameTaken
+from leaseforge_auth.tokens.api_tokens import ApiTokens
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import ACCOUNT, HOME
+from leaseforge_console.tables import TableQuery, offset_pager
+from leaseforge_console.tokens.views import TokenForm, read_token_form
+from leaseforge_console.users.views import PAGE_SIZE
+
+
+@get("/tokens", **permission(Permission.TOKENS_READ))
+async def list_tokens(
+    ctx: NamedDependency[RequestContext],
+    api_tokens: NamedDependency[ApiTokens],
+    table_query: NamedDependency[TableQuery],
+) -> Response[str]:
+    """Lists all API tokens, newest first."""
+    tokens, total = await api_tokens.listed(None, offset=table_query.offset, limit=PAGE_SIZE)
+    page = {"tokens": tokens, "pager": offset_pager("/tokens", table_query.offset, PAGE_SIZE, total, "API token")}
+    return await ctx.render("tokens/index.html", page, PageInfo("API tokens", "users"))
+
+
+@get("/account/tokens/new", **any_identity())
+async def new_token(ctx: NamedDependency[RequestContext]) -> Response[str]:
+    """Shows the form."""
+    return await _form_dialog(ctx, TokenForm(ctx.identity), 200)
+
+
+@post("/account/tokens/new", **any_identity(audit="token.create"))
+async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens]) -> Response[str]:
+    """Creates a token and shows it once."""
+    form = read_token_form(ctx.identity, await ctx.form())
+    duplicate = replace(form, errors={"name": f"A {form.kind} token with this name already exists."})
+    existing, _ = await api_tokens.listed(ctx.user, offset=0)
+    # The API allows personal tokens with the same name. Here they would come from a double submit.
+    if any((token.name, token.kind) == (form.name, form.kind) for token in existing):
+        return await _form_dialog(ctx, duplicate, 409)
+    try:
+        token = await actions.create_token(
+            ctx.action,
+            api_tokens,
+            name=form.name,
+            kind=form.kind,
+            roles=form.roles,
+            permissions=form.permissions,
+            ttl_s=form.ttl_s(),
+        )
+    except BadInput as error:
+        return await _form_dialog(ctx, replace(form, errors=by_field(error)), 422)
+    except TokenNameTaken:
+        return await _form_dialog(ctx, duplicate, 409)
+    return await ctx.render("tokens/created.html", token, PageInfo("Token created", "account"), status=201)
+
+
+@get("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE))
+async def confirm_revoke(
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+) -> Response[str]:
+    """Shows the dialog for any token."""
+    page = {"token": await api_tokens.show(token_id), "base": ""}
+    return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "users"))
+
+
+@post("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE, audit="token.revoke"))
+async def revoke_token(
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+) -> Response[Any]:
+    """Revokes any token."""
+    await api_tokens.revoke(token_id, owner=None)
+    return ctx.redirect(ctx.page_behind_dialog(f"{HOME}/tokens"), "Revoked the token.")
+
+
+@get("/account/tokens/{token_id:str}/revoke", **any_identity())
+async def confirm_revoke_own(
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+) -> Response[str]:
+    """Shows the dialog for a token that the user created."""
+    page = {"token": await api_tokens.show(token_id, owner=ctx.user), "base": "/account"}
+    return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "account"))
+
+
+@post("/account/tokens/{token_id:str}/revoke", **any_identity(audit="token.revoke"))
+async def revoke_own_token(
+    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
+) -> Response[Any]:
+    """Revokes a token that the user created."""
+    await api_tokens.revoke(token_id, owner=ctx.user)
+    return ctx.redirect(ACCOUNT, "Revoked the token.")
+
+
+async def _form_dialog(ctx: RequestContext, form: TokenForm, status: int) -> Response[str]:
+    return await ctx.render_dialog("tokens/new.html", form, PageInfo("New API token", "account"), status=status)
+
+
+routes = [list_tokens, new_token, create_token, confirm_revoke, revoke_token, confirm_revoke_own, revoke_own_token]

@@ -1,21 +1,231 @@
-"""Routes of the users pages."""
+"""User administration. Forms carry the account's epoch, so a repeated or outdated form changes nothing."""
 
-from leaseforge_console.pages import user_access, users
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.errors import BadInput
+from leaseforge_api.actions import users as actions
+from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.accounts.store import AccountInfo
+from leaseforge_auth.accounts.users import Users, generated_password
+from leaseforge_auth.errors import LastAdministrator, UsernameTaken
+from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_auth.tokens.api_tokens import ApiToken, ApiTokens, TokenKind
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+from leaseforge_console.tables import TableQuery, offset_pager
+from leaseforge_console.users.views import ORIGINS, PAGE_SIZE, ROLES, UserPage
+
+_LAST_ADMIN = "This is the last enabled administrator: create another one first."
+_NEW_USER = PageInfo("New user", "users")
+
+
+@get("/users", **permission(Permission.USERS_READ))
+async def list_users(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], table_query: NamedDependency[TableQuery]
+) -> Response[str]:
+    """Lists all accounts by name."""
+    rows, total = await users.listed(offset=table_query.offset, limit=PAGE_SIZE)
+    pager = offset_pager("/users", table_query.offset, PAGE_SIZE, total, "user")
+    return await ctx.render(
+        "users/index.html", {"rows": rows, "pager": pager, "origins": ORIGINS}, PageInfo("Users", "users")
+    )
+
+
+@get("/new-user", **permission(Permission.USERS_WRITE))
+async def new_user(ctx: NamedDependency[RequestContext]) -> Response[str]:
+    """Shows the form. It is not at /users/new, because "new" is a valid username."""
+    return await _new_user_dialog(ctx, "", [Role.VIEWER], {}, 200)
+
+
+@post("/new-user", **permission(Permission.USERS_WRITE, audit="user.create"))
+async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependency[Users]) -> Response[str]:
+    """Creates an account and shows its generated password once."""
+    form = await ctx.form()
+    username, roles, password = form.text("username").strip(), form.choices("roles", Role), generated_password()
+    try:
+        await actions.create_user(ctx.action, users, username, roles=roles, password=password)
+    except BadInput as error:
+        return await _new_user_dialog(ctx, username, roles, by_field(error), 422)
+    except UsernameTaken:
+        return await _new_user_dialog(
+            ctx, username, roles, {"username": f"A user named {username} already exists."}, 409
+        )
+    page = {"username": username, "password": password}
+    return await ctx.render("users/password.html", page, PageInfo("Account created", "users"), status=201)
+
+
+@get("/users/{username:str}", **permission(Permission.USERS_READ))
+async def show_user(
+    ctx: NamedDependency[RequestContext],
+    users: NamedDependency[Users],
+    sessions: NamedDependency[Sessions],
+    api_tokens: NamedDependency[ApiTokens],
+    username: FromPath[str],
+) -> Response[str]:
+    """Shows one account with its sessions and API tokens."""
+    user = await users.show(username)
+    tokens = (await api_tokens.listed(username, offset=0))[0] if ctx.identity.can(Permission.TOKENS_READ) else ()
+    page = UserPage(user, await sessions.listed(username), sessions.public_id(ctx.request.auth), tokens)
+    return await ctx.render("users/show.html", page, PageInfo(username, "users"))
+
+
+@get(
+    [f"/users/{{username:str}}/{action}" for action in ("roles", "disable", "password", "logout")],
+    **permission(Permission.USERS_WRITE),
+)
+async def confirm_change(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[str]:
+    """Shows the dialog for a change to an account."""
+    return await _dialog(ctx, await users.show(username))
+
+
+@post("/users/{username:str}/roles", **permission(Permission.USERS_WRITE, audit="user.change"))
+async def change_roles(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[Any]:
+    """Sets the roles, which signs the user out."""
+    form = await ctx.form()
+    try:
+        await actions.change_user(
+            ctx.action, users, username, roles=form.choices("roles", Role), expected_epoch=form.epoch()
+        )
+    except LastAdministrator:
+        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
+    return ctx.redirect(f"{HOME}/users/{username}", f"Saved the roles of {username}.")
+
+
+@post("/users/{username:str}/disable", **permission(Permission.USERS_WRITE, audit="user.change"))
+async def disable_user(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[Any]:
+    """Disables an account."""
+    form = await ctx.form()
+    try:
+        await actions.change_user(ctx.action, users, username, disabled=True, expected_epoch=form.epoch())
+    except LastAdministrator:
+        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
+    return ctx.redirect(f"{HOME}/users/{username}", f"Disabled {username}.")
+
+
+@post("/users/{username:str}/enable", **permission(Permission.USERS_WRITE, audit="user.change"))
+async def enable_user(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[Any]:
+    """Enables an account."""
+    await actions.change_user(ctx.action, users, username, disabled=False, expected_epoch=(await ctx.form()).epoch())
+    return ctx.redirect(f"{HOME}/users/{username}", f"Enabled {username}.")
+
+
+@post("/users/{username:str}/password", **permission(Permission.USERS_WRITE, audit="user.change"))
+async def reset_password(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[str]:
+    """Generates a password and shows it once."""
+    password, epoch = generated_password(), (await ctx.form()).epoch()
+    await actions.change_user(ctx.action, users, username, password=password, expected_epoch=epoch)
+    page = {"username": username, "password": password}
+    return await ctx.render("users/password.html", page, PageInfo("Password reset", "users"))
+
+
+@post("/users/{username:str}/logout", **permission(Permission.USERS_WRITE, audit="user.logout"))
+async def sign_out_user(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[Any]:
+    """Ends all sessions, access tokens and personal API tokens of an account."""
+    await users.log_out_everywhere(username, expected_epoch=(await ctx.form()).epoch(), by=ctx.identity)
+    return ctx.redirect(f"{HOME}/users/{username}", f"Signed {username} out everywhere.")
+
+
+@post(
+    "/users/{username:str}/sessions/{session_id:str}/end", **permission(Permission.USERS_WRITE, audit="session.revoke")
+)
+async def end_session(
+    ctx: NamedDependency[RequestContext],
+    users: NamedDependency[Users],
+    username: FromPath[str],
+    session_id: FromPath[str],
+) -> Response[Any]:
+    """Ends one session."""
+    await users.end_session(username, session_id, by=ctx.identity)
+    return ctx.redirect(f"{HOME}/users/{username}", "Ended the session.")
+
+
+@get("/users/{username:str}/delete", **permission(Permission.USERS_WRITE))
+async def confirm_delete(
+    ctx: NamedDependency[RequestContext],
+    users: NamedDependency[Users],
+    api_tokens: NamedDependency[ApiTokens],
+    username: FromPath[str],
+) -> Response[str]:
+    """Shows the dialog, with the service tokens that will keep working."""
+    user = await users.show(username)
+    tokens, _ = await api_tokens.listed(username, offset=0)
+    return await _dialog(ctx, user, tokens=tokens)
+
+
+@post("/users/{username:str}/delete", **permission(Permission.USERS_WRITE, audit="user.delete"))
+async def delete_user(
+    ctx: NamedDependency[RequestContext],
+    users: NamedDependency[Users],
+    api_tokens: NamedDependency[ApiTokens],
+    username: FromPath[str],
+) -> Response[Any]:
+    """Deletes an account if its name was typed."""
+    user = await users.show(username)
+    tokens, _ = await api_tokens.listed(username, offset=0)
+    if (await ctx.form()).text("typed").strip() != username:
+        return await _dialog(ctx, user, f"Type {username} to confirm.", 422, tokens)
+    try:
+        await users.delete(username, by=ctx.identity)
+    except LastAdministrator:
+        return await _dialog(ctx, user, _LAST_ADMIN, 409, tokens)
+    return ctx.redirect(f"{HOME}/users", f"Deleted {username}.")
+
+
+async def _new_user_dialog(
+    ctx: RequestContext, username: str, selected: Sequence[Role], errors: Mapping[str, str], status: int
+) -> Response[str]:
+    reason = ctx.action.reason if errors else ""
+    page = {"username": username, "roles": ROLES, "selected": selected, "errors": errors, "reason": reason}
+    return await ctx.render_dialog("users/new.html", page, _NEW_USER, status=status)
+
+
+async def _dialog(
+    ctx: RequestContext, user: AccountInfo, error: str = "", status: int = 200, tokens: Sequence[ApiToken] = ()
+) -> Response[str]:
+    """Renders the dialog that the last part of the path names."""
+    page = {
+        "action": ctx.request.scope["path"].rpartition("/")[2],
+        "user": user,
+        "roles": ROLES,
+        "error": error,
+        "reason": ctx.action.reason if error else "",
+        "service_tokens": [token.name for token in tokens if token.kind is TokenKind.SERVICE],
+    }
+    return await ctx.render_dialog("users/confirm.html", page, PageInfo(user.username, "users"), status=status)
+
 
 routes = [
-    users.show_users,
-    users.ask_for_user,
-    users.make_user,
-    users.show_user,
-    users.change_roles,
-    users.enable_user,
-    users.end_session,
-    user_access.confirm_disable,
-    user_access.disable_user,
-    user_access.confirm_password,
-    user_access.make_password,
-    user_access.confirm_logout,
-    user_access.log_out_everywhere,
-    user_access.confirm_delete,
-    user_access.delete_user,
+    list_users,
+    new_user,
+    create_user,
+    show_user,
+    confirm_change,
+    change_roles,
+    disable_user,
+    enable_user,
+    reset_password,
+    sign_out_user,
+    end_session,
+    confirm_delete,
+    delete_user,
 ]

@@ -37,6 +37,7 @@ async def test_the_audit_trail_has_each_step_and_how_a_run_ended(
     assert entries[0].reason == "back again"
     assert entries[1].detail == {"operation": made["id"], "action": "retry", "q": "queue:default"}
     assert entries[3].detail["total"] == 2
+    assert [(entry.detail["run"], entry.detail["q"]) for entry in entries[3:]] == [(1, "queue:default")] * 2
     end = entries[4]
     assert (end.user, end.target, end.reason, end.result) == ("operator", made["id"], "told so", Result.OK)
     assert (end.detail["state"], end.detail["done"], end.detail["total"]) == ("done", 2, 2)

@@ -1,0 +1,164 @@
+"""Turns audit entries into sentences such as "deleted 300 failed jobs of sync_hubspot in crm"."""
+
+import re
+from dataclasses import dataclass
+
+from leaseforge_auth.audit.entries import Entry, Result
+from leaseforge_console.filters import plural, short
+
+# Verb: (past tense, tab). Verbs that are not listed are regular and belong to no tab.
+_VERBS = {
+    "retry": ("retried", "retried"),
+    "requeue": ("requeued", "retried"),
+    "delete": ("deleted", "deleted"),
+    "erase": ("erased", "deleted"),
+    "purge": ("purged", "deleted"),
+    "restore": ("restored", "deleted"),
+    "pause": ("paused", "paused"),
+    "resume": ("resumed", "paused"),
+    "quiet": ("quieted", "paused"),
+    "stop": ("stopped", "paused"),
+    "skip": ("skipped", "paused"),
+    "change": ("changed", "settings"),
+    "save": ("saved", "settings"),
+    "cancel": ("cancelled", ""),
+    "run": ("ran", ""),
+    "reset": ("reset", ""),
+}
+# `{}` is the target. Any other action `resource.verb` reads "verb resource {}".
+_PHRASES = {
+    "login": "sign in",
+    "login.sso": "sign in with single sign-on",
+    "logout": "sign out",
+    "password.change": "change their password",
+    "session.revoke": "end session {}",
+    "token.refresh": "refresh their access token",
+    "user.logout": "sign out {} everywhere",
+    "queue.configure": "change the settings of {}",
+    "job.reveal": "reveal the masked values of job {}",
+    "dlq.purge": "purge {}",
+    "dlq.mark_known": "mark an error as known",
+    "schedule.skip": "skip the next run of {}",
+    "bulk.create": "prepare operation {}",
+}
+_NOUNS = {"dlq": "failed job", "bulk": "operation", "token": "API token"}
+_PAGES = {
+    "queue": "queues",
+    "job": "jobs",
+    "dlq": "jobs",
+    "user": "users",
+    "bulk": "operations",
+    "worker": "workers",
+    "schedule": "schedules",
+}
+_ACCESS = {"login", "logout", "password", "session", "token", "user"}
+_STATES = {"dead": "failed", "ready": "waiting"}
+_REFUSALS = {
+    401: "not authenticated",
+    403: "no permission",
+    404: "not found",
+    409: "conflict",
+    429: "too many requests",
+}
+# A refused request can name anything. Only a valid name becomes a link.
+_NAME = re.compile(r"\w[\w.:@+-]*", re.ASCII)
+_SIMPLE_TERM = re.compile(r"(state|type|queue):([\w.-]+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Sentence:
+    """The text after the username. `target` links to `path`; `kind` names the tab."""
+
+    start: str
+    target: str
+    end: str
+    path: str
+    kind: str
+
+    def __str__(self) -> str:
+        return f"{self.start}{self.target}{self.end}".strip()
+
+
+def is_bulk_result(entry: Entry) -> bool:
+    """Whether the entry reports the end of a run, not the request that started it."""
+    return entry.action == "bulk.run" and "gone" in entry.detail
+
+
+def describe(entry: Entry) -> Sentence:
+    """Describes any entry, including actions that this version does not know."""
+    resource = entry.action.partition(".")[0]
+    detail = entry.detail
+    name = entry.target or str(detail.get("username") or detail.get("name") or detail.get("operation") or "")
+    phrase, target = _phrase(entry, name)
+    verb, _, rest = phrase.partition(" ")
+    past, kind = _VERBS.get(verb, (f"{verb.removesuffix('e')}ed", ""))
+    start, _, end = rest.partition("{}")
+    if entry.result is not Result.OK:
+        past, end = f"tried to {verb}", end + _outcome(entry)
+    elif entry.action == "bulk.run" and not is_bulk_result(entry):
+        past = f"started to {verb}"
+    return Sentence(
+        f"{past} {start}" if target else f"{past} {start}".rstrip(),
+        target if "{}" in rest else "",
+        end,
+        f"/{_PAGES[resource]}/{name}" if resource in _PAGES and _NAME.fullmatch(name) else "",
+        "access" if resource in _ACCESS or verb == "reveal" else kind,
+    )
+
+
+def _phrase(entry: Entry, name: str) -> tuple[str, str]:
+    """Returns the action in the infinitive, and the label of its target."""
+    resource, _, verb = entry.action.partition(".")
+    phrase = _PHRASES.get(entry.action, f"{verb.replace('_', ' ') or 'use'} {_NOUNS.get(resource, resource)} {{}}")
+    match entry.action, entry.detail:
+        case "bulk.run", {"action": str(action), "total": int(total), "done": int(done)}:
+            noun, scope = _selection(str(entry.detail.get("q", "")))
+            part = f"{done:,} of " if is_bulk_result(entry) and done != total else ""
+            phrase, name = f"{action} {{}}{scope}", part + plural(total, noun)
+        case "queue.purge", {"removed": int(removed)}:
+            phrase = f"delete {plural(removed, 'job')} from {{}}"
+        case "dlq.purge", {"removed": int(removed)}:
+            phrase = f"delete {plural(removed, 'failed job')} from {{}}"
+            name = str(entry.detail.get("queue") or "all queues")
+        case "dlq.purge", _:
+            name = "failed jobs"
+        case "dlq.mark_known", {"known": False}:
+            phrase = "mark an error as new"
+        case "user.change", {"after": {"disabled": is_disabled, **others}} if not others:
+            phrase = "disable user {}" if is_disabled else "enable user {}"
+        case _, {"before": dict(before), "after": dict(after)} if after:
+            phrase += ": " + ", ".join(
+                f"{key.replace('_', ' ')} from {_value(before.get(key))} to {_value(value)}"
+                for key, value in after.items()
+            )
+        case "user.change", {"new_password": True}:
+            phrase = "reset the password of {}"
+        case _ if verb == "export":
+            phrase = "export jobs"
+        case _ if resource in ("job", "dlq", "bulk"):
+            name = short(name)
+    return phrase, name
+
+
+def _selection(query: str) -> tuple[str, str]:
+    """Splits a simple query into "failed job" and " of charge in payments". Quotes any other query."""
+    terms = query.split()
+    values = {match[1]: match[2] for term in terms if (match := _SIMPLE_TERM.fullmatch(term))}
+    if len(values) != sum(not term.startswith(("id:", "group:", "operation:")) for term in terms):
+        return "job", f" matching {query}"
+    state = values.get("state", "")
+    scope = "".join(f" {word} {values[key]}" for key, word in (("type", "of"), ("queue", "in")) if key in values)
+    return f"{_STATES.get(state, state)} job".strip(), scope
+
+
+def _value(value: object) -> str:
+    if isinstance(value, list):
+        return " and ".join(map(str, value)) or "none"
+    return "none" if value is None else str(value)
+
+
+def _outcome(entry: Entry) -> str:
+    if entry.result is Result.REFUSED:
+        return " and was refused" + (f": {_REFUSALS[entry.status]}" if entry.status in _REFUSALS else "")
+    problem = "It failed" if entry.result is Result.FAILED else "The outcome is unknown"
+    return f". {problem}: check whether anything changed"

@@ -1,0 +1,55 @@
+"""The form for a new API token."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission, Role, permissions_of
+from leaseforge_auth.tokens.api_tokens import TokenKind
+from leaseforge_console.forms import FormData
+from leaseforge_console.users.views import PERMISSIONS, ROLES
+
+_DAY_S = 86_400
+_LIFETIMES = {str(days * _DAY_S): f"{days} days" for days in (7, 30, 90, 365)}
+
+
+@dataclass(frozen=True, slots=True)
+class TokenForm:
+    """The entered values. The options are limited to the permissions of `creator`."""
+
+    creator: Identity
+    name: str = ""
+    kind: TokenKind = TokenKind.PERSONAL
+    roles: tuple[Role, ...] = ()
+    permissions: tuple[Permission, ...] = ()
+    lifetime: str = str(90 * _DAY_S)
+    errors: Mapping[str, str] = field(default_factory=dict)
+
+    def role_options(self) -> dict[Role, str]:
+        """Roles with their descriptions."""
+        return {role: text for role, text in ROLES.items() if permissions_of([role]) <= self.creator.permissions}
+
+    def permission_options(self) -> dict[Permission, str]:
+        """Permissions with their descriptions."""
+        return {name: ": ".join(words) for name, words in PERMISSIONS.items() if self.creator.can(name)}
+
+    def lifetime_options(self) -> dict[str, str]:
+        """Lifetimes with their labels."""
+        is_admin = self.creator.can(Permission.TOKENS_WRITE) and self.creator.can(Permission.USERS_WRITE)
+        return _LIFETIMES | ({"never": "Never (service tokens only)"} if is_admin else {})
+
+    def ttl_s(self) -> int | None:
+        """The selected lifetime. Raises BadInput."""
+        if self.lifetime == "never":
+            return None
+        if self.lifetime not in _LIFETIMES:
+            raise BadInput([FieldProblem("expires_in_seconds", "choose a lifetime from the list")])
+        return int(self.lifetime)
+
+
+def read_token_form(creator: Identity, form: FormData) -> TokenForm:
+    """Reads the submitted form. Raises BadInput for unknown options."""
+    kind = next(iter(form.choices("kind", TokenKind)), TokenKind.PERSONAL)
+    roles, permissions = form.choices("role", Role)[:1], form.choices("permissions", Permission)
+    return TokenForm(creator, form.text("name").strip(), kind, roles, permissions, form.text("lifetime"))

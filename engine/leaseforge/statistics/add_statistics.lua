@@ -5,7 +5,7 @@
 -- KEYS[1] guard none never exists, see lib/queue.lua
 -- ARGV[1] step   int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] ttl_ms int how long the buckets are kept
--- ARGV[3...] bucket int | field text | value int
+-- ARGV[3...] bucket int | field text | value int, or bytes for `types`
 -- returns how many values were stored
 -- flags allow-oom
 -- uses queue

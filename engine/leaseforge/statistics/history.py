@@ -4,13 +4,18 @@ Each queue counts in buckets of 10 s, which are rolled up to buckets of 5 min, 1
 up all queues every few seconds (`roll_up_all`), so that a chart of all queues is as fast as one of a single queue.
 """
 
-from collections import defaultdict
+import zlib
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import IntEnum
 from functools import partial
+from itertools import compress
 from typing import Any
+
+import msgspec
 
 from leaseforge.queries.queues import list_queue_names, read_each
 from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys
@@ -207,8 +212,8 @@ def quantile(classes: Sequence[int], fraction: float) -> float | None:
         return None
     growth: float = 2**0.25 if len(classes) == RUN_CLASSES else 2.0
     target, seen = fraction * total, 0
-    for index, size in enumerate(classes):
-        if size and seen + size >= target:
+    for index, size in compress(enumerate(classes), classes):
+        if seen + size >= target:
             low = 0.0 if index == 0 else growth ** (index - 1)
             return low + (growth**index - low) * (target - seen) / size
         seen += size
@@ -251,7 +256,12 @@ def type_statistics_call(queue: str, step: BucketSize, newest: int, buckets: int
     """Adds up the fields by job type of `buckets` buckets that end with `newest`."""
 
     def read(raw: Sequence[Any]) -> tuple[int, dict[str, int]]:
-        return raw[0], {field: int_or_zero(value) for field, value in read_fields(raw[1]).items()}
+        sums = Counter({field: int_or_zero(value) for field, value in read_fields(raw[1]).items()})
+        for packed in raw[2]:
+            # A damaged bucket must not hide the others.
+            with suppress(zlib.error, msgspec.DecodeError):
+                sums.update(msgspec.msgpack.decode(zlib.decompress(packed), type=dict[str, int]))
+        return raw[0], sums
 
     args = (("step", int(step)), ("newest", newest), ("buckets", buckets))
     return Call(ENGINE.load("read_type_statistics"), queue_keys(queue), args, read)
@@ -271,11 +281,15 @@ def add_statistics_call(step: BucketSize, buckets: int, tables: Sequence[tuple[i
             for name, value in zip(SERIES, row, strict=True):
                 if value:
                     sums[first + index, name] = sums.get((first + index, name), 0) + value
-    return store_sums_call(step, sums)
+    return _store_call(step, sums)
 
 
-def store_sums_call(step: BucketSize, sums: Mapping[tuple[int, str], int]) -> Call[int]:
-    """Stores sums of all queues by (bucket, field)."""
+def store_types_call(step: BucketSize, bucket: int, fields: Mapping[str, int]) -> Call[int]:
+    """Stores the fields by job type of all queues. They are compressed, because a large hash takes much more memory."""
+    return _store_call(step, {(bucket, "types"): zlib.compress(msgspec.msgpack.encode(dict(fields)))})
+
+
+def _store_call(step: BucketSize, sums: Mapping[tuple[int, str], int | bytes]) -> Call[int]:
     rest: list[Arg] = [arg for (bucket, name), value in sums.items() for arg in (bucket, name, value)]
     args = (("step", int(step)), ("ttl_ms", KEPT_BUCKETS[step] * step * 1000))
     return Call(ENGINE.load("add_statistics"), queue_keys(SYSTEM), args, lambda raw: int(raw), rest)

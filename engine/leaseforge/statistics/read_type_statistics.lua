@@ -1,12 +1,13 @@
 -- read_type_statistics: adds up the statistics by job type of a few buckets
 --
 -- A bucket with 100 busy job types has several thousand fields, so the caller reads a longer time in several calls.
+-- The buckets of all queues together hold these fields compressed, in the field `types`.
 --
 -- KEYS[1] guard none never exists, see lib/queue.lua
 -- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] newest  int the newest of the buckets (Unix time / step), or -1 for the current one
 -- ARGV[3] buckets int number of buckets, 1 to 4
--- returns newest, fields and sums: completed:<type>, failed:<type>, dead:<type>, wait:<class>:<type>, run:<class>:<type>
+-- returns newest, fields and sums: completed:<type>, failed:<type>, dead:<type>, wait:<class>:<type>, run:<class>:<type>; the values of `types`
 -- flags no-writes
 -- uses queue
 local function read_type_statistics(K, A)
@@ -14,12 +15,14 @@ local function read_type_statistics(K, A)
   if newest < 0 then
     newest = math.floor(NOW / 1000 / tonumber(A[1]))
   end
-  local sums, flat = {}, {}
+  local sums, flat, packed = {}, {}, {}
   for bucket = newest - tonumber(A[3]) + 1, newest do
     local fields = redis.call('HGETALL', PREFIX .. 'stats:' .. A[1] .. ':' .. text(bucket))
     for i = 1, #fields, 2 do
       if string.find(fields[i], ':', 1, true) then
         sums[fields[i]] = (sums[fields[i]] or 0) + int_or_zero(fields[i + 1])
+      elseif fields[i] == 'types' then
+        packed[#packed + 1] = fields[i + 1]
       end
     end
   end
@@ -27,5 +30,5 @@ local function read_type_statistics(K, A)
     flat[#flat + 1] = field
     flat[#flat + 1] = text(sum)
   end
-  return { newest, flat }
+  return { newest, flat, packed }
 end

@@ -16,7 +16,7 @@ from leaseforge.statistics.history import (
     quantile,
     read_type_fields,
     redis_time_s,
-    store_sums_call,
+    store_types_call,
     type_statistics_call,
 )
 from leaseforge.statistics.releases import Release, record_releases
@@ -32,7 +32,6 @@ MIN_ATTEMPTS = 20
 _STEPS = (BucketSize.FIVE_MINUTES, BucketSize.HOUR, BucketSize.DAY)
 _MAX_FINE_S = 6 * 3600
 _BUCKETS_PER_BATCH = 6
-_FIELDS_PER_CALL = 1000
 _LATE_S = 120
 """A bucket can still grow for this long after its end, until the queue's roll-up reaches it."""
 
@@ -162,9 +161,8 @@ def record_history(*, missed_s: int = 60) -> Plan[None]:
             call = partial(type_statistics_call, step=step, newest=bucket, buckets=1)
             for _, fields in (yield from read_each(queues, call, lambda *_: (0, {}))):
                 sums.update(fields)
-            values = [((bucket, field), value) for field, value in sums.items()]
-            for offset in range(0, len(values), _FIELDS_PER_CALL):
-                yield from store_sums_call(step, dict(values[offset : offset + _FIELDS_PER_CALL]))
+            if sums:
+                yield from store_types_call(step, bucket, sums)
 
 
 def _summarise_types(fields: Mapping[str, int]) -> dict[str, Summary]:

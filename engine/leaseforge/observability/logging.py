@@ -8,7 +8,7 @@ import logging
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextvars import ContextVar
 from types import FrameType
 from typing import TYPE_CHECKING, Any
@@ -41,6 +41,9 @@ COMPONENTS: Mapping[str, str] = {
 """Short names for the loggers of our packages in the log level setting."""
 NOISY_LIBRARIES = ("uvicorn", "asyncio", "redis", "litestar", "httpx", "httpcore", "authlib", "multipart", "concurrent")
 """Libraries that log only warnings and errors, unless the setting has a level for them."""
+
+warning_listeners: list[Callable[[str], None]] = []
+"""Functions that get each rendered warning and error. They must not block or raise."""
 
 current_job: ContextVar["Claim | None"] = ContextVar("current_job", default=None)
 """The job whose handler is running. Every job sets it, which is cheaper than structlog's `bind_contextvars`."""
@@ -175,7 +178,14 @@ class _Output:
         sys.stdout.write(line + "\n")
         sys.stdout.flush()
 
-    debug = info = warning = warn = error = critical = exception = fatal = log = msg
+    def warning(self, line: str) -> None:
+        """Writes a line and passes it to the listeners."""
+        self.msg(line)
+        for listener in warning_listeners:
+            listener(line)
+
+    debug = info = log = msg
+    warn = error = critical = exception = fatal = warning
 
 
 def _named_logger(*names: str) -> _Output:
@@ -237,6 +247,6 @@ class _LibraryHandler(logging.Handler):
             output = _Output(record.name)
             for processor in self._processors:
                 line = processor(output, method, line)
-            output.msg(line)
+            getattr(output, method)(line)
         except Exception:
             self.handleError(record)

@@ -55,7 +55,7 @@ class WorkerReport(msgspec.Struct, frozen=True):
     """The state that a worker reports each time it renews its leases.
 
     `running` names the first 100 jobs, `running_count` counts all. Without another report within `ttl_ms` the worker is
-    lost.
+    lost. After a crash, the parent process adds `exit_status` (128 + the number for a signal) and `last_log`.
     """
 
     id: str
@@ -74,6 +74,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
     running: tuple[ReportedJob, ...] = ()
     running_by_queue: dict[str, int] = {}
     release: str = ""
+    exit_status: int | None = None
+    last_log: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,8 @@ class WorkerInfo:
     wanted: Command | None = None
     running_by_queue: Mapping[str, int] = field(default_factory=dict)
     release: str = ""
+    exit_status: int | None = None
+    last_log: str = ""
 
 
 def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[WorkerInfo]) -> list[QueueInfo]:

@@ -81,6 +81,8 @@ def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> Wo
         pid=decoded.pid,
         version=decoded.version,
         release=decoded.release,
+        exit_status=decoded.exit_status,
+        last_log=decoded.last_log,
         queues=decoded.queues,
         types=decoded.types,
         slots=decoded.slots,

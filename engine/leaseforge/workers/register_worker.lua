@@ -15,9 +15,10 @@
 local function register_worker(K, A)
   local id, ttl = A[1], tonumber(A[3])
   local added = redis.call('ZADD', K.workers, NOW, id)
-  -- A lost worker stays in the list for a while, so that operators notice it.
-  redis.call('ZREMRANGEBYSCORE', K.workers, '-inf', text(NOW - 20 * ttl))
-  redis.call('SET', K.worker, A[2], 'PX', text(20 * ttl))
+  -- A lost worker stays in the list for at least an hour, so that operators can look into the crash.
+  local keep_ms = math.max(20 * ttl, 3600000)
+  redis.call('ZREMRANGEBYSCORE', K.workers, '-inf', text(NOW - keep_ms))
+  redis.call('SET', K.worker, A[2], 'PX', text(keep_ms))
   local command, word = string.match(redis.call('GET', K.command) or '', '^(%S+) (%S+)$')
   if command and command == A[4] then
     redis.call('DEL', K.command)

@@ -17,9 +17,10 @@ _pack = msgspec.msgpack.Encoder().encode
 
 def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered]:
     """Stores a worker's report and returns its pending command. `heard` confirms the last command by its id."""
+    queues = () if report.exit_status is not None else report.queues  # a crashed process consumes nothing
 
     def read(raw: Sequence[Any]) -> Registered:
-        consumers = dict(zip(report.queues, raw[3:], strict=True))
+        consumers = dict(zip(queues, raw[3:], strict=True))
         return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]))
 
     return Call(
@@ -27,7 +28,7 @@ def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered
         _worker_keys(report.id),
         (("id", report.id), ("report", _pack(report)), ("ttl_ms", report.ttl_ms), ("heard", heard)),
         read,
-        report.queues,
+        queues,
     )
 
 

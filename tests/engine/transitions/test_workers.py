@@ -56,14 +56,14 @@ def test_a_worker_that_fell_silent_is_lost_and_counts_no_more(line: LiveQueue) -
     assert states == {"w1": WorkerState.RUNNING, "silent": WorkerState.LOST}
 
 
-def test_a_lost_worker_is_forgotten_after_a_while(line: LiveQueue) -> None:
+def test_a_lost_worker_is_forgotten_after_an_hour(line: LiveQueue) -> None:
     line.run(register_worker(report(id="silent")))
-    line.raw.zadd("lf:{sys}:workers", {"silent": line.now_ms() - 20 * REPORT.ttl_ms - 1000}, xx=True)
+    line.raw.zadd("lf:{sys}:workers", {"silent": line.now_ms() - 3_600_000 - 1000}, xx=True)
 
     line.run(register_worker(report(id="w1")))
 
     assert [worker.id for worker in line.run(list_workers()).items] == ["w1"]
-    assert 0 < line.raw.pttl("lf:{sys}:worker:silent") <= 20 * REPORT.ttl_ms
+    assert 0 < line.raw.pttl("lf:{sys}:worker:silent") <= 3_600_000
 
 
 @pytest.mark.parametrize("command", ["quiet", "resume", "stop"])

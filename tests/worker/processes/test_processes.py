@@ -235,6 +235,19 @@ def test_a_killed_process_is_started_again(parent: Callable[..., Parent]) -> Non
     assert running.process.wait() == ExitCode.OK  # an old crash is no part of the status
 
 
+def test_parent_records_signal_and_stack_of_a_crash(parent: Callable[..., Parent], sync_store: SyncStore) -> None:
+    running = parent(2)
+    eventually_sync(lambda: len(running.pids()) == 2, within_s=20)
+    victim = min(running.pids())
+
+    os.kill(victim, signal.SIGSEGV)
+
+    eventually_sync(lambda: any(worker.exit_status for worker in sync_store.run(list_workers()).items), within_s=20)
+    [crashed] = [worker for worker in sync_store.run(list_workers()).items if worker.exit_status]
+    assert (crashed.pid, crashed.state.value, crashed.exit_status) == (victim, "lost", 128 + signal.SIGSEGV)
+    assert "Segmentation fault" in crashed.last_log
+
+
 def test_a_killed_parent_leaves_processes_that_drain_and_go(parent: Callable[..., Parent]) -> None:
     running = parent(2, "--concurrency", "1")
     held = running.start_holding(1)

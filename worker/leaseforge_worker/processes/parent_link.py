@@ -1,10 +1,13 @@
 """A worker process's connection to the parent that started it."""
 
 import contextlib
+import faulthandler
 import os
 import socket
 import threading
 from collections.abc import Callable
+
+from leaseforge.observability.logging import warning_listeners
 
 
 class ParentChannel:
@@ -20,6 +23,7 @@ class ParentChannel:
         self._socket.set_inheritable(False)  # a program that a handler starts must not keep the connection open
         self._lock = threading.Lock()
         self._stop: Callable[[], None] | None = None
+        self._sends_stack = False
         self.is_closed = False
         """True if the parent has exited."""
         threading.Thread(target=self._wait_for_parent_exit, name="parent", daemon=True).start()
@@ -32,16 +36,27 @@ class ParentChannel:
             stop()
 
     def report_started(self) -> None:
-        """Tells the parent that this worker claims jobs."""
+        """Tells the parent that this worker claims jobs. Then sends it warnings, errors and the stack of a crash."""
         with contextlib.suppress(OSError):  # the parent has exited: the other thread notices that
             self._socket.sendall(b"\n")
+        with self._lock:
+            if not self.is_closed and not faulthandler.is_enabled():
+                faulthandler.enable(self._socket.fileno(), all_threads=False)
+                self._sends_stack = True
+        warning_listeners.append(self._send_line)
+
+    def _send_line(self, line: str) -> None:
+        with contextlib.suppress(OSError):  # a parent that does not read must not block the worker
+            self._socket.send(f"{line}\n".encode(errors="replace"), socket.MSG_DONTWAIT)
 
     def _wait_for_parent_exit(self) -> None:
         with contextlib.suppress(OSError):
             while self._socket.recv(1):
                 pass
-        self._socket.close()
         with self._lock:
+            if self._sends_stack:
+                faulthandler.disable()  # the descriptor may be reused
+            self._socket.close()
             self.is_closed = True
             stop = self._stop
         if stop is None:

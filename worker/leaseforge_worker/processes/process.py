@@ -5,10 +5,12 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
 from leaseforge.retry_delays import RetryDelays
+from leaseforge.workers.crashes import MAX_LOG_BYTES
 from leaseforge_worker.processes.signals import signal_child
 
 FIRST_RESTART_DELAY_S = 0.5
@@ -43,6 +45,7 @@ class ProcessExit:
     has_started: bool
     """True if it claimed jobs before it ended."""
     lifetime_s: float
+    last_log: str = ""
 
     @property
     def description(self) -> str:
@@ -129,7 +132,8 @@ class ChildProcess:
         if self._last_signal is not None:  # it was sent while the process was being started
             self._signal(self._last_signal)
         reader, writer = await asyncio.open_connection(sock=parent_socket)
-        listening = asyncio.create_task(self._wait_until_started(reader))
+        tail = bytearray()
+        listening = asyncio.create_task(self._listen(reader, tail))
         try:
             code = await self._process.wait()
             # The process may have reported its start just before it died.
@@ -138,7 +142,9 @@ class ChildProcess:
             listening.cancel()
             writer.close()
         status = code if code >= 0 else 128 - code
-        return ProcessExit(self._process.pid, status, self.has_started, time.monotonic() - started_at)
+        return ProcessExit(
+            self._process.pid, status, self.has_started, time.monotonic() - started_at, tail.decode(errors="replace")
+        )
 
     def restart_delay_s(self, end: ProcessExit) -> float:
         """Returns the delay before the next start. It grows while the process keeps ending soon."""
@@ -180,11 +186,12 @@ class ChildProcess:
         if self._process is not None:
             signal_child(self._process, number)
 
-    async def _wait_until_started(self, reader: asyncio.StreamReader) -> None:
-        try:
-            message = await reader.read(1)
-        except OSError:
-            return
-        if message:
-            self.has_started = True
-            self._on_started()
+    async def _listen(self, reader: asyncio.StreamReader, tail: bytearray) -> None:
+        """Waits for the start, then keeps the end of the child's log in `tail`."""
+        with suppress(OSError):
+            if await reader.read(1):
+                self.has_started = True
+                self._on_started()
+            while chunk := await reader.read(65_536):
+                tail += chunk
+                del tail[:-MAX_LOG_BYTES]

@@ -2,19 +2,23 @@
 
 import asyncio
 import signal
+import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 
 import structlog
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from leaseforge.errors import FieldProblem, LeaseforgeError, SettingsError
+from leaseforge.errors import FieldProblem, LeaseforgeError, SettingsError, StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import process_metrics, render_metrics
+from leaseforge.store.async_store import connect
+from leaseforge.workers.crashes import record_crash
 from leaseforge_worker.main import SIGNALS, StopSignals
 from leaseforge_worker.processes.process import ChildProcess, ProcessExit, ProcessState
 from leaseforge_worker.settings import WorkerSettings
@@ -26,6 +30,7 @@ MAX_FAILED_STARTS = 5
 """The parent gives up after this many failed starts in a row while no process works."""
 EXIT_TIMEOUT_S = 10.0
 """A process that still runs this long after the drain time is killed."""
+_RECORD_TIMEOUT_S = 2.0
 _MAX_PORT = 65535
 
 ProcessCommand = Callable[[int, int], Sequence[str]]
@@ -175,10 +180,18 @@ class ProcessSupervisor:
                 lived_s=round(end.lifetime_s, 1),
                 next_start_in_s=round(delay_s, 2),
             )
-            await self._wait_for(self._stop, timeout_s=delay_s)
+            await asyncio.gather(self._record_crash(end), self._wait_for(self._stop, timeout_s=delay_s))
         process.is_stopped = True
         if all(other.is_stopped for other in self._processes):
             self._stop.set()
+
+    async def _record_crash(self, end: ProcessExit) -> None:
+        """Stores the cause for the console. If Redis is unavailable, only the log has it."""
+        if end.pid is None or not end.has_started:
+            return
+        with suppress(StoreError, TimeoutError):
+            async with connect(self._settings.redis_url, retry_s=0.0) as store, asyncio.timeout(_RECORD_TIMEOUT_S):
+                await store.run(record_crash(socket.gethostname(), end.pid, end.status, end.last_log))
 
     async def _run_once(self, process: ChildProcess) -> ProcessExit:
         try:

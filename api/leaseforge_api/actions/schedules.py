@@ -1,8 +1,11 @@
 """Actions on a schedule: save, pause, resume, run now, skip the next run, delete."""
 
+from contextlib import suppress
 from datetime import datetime
 
+from leaseforge.errors import ScheduleNotFound
 from leaseforge.jobs import NewJob
+from leaseforge.limits import MAX_PAGE
 from leaseforge.observability import log_events
 from leaseforge.schedules import actions
 from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
@@ -27,6 +30,22 @@ async def pause_schedule(context: ActionContext, name: str, queue: str | None, u
     info = await context.store.run(actions.pause_schedule(name, queue=queue, until=until))
     _record(context, "pause", info, until=instant_or_none(until))
     return info
+
+
+async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
+    """Pauses all schedules until a time and returns their number. Longer pauses stay as they are."""
+    count = 0
+    total = (await context.store.run(actions.list_schedules(limit=1, runs=0))).total
+    for offset in range(0, total, MAX_PAGE):
+        page = await context.store.run(actions.list_schedules(offset=offset, limit=MAX_PAGE, runs=0))
+        for info in page.schedules:
+            if not info.is_paused or (info.paused_until and info.paused_until < until):
+                with suppress(ScheduleNotFound):
+                    await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
+                    context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
+                    count += 1
+    context.note(count=count, until=instant_or_none(until))
+    return count
 
 
 async def resume_schedule(context: ActionContext, name: str, queue: str | None) -> ScheduleInfo:

@@ -162,7 +162,7 @@ def schedule_shown(info: ScheduleInfo, *, with_payload: bool) -> ScheduleShown:
         paused=info.is_paused,
         paused_until=instant_or_none(info.paused_until),
         late_seconds=info.late_by,
-        next_runs=[instant(due) for due in _next_runs(info)],
+        next_runs=[instant(due) for due in next_runs(info)],
         runs=[run_shown(run) for run in info.runs],
     )
 
@@ -183,7 +183,7 @@ def run_shown(run: ScheduleRun) -> RunShown:
     )
 
 
-def _next_runs(info: ScheduleInfo) -> list[datetime]:
+def next_runs(info: ScheduleInfo) -> list[datetime]:
     """Starts at the stored due time, so that pauses and skipped runs show."""
     if info.next_run_at is None:
         return []

@@ -1,5 +1,247 @@
-"""Routes of the schedules pages."""
+"""The schedule pages and their actions."""
 
-from litestar.handlers import HTTPRouteHandler
+from contextlib import suppress
+from typing import Any
 
-routes: list[HTTPRouteHandler] = []
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery
+
+from leaseforge.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound
+from leaseforge.schedules.actions import get_schedule, list_schedules
+from leaseforge.schedules.model import ScheduleInfo, SchedulePage
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import schedules as actions
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import plural
+from leaseforge_console.flash import Link
+from leaseforge_console.forms import by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
+from leaseforge_console.schedules import views
+from leaseforge_console.schedules.form import ScheduleForm, parse_until
+from leaseforge_console.schedules.views import ScheduleView
+from leaseforge_console.tables import TableQuery
+
+_LIST = f"{HOME}/schedules"
+_PAGE = PageInfo("Schedules", "schedules")
+
+
+async def _load_page(store: Store, _snapshot: Snapshot, queue: str, offset: int) -> SchedulePage:
+    return await store.run(list_schedules(queue=queue or None, offset=offset, limit=views.PAGE_SIZE, runs=24))
+
+
+async def _load_schedule(store: Store, _snapshot: Snapshot, name: str, queue: str | None) -> ScheduleInfo:
+    return await store.run(get_schedule(name, queue=queue))
+
+
+@get("/schedules", **permission(Permission.SCHEDULES_READ))
+async def show_schedules(
+    ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery], queue: FromQuery[str] = ""
+) -> Response[Any]:
+    """Shows one page of schedules and their runs of today."""
+    args = (queue, table_query.offset)
+    page = LivePage(Topic(_load_page, args), _PAGE, lambda snapshot, found: views.schedule_list(snapshot, found, *args))
+    return await ctx.render_live("schedules/index.html", page)
+
+
+@get("/schedules/{schedule:str}", **permission(Permission.SCHEDULES_READ))
+async def show_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Shows a schedule with its last 50 runs."""
+    page = LivePage(
+        Topic(_load_schedule, (schedule, queue)), PageInfo(schedule, "schedules"), lambda _, info: ScheduleView(info)
+    )
+    return await ctx.render_live("schedules/show.html", page)
+
+
+@get("/new-schedule", **permission(Permission.SCHEDULES_WRITE))
+async def new_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Shows the empty form. Its path is outside /schedules, where any word can be a name."""
+    return await ctx.render("schedules/edit.html", ScheduleForm.empty(), _PAGE)
+
+
+@get("/schedules/{schedule:str}/edit", **permission(Permission.SCHEDULES_WRITE))
+async def edit_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Shows the form of a stored schedule."""
+    return await ctx.render("schedules/edit.html", await _stored_form(ctx, schedule, queue), _PAGE)
+
+
+@get("/schedule-preview", **permission(Permission.SCHEDULES_READ))
+async def preview_times(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Updates the preview while the user types."""
+    form = ScheduleForm.empty()
+    form.values.update(ctx.request.query_params.items())
+    return ctx.render_fragment("schedules/_preview.html", form)
+
+
+@post("/schedule-preview", **permission(Permission.SCHEDULES_WRITE, audit="schedule.preview"))
+async def preview_form(
+    ctx: NamedDependency[RequestContext], schedule: FromQuery[str] = "", queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Shows the form again with a new preview, for browsers without JavaScript."""
+    form = await _stored_form(ctx, schedule, queue) if schedule else ScheduleForm.empty()
+    form.fill(await ctx.form())
+    return await ctx.render("schedules/edit.html", form, _PAGE)
+
+
+@post("/new-schedule", **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"))
+async def create_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Creates a schedule, unless its name is in use."""
+    return await _save(ctx, ScheduleForm.empty())
+
+
+@post("/schedules/{schedule:str}/edit", **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"))
+async def update_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Changes a schedule. Job options that the form lacks stay."""
+    return await _save(ctx, await _stored_form(ctx, schedule, queue))
+
+
+async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> ScheduleForm:
+    info = await ctx.store.run(get_schedule(name, queue=queue))
+    if info.is_declared:
+        raise ScheduleInCode(name)
+    return ScheduleForm.of(info, with_payload=ctx.identity.can(Permission.PAYLOADS_READ))
+
+
+async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
+    form.fill(await ctx.form())
+    name = form.values["name"]
+    try:
+        if form.stored is None:
+            await _check_name_is_free(ctx.store, name)
+            ctx.audit(schedule=name)
+        info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.user), form.to_schedule())
+    except BadInput as error:
+        form.errors = by_field(error)
+        return await ctx.render("schedules/edit.html", form, _PAGE, status=422)
+    return ctx.redirect(HOME + ScheduleView(info).path(), f"Saved {name}.")
+
+
+async def _check_name_is_free(store: Store, name: str) -> None:
+    with suppress(ScheduleNotFound):
+        await store.run(get_schedule(name))
+        raise BadInput([FieldProblem("name", "a schedule with this name exists. Edit it, or choose another name")])
+
+
+@get("/schedules/{schedule:str}/pause", **permission(Permission.SCHEDULES_WRITE))
+async def confirm_pause(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Asks for the end of the pause."""
+    page = views.PauseDialog(ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue))))
+    return await ctx.render_dialog("schedules/confirm_pause.html", page, _PAGE)
+
+
+@post("/schedules/{schedule:str}/pause", **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause"))
+async def pause_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Pauses a schedule, with or without an end."""
+    form = await ctx.form()
+    view = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
+    try:
+        until = parse_until(form.text("until")) if form.text("until") else None
+        await actions.pause_schedule(ctx.action, schedule, queue, until)
+    except BadInput as error:
+        page = views.PauseDialog(view, form.text("until"), form.text("reason"), " ".join(by_field(error).values()))
+        return await ctx.render_dialog("schedules/confirm_pause.html", page, _PAGE, status=422)
+    resume = Link("Resume", view.path("/resume"), is_post=True)
+    return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Paused {schedule}.", link=resume)
+
+
+@get("/pause-schedules", **permission(Permission.SCHEDULES_WRITE))
+async def confirm_pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Asks for the end of a pause of all schedules."""
+    return await ctx.render_dialog("schedules/confirm_pause_all.html", views.PauseDialog(None), _PAGE)
+
+
+@post("/pause-schedules", **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause_all"))
+async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Pauses all schedules. It needs an end, so that nobody has to resume them one by one."""
+    form = await ctx.form()
+    try:
+        count = await actions.pause_all_schedules(ctx.action, parse_until(form.text("until")))
+    except BadInput as error:
+        page = views.PauseDialog(None, form.text("until"), form.text("reason"), " ".join(by_field(error).values()))
+        return await ctx.render_dialog("schedules/confirm_pause_all.html", page, _PAGE, status=422)
+    return ctx.redirect(_LIST, f"Paused {plural(count, 'schedule')}.")
+
+
+@post("/schedules/{schedule:str}/resume", **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume"))
+async def resume_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Ends a pause."""
+    await actions.resume_schedule(ctx.action, schedule, queue)
+    return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Resumed {schedule}.")
+
+
+@post("/schedules/{schedule:str}/run", **permission(Permission.SCHEDULES_WRITE, audit="schedule.run"))
+async def run_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Adds a run now."""
+    run = await actions.run_schedule(ctx.action, schedule, queue, (await ctx.form()).text("action_id") or None)
+    back = ctx.page_behind_dialog(_LIST)
+    if run.job_id is None:
+        return ctx.refuse(back, f"{schedule} did not run: its previous job has not finished.")
+    return ctx.redirect(back, f"Enqueued a run of {schedule}.", link=Link("Open job", f"/jobs/{run.job_id}"))
+
+
+@post("/schedules/{schedule:str}/skip", **permission(Permission.SCHEDULES_WRITE, audit="schedule.skip"))
+async def skip_next_run(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Skips one run."""
+    await actions.skip_next_run(ctx.action, schedule, queue, (await ctx.form()).text("action_id") or None)
+    return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Skipped the next run of {schedule}.")
+
+
+@get("/schedules/{schedule:str}/delete", **permission(Permission.SCHEDULES_WRITE))
+async def confirm_delete(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Asks before deleting."""
+    page = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
+    return await ctx.render_dialog("schedules/confirm_delete.html", page, _PAGE)
+
+
+@post("/schedules/{schedule:str}/delete", **permission(Permission.SCHEDULES_WRITE, audit="schedule.delete"))
+async def delete_schedule(
+    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
+) -> Response[Any]:
+    """Deletes a schedule. Its jobs stay."""
+    await actions.delete_schedule(ctx.action, schedule, queue)
+    return ctx.redirect(_LIST, f"Deleted {schedule}.")
+
+
+routes = [
+    show_schedules,
+    show_schedule,
+    new_schedule,
+    edit_schedule,
+    preview_times,
+    preview_form,
+    create_schedule,
+    update_schedule,
+    confirm_pause,
+    pause_schedule,
+    confirm_pause_all,
+    pause_all,
+    resume_schedule,
+    run_schedule,
+    skip_next_run,
+    confirm_delete,
+    delete_schedule,
+]

@@ -1,0 +1,127 @@
+"""The form that creates and edits a schedule."""
+
+import re
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Self, cast
+
+import msgspec
+
+from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.jobs import NewJob, Seconds, to_ms
+from leaseforge.observability.masking import is_json, shown
+from leaseforge.schedules.model import ScheduleInfo
+from leaseforge.schedules.timing import Missed, Overlap, Schedule
+from leaseforge.validation import new_job
+from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.forms import FormData
+from leaseforge_console.schedules.views import MISSED, OVERLAP, ScheduleView
+
+_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
+
+
+@dataclass(slots=True)
+class ScheduleForm:
+    """The fields as typed. `stored` is the schedule to edit."""
+
+    values: dict[str, str]
+    stored: ScheduleView | None = None
+    errors: dict[str, str] = field(default_factory=dict)
+
+    overlap_options = tuple(OVERLAP.items())
+    missed_options = tuple(MISSED.items())
+
+    @classmethod
+    def empty(cls) -> Self:
+        """The form for a new schedule, in the user's time zone."""
+        blank = dict.fromkeys(("name", "type", "payload", "cron", "every", "jitter"), "")
+        return cls(
+            blank | {"queue": "default", "timezone": str(TIME_ZONE.get()), "overlap": "skip", "missed": "run_once"}
+        )
+
+    @classmethod
+    def of(cls, info: ScheduleInfo, *, with_payload: bool) -> Self:
+        """Leaves out a payload with secrets, so that saving cannot replace them with their masks."""
+        job, when = info.job, info.when
+        payload = shown(job.payload, job.content_type)
+        is_editable = with_payload and is_json(job.content_type) and not payload.is_masked
+        values = {
+            "name": info.name,
+            "queue": info.queue,
+            "type": job.type,
+            "payload": payload.json.decode() if is_editable and payload.json else "",
+            "cron": when.cron or "",
+            "every": _format_duration(when.every),
+            "jitter": _format_duration(when.jitter),
+            "timezone": when.timezone,
+            "overlap": when.overlap,
+            "missed": when.missed,
+        }
+        return cls(values, ScheduleView(info))
+
+    def fill(self, form: FormData) -> None:
+        """Takes the submitted values. A stored schedule keeps its name and queue."""
+        fixed = ("name", "queue") if self.stored else ()
+        self.values |= {name: form.lines(name).strip() for name in self.values if name not in fixed}
+
+    def to_schedule(self) -> Schedule:
+        """Returns the times and policies. Raises BadInput."""
+        values = self.values
+        if bool(values["cron"]) == bool(values["every"]):
+            raise BadInput([FieldProblem("cron", "enter either a cron expression or an interval")])
+        return Schedule(
+            values["cron"] or None,
+            every=self._seconds("every"),
+            jitter=self._seconds("jitter") or 0,
+            timezone=values["timezone"],
+            overlap=cast("Overlap", values["overlap"]),
+            missed=cast("Missed", values["missed"]),
+        )
+
+    def to_job(self, user: str) -> NewJob:
+        """Returns the job of each run. An empty payload field keeps the stored payload. Raises BadInput."""
+        job = (
+            self.stored.info.job
+            if self.stored
+            else new_job(self.values["type"], queue=self.values["queue"], created_by=user)
+        )
+        payload = self.values["payload"].encode()
+        if payload and payload != job.payload:
+            try:
+                msgspec.json.decode(payload)
+            except (msgspec.DecodeError, RecursionError) as error:
+                raise BadInput([FieldProblem("payload", f"must be JSON ({error})")]) from None
+            job = replace(job, payload=payload, content_type="application/json", search=())
+        return replace(job, type=self.values["type"])
+
+    def preview(self) -> tuple[str, list[datetime]]:
+        """Returns the times in words and the next five runs, or the problem and no runs."""
+        if not self.values["cron"] and not self.values["every"]:
+            return "Enter a cron expression or an interval to see the next runs.", []
+        try:
+            when = self.to_schedule()
+        except BadInput as error:
+            return " ".join(f"{problem.field.capitalize()}: {problem.message}." for problem in error.problems), []
+        return when.description, when.next_runs(name=self.values["name"])
+
+    def _seconds(self, name: str) -> float | None:
+        if not self.values[name]:
+            return None
+        match = re.fullmatch(r"([0-9]{1,11}) *(d|h|min|s|ms)", self.values[name])
+        if match is None:
+            raise BadInput([FieldProblem(name, "must be a duration such as 30 s, 15 min, 2 h or 1 d")])
+        return int(match[1]) * _UNITS_MS[match[2]] / 1000
+
+
+def _format_duration(seconds: Seconds | None) -> str:
+    ms = to_ms(seconds or 0)
+    return next(f"{ms // size} {unit}" for unit, size in _UNITS_MS.items() if ms % size == 0) if ms else ""
+
+
+def parse_until(text: str) -> datetime:
+    """Reads the end of a pause in the user's time zone. Raises BadInput."""
+    try:
+        until = datetime.fromisoformat(text)
+    except ValueError:
+        raise BadInput([FieldProblem("until", "must be a date and time, such as 2030-01-31 06:00")]) from None
+    return until if until.tzinfo else until.replace(tzinfo=TIME_ZONE.get())

@@ -1,0 +1,129 @@
+"""View models of the schedule list and of one schedule."""
+
+import uuid
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from urllib.parse import quote
+
+from leaseforge.jobs import JobState
+from leaseforge.observability.masking import shown
+from leaseforge.schedules.model import ScheduleInfo, SchedulePage
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_api.schedules.schemas import next_runs
+from leaseforge_console import charts
+from leaseforge_console.filters import local
+from leaseforge_console.tables import Pager, offset_pager
+
+PAGE_SIZE = 25
+OVERLAP = {"skip": "Skip this run", "queue": "Wait for it", "allow": "Run both", "replace": "Cancel it and run"}
+MISSED = {"run_once": "Run once", "skip": "Skip them"}
+_SPARK_RUNS = 20
+_MAX_RUNS_A_DAY = 24
+_MAX_STACK = 4
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleView:
+    """A schedule as a row or a page."""
+
+    info: ScheduleInfo
+
+    def path(self, action: str = "") -> str:
+        """The path of its page, or of an action such as `/pause`."""
+        return f"/schedules/{quote(self.info.name, safe='')}{action}?queue={quote(self.info.queue)}"
+
+    @property
+    def action_id(self) -> str:
+        """Changes with each run, so that a form that is submitted twice acts once."""
+        return uuid.uuid5(uuid.NAMESPACE_OID, self.info.runs[0].id if self.info.runs else self.info.rev).hex
+
+    @property
+    def upcoming(self) -> list[datetime]:
+        """The next five due times."""
+        return next_runs(self.info)
+
+    @property
+    def policies(self) -> list[tuple[str, str]]:
+        """The overlap and missed policies with their labels."""
+        return [("Unfinished job", OVERLAP[self.info.when.overlap]), ("Missed runs", MISSED[self.info.when.missed])]
+
+    @property
+    def payload(self) -> str:
+        """The payload with secrets masked."""
+        payload = shown(self.info.job.payload, self.info.job.content_type)
+        return payload.json.decode() if payload.json else "Binary payload"
+
+    @property
+    def spark(self) -> charts.Drawing:
+        """The durations of the last runs. Failed and missed runs are red and have full height."""
+        runs = self.info.runs[:_SPARK_RUNS][::-1]
+        top = max((run.duration or 0 for run in runs), default=0) or 1
+        failed = [index for index, run in enumerate(runs) if run.state is JobState.DEAD or run.outcome == "missed"]
+        values = [top if index in failed else run.duration for index, run in enumerate(runs)]
+        return charts.spark_bars(values + [None] * (_SPARK_RUNS - len(runs)), failed=failed)
+
+
+@dataclass(frozen=True, slots=True)
+class PauseDialog:
+    """The pause dialog with its values as typed. Without `schedule` it pauses all."""
+
+    schedule: ScheduleView | None
+    until: str = ""
+    reason: str = ""
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleList:
+    """One page of schedules. A mark is a run of today: its style, percent of the day, and place in its stack."""
+
+    rows: Sequence[ScheduleView]
+    pager: Pager
+    queue: str
+    queues: Sequence[str]
+    runs_today: int
+    marks: Sequence[tuple[str, float, int]]
+    now_percent: float
+
+
+def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: int) -> ScheduleList:
+    """Builds the list page."""
+    runs = [run for info in page.schedules for run in _runs_today(info)]
+    stacks = Counter[int]()
+    marks = []
+    for style, at in sorted(runs, key=lambda run: run[0] != "failed"):
+        percent = _percent_of_day(at)
+        if (level := stacks[round(percent)]) < _MAX_STACK:
+            marks.append((style, percent, level))
+            stacks[round(percent)] += 1
+    path = f"/schedules?queue={quote(queue)}" if queue else "/schedules"
+    return ScheduleList(
+        rows=[ScheduleView(info) for info in page.schedules],
+        pager=offset_pager(path, offset, PAGE_SIZE, page.total, "schedule"),
+        queue=queue,
+        queues=[info.name for info in snapshot.queues],
+        runs_today=len(runs),
+        marks=marks,
+        now_percent=_percent_of_day(snapshot.now),
+    )
+
+
+def _runs_today(info: ScheduleInfo) -> list[tuple[str, datetime]]:
+    """Returns style and time of today's runs, or nothing for a schedule that runs more than hourly."""
+    due = info.when.next_runs(_MAX_RUNS_A_DAY + 2, after=info.as_of, name=info.name)
+    if not due or (due[-1] - due[0]).days < 1:
+        return []
+    styles = {JobState.COMPLETED: "completed", JobState.DEAD: "failed", JobState.CANCELLED: "waited"}
+    runs = [(styles.get(run.state, "running"), run.due_at) for run in info.runs if run.state]
+    runs += [("failed", run.due_at) for run in info.runs if run.outcome == "missed"]
+    if info.next_run_at:
+        runs.append(("failed" if info.late_by else "ahead", info.next_run_at))
+        runs += [("ahead", at) for at in due if at > info.next_run_at]
+    return [(style, at) for style, at in runs if local(at).date() == local(info.as_of).date()]
+
+
+def _percent_of_day(at: datetime) -> float:
+    time = local(at)
+    return round(100 * (time.hour + time.minute / 60) / 24, 1)

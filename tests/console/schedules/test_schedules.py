@@ -1,0 +1,94 @@
+from leaseforge.schedules.actions import declare_schedule, get_schedule, list_schedules, save_schedule
+from leaseforge.schedules.timing import Schedule
+from leaseforge.store.async_store import Store
+from leaseforge.validation import new_job
+from tests.console.browsing import Visitor, hidden_fields, words
+
+NEW = "/console/new-schedule"
+PAGE = "/console/schedules/mail%2Fdigest"
+NAME = "mail/digest"
+FORM = {
+    "name": NAME,
+    "type": "echo",
+    "queue": "mail",
+    "cron": "0 3 * * *",
+    "timezone": "UTC",
+    "overlap": "allow",
+    "missed": "skip",
+}
+JOB = new_job("echo", {"password": "hunter2", "text": "<script>x"}, queue="mail", priority=5)
+
+
+async def test_schedule_is_previewed_created_once_and_deleted(operator: Visitor, store: Store) -> None:
+    await operator.get(NEW)
+    assert "At 03:00 every day" in (await operator.post("/console/schedule-preview", FORM)).text
+    assert "Every 15 minutes" in (await operator.get("/console/schedule-preview?every=15min")).text
+    assert "Saved mail/digest" in (await operator.submit(NEW, **FORM)).text
+    assert "with this name exists" in (await operator.submit(NEW, **FORM)).text
+    assert "echo in mail At 03:00 every day" in await operator.text("/console/schedules")
+    await operator.submit(f"{PAGE}/delete", f"{PAGE}/delete?queue=mail")
+    assert (await store.run(list_schedules())).total == 0
+
+
+async def test_invalid_field_is_named_and_kept(operator: Visitor) -> None:
+    await operator.get(NEW)
+    for field in ("name", "queue", "cron", "payload", "timezone", "jitter"):
+        answer = await operator.post(NEW, FORM | {field: "not <valid>"})
+
+        assert answer.status_code == 422
+        assert f"Not saved. {field.capitalize()}:" in words(answer.text)
+        assert "not &lt;valid&gt;" in answer.text
+
+
+async def test_editing_keeps_secrets_and_options_without_showing_them(operator: Visitor, store: Store) -> None:
+    before = await store.run(save_schedule(NAME, JOB, Schedule(every=60)))
+    pages = (await operator.get(PAGE)).text + (await operator.get(f"{PAGE}/edit")).text
+
+    await operator.post(f"{PAGE}/edit", FORM)
+
+    after = await store.run(get_schedule(NAME))
+    assert (after.job, after.when.cron) == (before.job, "0 3 * * *")
+    assert "hunter2" not in pages
+    assert "&lt;script&gt;x" in pages
+
+
+async def test_run_and_skip_act_once_when_submitted_twice(operator: Visitor, store: Store) -> None:
+    await store.run(save_schedule(NAME, JOB, Schedule(every=3600, overlap="allow")))
+    for action in ("run", "run", "skip"):
+        path = f"{PAGE}/{action}?queue=mail"
+        fields = hidden_fields((await operator.get(PAGE)).text, path)
+        await operator.post(path, fields)
+        await operator.post(path, fields)
+
+    assert [run.outcome for run in (await store.run(get_schedule(NAME))).runs] == ["skipped", "enqueued", "enqueued"]
+
+
+async def test_schedule_from_code_can_be_paused_but_not_edited(operator: Visitor, store: Store) -> None:
+    await store.run(declare_schedule(NAME, JOB, Schedule(every=60), is_starting=True))
+    assert "/edit" not in (await operator.get(PAGE)).text
+    assert (await operator.post(f"{PAGE}/edit", FORM)).status_code == 409
+    for until in ("soon", "2001-01-01T00:00"):
+        assert (await operator.post(f"{PAGE}/pause", until=until)).status_code == 422
+    await operator.post(f"{PAGE}/pause", until="2100-01-01T06:00")
+    assert "Paused until 1 Jan 2100, 06:00" in await operator.text(PAGE)
+    await operator.post(f"{PAGE}/resume")
+    assert not (await store.run(get_schedule(NAME))).is_paused
+
+
+async def test_viewer_cannot_change_schedules(viewer: Visitor, store: Store) -> None:
+    await store.run(save_schedule(NAME, JOB, Schedule(every=60)))
+    assert "Run now" not in await viewer.text(PAGE)
+    for action in ("edit", "pause", "resume", "run", "skip", "delete"):
+        assert (await viewer.post(f"{PAGE}/{action}")).status_code == 403
+
+
+async def test_pause_all_needs_an_end_and_keeps_longer_pauses(operator: Visitor, store: Store) -> None:
+    for name in (NAME, "other"):
+        await store.run(save_schedule(name, JOB, Schedule(every=60)))
+    assert (await operator.submit("/console/pause-schedules")).status_code == 422
+    await operator.post(f"{PAGE}/pause")
+
+    await operator.submit("/console/pause-schedules", until="2100-01-01T06:00")
+
+    assert (await store.run(get_schedule(NAME))).next_run_at is None
+    assert (await store.run(get_schedule("other"))).paused_until is not None

@@ -1,6 +1,4 @@
 from leaseforge.jobs import JobState
-from leaseforge.workers.model import WorkerState
-from leaseforge_console.views import workers
 from tests.console import sample
 
 
@@ -12,11 +10,3 @@ def test_slots_that_became_free_since_the_last_report_run_other_claimed_jobs() -
 
     assert [queue.counts[JobState.RUNNING] for queue in snapshot.queues] == [3, 9, 4]
     assert [queue.claimed_ahead for queue in snapshot.queues] == [0, 0, 5]
-
-
-def test_lost_workers_come_first() -> None:
-    snapshot = sample.snapshot(
-        sample.queue(), sample.worker(id="fine", host="a"), sample.worker(id="gone", host="b", state=WorkerState.LOST)
-    )
-
-    assert [row.id for row in workers.build(snapshot).rows] == ["gone", "fine"]

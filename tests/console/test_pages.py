@@ -47,7 +47,7 @@ async def test_workers_are_listed_and_their_absence_explained(operator: Visitor,
 
     await report_worker(store, "w1")
 
-    assert "here:1 running default" in words((await operator.get("/console/workers")).text)
+    assert "here:1 Running 0 / 4 default" in words((await operator.get("/console/workers")).text)
 
 
 async def test_the_search_goes_to_jobs_and_queues_and_says_what_is_not_there(operator: Visitor, store: Store) -> None:

@@ -91,13 +91,13 @@ class ScheduleList:
 def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: int) -> ScheduleList:
     """Builds the list page."""
     runs = [run for info in page.schedules for run in _runs_today(info)]
-    stacks = Counter[int]()
+    stacks = Counter[float]()
     marks = []
     for style, at in sorted(runs, key=lambda run: run[0] != "failed"):
-        percent = _percent_of_day(at)
-        if (level := stacks[round(percent)]) < _MAX_STACK:
+        percent = _percent_of_day(at.replace(minute=at.minute // 15 * 15))
+        if (level := stacks[percent]) < _MAX_STACK:
             marks.append((style, percent, level))
-            stacks[round(percent)] += 1
+            stacks[percent] += 1
     path = f"/schedules?queue={quote(queue)}" if queue else "/schedules"
     return ScheduleList(
         rows=[ScheduleView(info) for info in page.schedules],

@@ -7,7 +7,7 @@ from datetime import datetime
 from leaseforge.jobs import Attempt, Job, JobState
 from leaseforge_console.filters import NOTHING, duration, exact
 from leaseforge_console.views.queue import told_when
-from leaseforge_console.views.workers import path_of
+from leaseforge_console.workers.views import path_of
 
 _OUTCOMES = {
     "failed": ("failed", "dead"),

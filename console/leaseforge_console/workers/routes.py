@@ -1,12 +1,105 @@
-"""Routes of the workers pages."""
+"""The worker pages and their actions: quiet, resume, stop, dismiss a crash."""
 
-from leaseforge_console.pages import worker, workers
+from functools import partial
+from typing import Any
 
-routes = [
-    workers.show_workers,
-    worker.show_worker,
-    worker.quiet_worker,
-    worker.resume_worker,
-    worker.confirm_stop,
-    worker.stop_worker,
-]
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.store.async_store import Store
+from leaseforge.workers.crashes import list_interrupted_jobs
+from leaseforge.workers.leases import get_reported_leases
+from leaseforge.workers.model import Command, WorkerInfo, WorkerState
+from leaseforge.workers.queries import get_worker
+from leaseforge.workers.registration import deregister_worker
+from leaseforge_api.actions.workers import send_command
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
+from leaseforge_console.tables import TableQuery
+from leaseforge_console.workers import views
+
+LATEST_CRASHES = 3
+
+
+async def _details(store: Store, snapshot: Snapshot, info: WorkerInfo) -> views.Worker:
+    if info.state is WorkerState.LOST:
+        return views.worker_details(info, snapshot, interrupted=await store.run(list_interrupted_jobs(info)))
+    return views.worker_details(info, snapshot, await store.run(get_reported_leases(info)))
+
+
+async def _load_crashes(store: Store, snapshot: Snapshot) -> list[views.Worker]:
+    lost = [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]
+    lost.sort(key=lambda worker: worker.last_seen_at, reverse=True)
+    return [await _details(store, snapshot, info) for info in lost[:LATEST_CRASHES]]
+
+
+async def _load_worker(store: Store, snapshot: Snapshot, worker_id: str) -> views.Worker:
+    return await _details(store, snapshot, await store.run(get_worker(worker_id)))
+
+
+@get("/workers", **permission(Permission.WORKERS_READ))
+async def list_workers(ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery]) -> Response[Any]:
+    """Shows the latest crashes and all workers."""
+    build = partial(views.worker_list, query=table_query)
+    return await ctx.render_live(
+        "workers/index.html", LivePage(Topic(_load_crashes, ()), PageInfo("Workers", "workers"), build)
+    )
+
+
+@get("/workers/{worker_id:str}", **permission(Permission.WORKERS_READ))
+async def show_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Shows a worker with its jobs, or its crash."""
+    page = LivePage(Topic(_load_worker, (worker_id,)), PageInfo("Worker", "workers"), lambda _, worker: worker)
+    return await ctx.render_live("workers/show.html", page)
+
+
+@post("/workers/{worker_id:str}/quiet", **permission(Permission.WORKERS_WRITE, audit="worker.quiet"))
+async def quiet_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Stops a worker from claiming jobs."""
+    return await _send(ctx, worker_id, Command.QUIET)
+
+
+@post("/workers/{worker_id:str}/resume", **permission(Permission.WORKERS_WRITE, audit="worker.resume"))
+async def resume_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Lets a quiet worker claim jobs again."""
+    return await _send(ctx, worker_id, Command.RESUME)
+
+
+@get("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE))
+async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Shows what a stop means for jobs and queues."""
+    snapshot = await ctx.snapshot()
+    page = views.worker_details(await ctx.store.run(get_worker(worker_id)), snapshot)
+    return await ctx.render_dialog("workers/confirm_stop.html", page, PageInfo("Stop worker", "workers"), snapshot)
+
+
+@post("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE, audit="worker.stop"))
+async def stop_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Drains a worker. Leads to the list, because the worker's page disappears when it exits."""
+    return await _send(ctx, worker_id, Command.STOP, back=f"{HOME}/workers")
+
+
+@post("/workers/{worker_id:str}/dismiss", **permission(Permission.WORKERS_WRITE, audit="worker.dismiss"))
+async def dismiss_crash(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+    """Removes a lost worker from the list. If it still runs, its next report adds it again."""
+    info = await ctx.store.run(get_worker(worker_id))
+    if info.state is not WorkerState.LOST:
+        return ctx.refuse(f"{HOME}/workers", "This worker is running again.")
+    await ctx.store.run(deregister_worker(info.id, info.queues))
+    return ctx.redirect(f"{HOME}/workers", "Crash dismissed.")
+
+
+async def _send(ctx: RequestContext, worker_id: str, command: Command, *, back: str = "") -> Response[Any]:
+    worker = views.Worker(await ctx.store.run(get_worker(worker_id)))
+    await send_command(ctx.action, worker_id, command)
+    return ctx.redirect(back or ctx.page_behind_dialog(HOME + worker.path), f"Sent {command} to {worker.name}.")
+
+
+routes = [list_workers, show_worker, quiet_worker, resume_worker, confirm_stop, stop_worker, dismiss_crash]

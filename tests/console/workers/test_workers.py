@@ -11,12 +11,14 @@ from leaseforge.jobs import Progress
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key, system_key
 from leaseforge.transitions.worker import sweep_call
+from leaseforge.workers.crashes import record_crash
 from leaseforge.workers.leases import Lease, ReportedJobLease
 from leaseforge.workers.model import Command, ReportedJob, WorkerState
 from leaseforge.workers.queries import get_worker
 from leaseforge.workers.registration import register_worker
 from leaseforge_auth.access.permissions import Role
-from leaseforge_console.views import worker
+from leaseforge_console.tables import TableQuery
+from leaseforge_console.workers import views
 from tests.api.support import RUN_ID, claim_job, report_worker, worker_report
 from tests.console import sample
 from tests.console.browsing import Visitor, words
@@ -34,9 +36,9 @@ def lease(left_s: float, **fields: Any) -> Lease:
     return Lease(**(values | fields))
 
 
-def page_of(*held: ReportedJobLease, info: Any = None, others: tuple[Any, ...] = ()) -> worker.Worker:
+def page_of(*held: ReportedJobLease, info: Any = None, others: tuple[Any, ...] = ()) -> views.Worker:
     info = info or sample.worker(running=tuple(one.job for one in held))
-    return worker.build(info, held, sample.snapshot(sample.queue("mail"), sample.queue("media"), info, *others))
+    return views.worker_details(info, sample.snapshot(sample.queue("mail"), sample.queue("media"), info, *others), held)
 
 
 def test_a_lease_that_is_over_comes_first_then_what_runs_longest() -> None:
@@ -47,18 +49,7 @@ def test_a_lease_that_is_over_comes_first_then_what_runs_longest() -> None:
         ReportedJobLease(sample.run("gone", 5), None),
     )
 
-    assert [(row.id, row.left_s, row.attempt) for row in page.rows] == [
-        ("over", -3, 2),
-        ("long", 8, 2),
-        ("gone", None, None),
-        ("short", 6, 2),
-    ]
-
-
-def test_jobs_the_report_does_not_name_are_counted() -> None:
-    page = page_of(ReportedJobLease(sample.run("a", 2), lease(6)), info=sample.worker(running_count=130))
-
-    assert (len(page.rows), page.unnamed) == (1, 129)
+    assert [entry.job.id for entry in page.leases] == ["over", "long", "gone", "short"]
 
 
 @pytest.mark.parametrize(
@@ -68,7 +59,7 @@ def test_jobs_the_report_does_not_name_are_counted() -> None:
         (WorkerState.RUNNING, Command.QUIET, "resume stop"),
         (WorkerState.RUNNING, Command.STOP, ""),
         (WorkerState.QUIET, None, "resume stop"),
-        (WorkerState.QUIET, Command.RESUME, "stop"),
+        (WorkerState.QUIET, Command.RESUME, "quiet stop"),
         (WorkerState.STOPPING, None, ""),
         (WorkerState.LOST, None, ""),
     ],
@@ -76,23 +67,50 @@ def test_jobs_the_report_does_not_name_are_counted() -> None:
 def test_only_what_makes_sense_is_offered(state: WorkerState, wanted: Command | None, offered: str) -> None:
     page = page_of(info=replace(sample.worker(state=state), wanted=wanted))
 
-    able = {"quiet": page.can_quiet, "resume": page.can_resume, "stop": page.can_stop}
-    assert [word for word, can in able.items() if can] == offered.split()
+    assert list(page.commands) == offered.split()
 
 
 def test_queues_that_would_be_left_alone_are_named() -> None:
     info = sample.worker("*", id="w1")
 
-    assert page_of(info=info).alone_for == ("mail", "media")
-    assert page_of(info=info, others=(sample.worker("mail", id="w2"),)).alone_for == ("media",)
+    assert page_of(info=info).sole_queues == [("mail", 0), ("media", 0)]
+    assert page_of(info=info, others=(sample.worker("mail", id="w2"),)).sole_queues == [("media", 0)]
 
 
-def test_a_lost_worker_and_an_order_not_yet_heard_are_told() -> None:
-    lost = page_of(info=sample.worker(state=WorkerState.LOST, last_seen_at=sample.ago(40)))
-    told = page_of(info=replace(sample.worker(), wanted=Command.STOP))
+@pytest.mark.parametrize(("status", "cause"), [(3, "Exited with status 3"), (137, "out of memory"), (139, "SIGSEGV")])
+async def test_crash_shows_cause_and_jobs_until_dismissed(
+    operator: Visitor, store: Store, status: int, cause: str
+) -> None:
+    job_id = await running_worker(store)
+    await operator.get("/console/workers")
+    await operator.post("/console/workers/tester/dismiss")  # refused: it still runs
+    await store.run(record_crash("here", 1, status, "<b>last words password=hunter2"))
 
-    assert [(note.tone, note.lead) for note in lost.notes] == [("bad", "Not heard of for 40 s:")]
-    assert [(note.tone, note.lead) for note in told.notes] == [("warn", "Told to stop:")]
+    listed = (await operator.get("/console/workers")).text
+    page = (await operator.get("/console/workers/tester")).text
+    await operator.post("/console/workers/tester/dismiss")
+
+    assert cause in listed
+    assert job_id in listed
+    assert "0 of 0 slots busy 1 crashed" in words(listed)
+    assert "&lt;b&gt;last words" in page
+    assert "hunter2" not in page
+    assert (await operator.get("/console/workers/tester")).status_code == 404
+
+
+@pytest.mark.parametrize(
+    ("query", "ids"),
+    [
+        (TableQuery(), "b a"),
+        (TableQuery(sort="worker"), "a b"),
+        (TableQuery(only="lost"), "a"),
+        (TableQuery("mail"), "b"),
+    ],
+)
+def test_workers_are_filtered_and_sorted(query: TableQuery, ids: str) -> None:
+    workers = [sample.worker("pdf", id="a", host="a", state=WorkerState.LOST), sample.worker("mail", id="b", host="b")]
+
+    assert [row.id for row in views.TABLE.page(workers, query).rows] == ids.split()
 
 
 async def running_worker(store: Store, worker_id: str = "tester") -> str:
@@ -110,7 +128,7 @@ async def test_the_page_shows_leases_and_facts(operator: Visitor, store: Store) 
     page = (await operator.get("/console/workers/tester")).text
 
     assert f'href="/console/jobs/{job_id}"' in page
-    assert "here:1 running 4 slots, 1 busy" in words(page)
+    assert "here:1 Running 1 of 4 slots busy" in words(page)
     assert 'href="/console/workers/tester"' in (await operator.get("/console/workers")).text
     assert "echo" in words(page)
 
@@ -126,13 +144,13 @@ async def test_a_lost_worker_names_the_jobs_it_died_with(operator: Visitor, stor
 
     after = await operator.get(f"/console/workers/{RUN_ID}")
 
-    assert "Its last report names no job" in before
-    assert "1 job taken back from this worker, which is lost:" in words(after.text)
+    assert "Cause unknown" in before
+    assert "Held when it crashed" in words(after.text)
     assert f'href="/console/jobs/{claimed.id}"' in after.text
-    assert "runs nothing" not in before + words(after.text)
+    assert "No running jobs" not in before + words(after.text)
 
 
-async def test_an_operators_word_waits_for_the_worker(operator: Visitor, store: Store) -> None:
+async def test_command_is_pending_until_the_next_heartbeat(operator: Visitor, store: Store) -> None:
     await report_worker(store, "w1")
     await operator.get("/console/workers/w1")
 
@@ -140,8 +158,8 @@ async def test_an_operators_word_waits_for_the_worker(operator: Visitor, store: 
 
     assert answer.headers["location"] == "/console/workers/w1"
     page = words((await operator.get("/console/workers/w1")).text)
-    assert "Told here:1 to be quiet" in page
-    assert "Told to be quiet:" in page
+    assert "Sent quiet to here:1" in page
+    assert "Quiet requested" in page
     assert (await store.run(get_worker("w1"))).wanted is Command.QUIET
     await operator.post("/console/workers/w1/resume")
     assert (await store.run(get_worker("w1"))).wanted is Command.RESUME
@@ -158,11 +176,11 @@ async def test_a_stop_is_confirmed_first(operator: Visitor, store: Store) -> Non
     await operator.post("/console/workers/tester/stop", reason="an old version")
     assert (await store.run(get_worker("tester"))).wanted is Command.STOP
     again = words((await operator.get("/console/workers/tester/stop")).text)
-    assert "It was told to stop already." in again
+    assert "already stopping" in again
 
 
-@pytest.mark.parametrize("word", ["quiet", "resume", "stop"])
-async def test_viewers_look_and_tell_nothing(visit: Callable[[Role], Any], store: Store, word: str) -> None:
+@pytest.mark.parametrize("word", ["quiet", "resume", "stop", "dismiss"])
+async def test_viewer_cannot_send_commands(visit: Callable[[Role], Any], store: Store, word: str) -> None:
     await report_worker(store, "w1")
     viewer: Visitor = await visit(Role.VIEWER)
 

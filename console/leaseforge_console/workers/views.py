@@ -1,0 +1,131 @@
+"""View models of the worker list, one worker and its crash."""
+
+import signal
+from collections.abc import Sequence
+from dataclasses import dataclass
+from urllib.parse import quote
+
+from leaseforge.jobs import JobState
+from leaseforge.workers.crashes import InterruptedJob
+from leaseforge.workers.leases import ReportedJobLease
+from leaseforge.workers.model import Command, WorkerInfo, WorkerState
+from leaseforge_api.live.snapshot import ALL_QUEUES, Snapshot
+from leaseforge_console.filters import size
+from leaseforge_console.tables import Column, Table, TablePage, TableQuery
+
+_STATE_ORDER = (WorkerState.LOST, WorkerState.RUNNING, WorkerState.QUIET, WorkerState.STOPPING)
+
+TABLE: Table[WorkerInfo] = Table(
+    "/workers",
+    "worker",
+    columns=(
+        Column("state", "State", lambda worker: _STATE_ORDER.index(worker.state), "State"),
+        Column("worker", "Worker", lambda worker: (worker.host, worker.pid), "Name", descending=False),
+        Column("busy", "Busy", lambda worker: (worker.running_count, worker.slots), "Busiest"),
+        Column("release", "Release", lambda worker: worker.release, "Release", descending=False),
+        Column("memory", "Memory", lambda worker: worker.rss_bytes, "Most memory"),
+        Column("started", "Started", lambda worker: worker.started_at, "Newest"),
+    ),
+    filters=(
+        ("", "All", lambda _: True),
+        ("running", "Running", lambda worker: worker.state is WorkerState.RUNNING),
+        ("quiet", "Quiet", lambda worker: worker.state is WorkerState.QUIET),
+        ("stopping", "Stopping", lambda worker: worker.state is WorkerState.STOPPING),
+        ("lost", "Crashed", lambda worker: worker.state is WorkerState.LOST),
+        (
+            "idle",
+            "Free slots",
+            lambda worker: worker.state is WorkerState.RUNNING and worker.running_count < worker.slots,
+        ),
+    ),
+    search_texts=lambda worker: iter(
+        (worker.id, Worker(worker).name, worker.release, worker.version, *worker.queues, *worker.types)
+    ),
+    page_size=40,
+)
+
+
+def path_of(worker_id: str) -> str:
+    """The path of a worker's page."""
+    return f"/workers/{quote(worker_id, safe='')}"
+
+
+@dataclass(frozen=True, slots=True)
+class Worker:
+    """A worker with its running or interrupted jobs. `sole_queues` has the backlog that only it serves."""
+
+    info: WorkerInfo
+    leases: Sequence[ReportedJobLease] = ()
+    interrupted: Sequence[InterruptedJob] = ()
+    sole_queues: Sequence[tuple[str, int]] = ()
+
+    @property
+    def name(self) -> str:
+        """Host and process id."""
+        return f"{self.info.host}:{self.info.pid}"
+
+    @property
+    def path(self) -> str:
+        """The path of its page."""
+        return path_of(self.info.id)
+
+    @property
+    def commands(self) -> tuple[Command, ...]:
+        """The commands that would change something, given the pending one."""
+        state, pending = self.info.state, self.info.wanted
+        if state in (WorkerState.LOST, WorkerState.STOPPING) or pending is Command.STOP:
+            return ()
+        is_quiet = pending is Command.QUIET if pending else state is WorkerState.QUIET
+        return (Command.RESUME if is_quiet else Command.QUIET, Command.STOP)
+
+    @property
+    def cause(self) -> str:
+        """Why a lost worker ended."""
+        status = self.info.exit_status
+        if status is None:
+            return "Cause unknown: see the container's log. It may still run without a connection to Redis."
+        if status == 128 + signal.SIGKILL:
+            return f"Killed by SIGKILL, possibly out of memory. It last reported {size(self.info.rss_bytes)}."
+        try:
+            return f"Killed by {signal.Signals(status - 128).name}."
+        except ValueError:
+            return f"Exited with status {status}."
+
+
+def worker_details(
+    info: WorkerInfo,
+    snapshot: Snapshot,
+    leases: Sequence[ReportedJobLease] = (),
+    interrupted: Sequence[InterruptedJob] = (),
+) -> Worker:
+    """Orders the jobs: expired leases first, then the longest running."""
+
+    def order(entry: ReportedJobLease) -> tuple[bool, int]:
+        return (entry.lease is None or entry.lease.left.total_seconds() >= 0, entry.job.started_ms)
+
+    sole_queues = [
+        (queue.name, queue.counts.get(JobState.READY, 0))
+        for queue in snapshot.queues
+        if (queue.name in info.queues or ALL_QUEUES in info.queues)
+        and all(worker.id == info.id for worker in snapshot.workers_of(queue.name))
+    ]
+    return Worker(info, sorted(leases, key=order), interrupted, sole_queues)
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerList:
+    """One page of workers, and the latest crashes. `release` is that of the worker that started last."""
+
+    table: TablePage[WorkerInfo]
+    rows: Sequence[Worker]
+    alive: Sequence[WorkerInfo]
+    crashes: Sequence[Worker]
+    release: str
+
+
+def worker_list(snapshot: Snapshot, crashes: Sequence[Worker], query: TableQuery) -> WorkerList:
+    """Builds the list page."""
+    table = TABLE.page(snapshot.workers, query)
+    alive = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
+    _, release = max(((worker.started_at, worker.release) for worker in alive if worker.release), default=(None, ""))
+    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release)

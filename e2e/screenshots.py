@@ -178,10 +178,12 @@ def photograph_operation(console: Console, product: Product) -> None:
     """A group of dead jobs that is replayed: the question, the operation at work, the list of operations."""
     page = console.page
     visit(console, "/failed?q=queue:billing")
-    page.locator("#groups").get_by_role("button", name="Retry").click()
+    page.locator("#errors").get_by_role("checkbox").first.check()
+    page.locator("#selection").get_by_role("button", name="Retry").click()
     console.dialog.wait_for()
     keep(page, "retry-group", whole=False)
-    console.dialog.get_by_label("Jobs a second, at most").fill("1")
+    console.dialog.get_by_text("Change speed and stop rule").click()
+    console.dialog.get_by_label("Jobs per second").fill("1")
     console.dialog.get_by_role("button", name="Retry").click()
     page.get_by_role("region", name="Progress").get_by_text("left").first.wait_for()
     keep(page, "operation")

@@ -318,6 +318,12 @@ class ErrorGroup:
     is_new: bool
 
     @property
+    def title(self) -> str:
+        """Kind and message in one line."""
+        kind = "Crashed its worker" if self.kind == "poison" else self.kind or "Unknown error"
+        return f"{kind}: {self.message}" if self.message else kind
+
+    @property
     def is_mixed(self) -> bool:
         """Whether the group collects different errors, because there are too many groups."""
         return self.key in ("other", f"{self.key[:8]}-other")

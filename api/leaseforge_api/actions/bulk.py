@@ -58,9 +58,7 @@ async def _describe_errors(store: Store, request: BulkRequest) -> str:
     if not selected and len(queues) == 1:
         selected = tuple(BulkGroup(queues[0], key) for key in request.query.values("group"))
     groups = [await store.run(get_error_group(each.queue, each.group)) for each in selected[:MAX_NAMED_ERRORS]]
-    names = [
-        f"{group.kind or 'unknown error'}: {group.message}"[: MAX_ABOUT // len(groups)] for group in groups if group
-    ]
+    names = [group.title[: MAX_ABOUT // len(groups)] for group in groups if group]
     more = len(selected) - len(names)
     return "; ".join(names) + (f" and {more} more" if names and more else "")
 

@@ -16,6 +16,7 @@ from leaseforge.bulk.actions import check_request, get_operation, list_operation
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.bulk.results import count_results
 from leaseforge.errors import BadInput, FieldProblem, TooManyOwnOperations
+from leaseforge.queries.error_groups import get_error_group
 from leaseforge.queries.jobs import Page
 from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
@@ -205,9 +206,16 @@ async def _render_run(
     effect = views.WORDING[operation.order.action][2]
     if operation.order.action is BulkAction.DELETE:
         effect = undo.CANNOT_UNDO if view.is_deletion_final else undo.CAN_UNDO
-    page = views.RunDialog(view, effect, forms.default_pace(operation), forms.count_to_type(operation), form, errors)
+    snapshot, risk = await ctx.snapshot(), []
+    keys = operation.order.query.values("group")
+    is_one_error = operation.order.action in REPLAY_ACTIONS and len(keys) == len(operation.queues) == 1
+    if is_one_error and (group := await ctx.store.run(get_error_group(operation.queues[0], keys[0]))):
+        risk = views.describe_risk(group, (worker.release for worker in snapshot.workers_of(group.queue)))
+    page = views.RunDialog(
+        view, effect, risk, forms.default_pace(operation), forms.count_to_type(operation), form, errors
+    )
     return await ctx.render_dialog(
-        "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), status=422 if errors else 200
+        "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), snapshot, status=422 if errors else 200
     )
 
 

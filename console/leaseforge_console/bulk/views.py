@@ -1,14 +1,14 @@
 """What the pages and dialogs of bulk operations show."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from urllib.parse import urlencode
 
 from leaseforge.bulk.calls import DROPPED
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
-from leaseforge.jobs import JobState
+from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge_auth.access.bulk import permissions_for
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
@@ -81,6 +81,18 @@ def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
         "New time": exact(change.at) if change.at else "",
     }
     return [(label, text) for label, text in rows.items() if text]
+
+
+def describe_risk(group: ErrorGroup, worker_releases: Iterable[str]) -> list[tuple[str, str]]:
+    """Says whether the jobs of a group are likely to fail again."""
+    if group.kind == "poison":
+        return [("Warning", "This error crashed workers. A retry can crash them again.")]
+    running = set(worker_releases) - {""}
+    if not running or not group.releases:
+        return []
+    affected = running.intersection(group.releases)
+    names = ", ".join(sorted(affected or running)[:3])
+    return [("Release", f"{names}, where this error has {'also' if affected else 'not'} been seen")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +221,7 @@ class RunDialog:
 
     view: OperationView
     effect: str
+    risk: Sequence[tuple[str, str]]
     pace: BulkPace | None
     count_to_type: str
     form: FormData | None

@@ -73,7 +73,7 @@ def _matches(group: ErrorGroup, word: str) -> bool:
 
 
 def _row(group: ErrorGroup) -> GroupRow:
-    title = ": ".join(filter(None, (group.kind or "Unknown error", group.message)))
+    title = group.title
     module, _, rest = group.frame.partition(":")
     function, _, line = rest.partition(":")
     return GroupRow(

@@ -13,8 +13,9 @@ from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
 from leaseforge_auth.audit.search import Filter, search
-from leaseforge_console.bulk import forms, routes
+from leaseforge_console.bulk import forms, routes, views
 from tests.api.support import claim_job, claim_next, kill_job, settle
+from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.bulk_steps import TOMORROW, order
 from tests.support.waiting import eventually
@@ -249,3 +250,18 @@ async def test_viewer_can_only_watch(viewer: Visitor, store: Store) -> None:
     for suffix in ("", "/abc/run", "/abc/pause", "/abc/discard", "/abc/abort"):
         assert (await viewer.post(OPERATIONS + suffix, RETRY_ALL)).status_code == 403
     assert (await viewer.get(f"{OPERATIONS}/new?action=retry&q=state:dead")).status_code == 403
+
+
+@pytest.mark.parametrize(
+    ("kind", "running", "expected"),
+    [
+        ("KeyError", ["new"], ["new, where this error has not been seen"]),
+        ("KeyError", ["new", "old"], ["old, where this error has also been seen"]),
+        ("KeyError", [""], []),
+        ("poison", ["new"], ["This error crashed workers. A retry can crash them again."]),
+    ],
+)
+def test_retry_dialog_says_whether_the_error_can_return(kind: str, running: list[str], expected: list[str]) -> None:
+    rows = views.describe_risk(sample.error_group(kind=kind, releases=("old",)), running)
+
+    assert [text for _, text in rows] == expected

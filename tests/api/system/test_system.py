@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 import redis
+from litestar import Litestar
 
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key
@@ -14,6 +15,11 @@ from leaseforge_api.incidents import rules
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle
+
+
+@pytest.fixture(autouse=True)
+def _drop_cached_incidents(app: Litestar) -> None:
+    app.state.live.refresh()
 
 
 async def kinds(client: Client, headers: dict[str, str]) -> list[tuple[str, str | None]]:

@@ -58,7 +58,7 @@ class OverviewData:
     queues: Sequence[QueueRow]
     throughput: Throughput
     last_week: Throughput
-    releases: Sequence[Release]
+    releases: list[Release]
     types: Sequence[TypeTrend]
 
 

@@ -142,7 +142,9 @@ async def delete_job(
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
     ctx.audit(queue=job.queue, type=job.type, state=job.state.value)
-    return await undo.redirect_after_delete(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}", job)
+    return await undo.redirect_after_delete(
+        ctx, _list_or(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}"), job
+    )
 
 
 @get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE))
@@ -169,7 +171,13 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
     message = "This was already done." if result is ResultCode.ALREADY_DONE else message
-    return ctx.redirect(f"{HOME}/jobs/{job_id}", message)
+    return ctx.redirect(_list_or(ctx, f"{HOME}/jobs/{job_id}"), message)
+
+
+def _list_or(ctx: RequestContext, path: str) -> str:
+    """Returns the job list if the action came from its side panel, otherwise `path`."""
+    page = ctx.current_page()
+    return page if page.partition("?")[0] == f"{HOME}/jobs" else path
 
 
 async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:

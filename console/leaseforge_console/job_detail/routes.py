@@ -59,6 +59,13 @@ async def show_job(
     return await ctx.render("job_detail/show.html", build_page(snapshot, data), info, snapshot)
 
 
+@get("/jobs/{job_id:str}/panel", **permission(Permission.JOBS_READ))
+async def show_panel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Shows the job in the side panel of the job list."""
+    snapshot = await ctx.snapshot()
+    return ctx.render_fragment("jobs/_panel.html", build_page(snapshot, await _load(ctx.store, snapshot, job_id)))
+
+
 @get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
 async def download_payload(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
     """Sends the whole payload, masked."""
@@ -114,5 +121,5 @@ async def _download(job: Job, part: str, *, reveal: bool = False) -> Response[by
     return Response(file.content, status_code=200, media_type=file.media_type, headers=headers)
 
 
-routes = [show_job, download_payload, download_result, confirm_reveal, reveal_job]
+routes = [show_job, show_panel, download_payload, download_result, confirm_reveal, reveal_job]
 routes += [*action_routes.routes, *edit_routes.routes, *new_routes.routes]

@@ -47,7 +47,7 @@ _SHORTCUTS = (
     Result("New user", "Action", "/new-user", "users", Permission.USERS_WRITE),
     Result("API tokens", "Page", "/tokens", "users", Permission.TOKENS_READ),
     Result("New API token", "Action", "/account/tokens/new", "user"),
-    Result("Change password", "Action", "/account", "user"),
+    Result("Change password", "Action", "/account/password", "user"),
     Result("Change time zone…", "Action", "/time-zone", "user", opens_dialog=True),
     Result("Sign out everywhere…", "Action", "/account/logout", "user", opens_dialog=True),
 )

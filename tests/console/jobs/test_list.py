@@ -108,9 +108,9 @@ async def test_a_long_search_stops_and_continues(
     viewer: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_SEARCHED", 50)
-    jobs = await store.run(enqueue_jobs([*(new_job("echo") for _ in range(70)), new_job("echo", priority=1)]))
+    jobs = await store.run(enqueue_jobs([*(new_job("echo") for _ in range(70)), new_job("rare")]))
 
-    first = (await viewer.get("/console/jobs?q=priority:1")).text
+    first = (await viewer.get("/console/jobs?q=type:rare+created:1h")).text
 
     assert re.search(r"Searched \d+ of 71 jobs. Continue search", live_regions(first)["jobs"])
     assert listed(await next_page(viewer, first)) == [jobs[-1].id]
@@ -134,6 +134,19 @@ async def test_suggestions_complete_the_last_term(viewer: Visitor, typed: str, e
 async def test_producers_see_no_jobs(visit: Callable[[Role], Any], ids: dict[str, str]) -> None:
     producer: Visitor = await visit(Role.PRODUCER)
 
-    for path in ("jobs", "jobs/suggestions", "jobs/history"):
+    for path in ("jobs", "jobs/suggestions", "jobs/history", f"jobs/{ids['order']}/panel"):
         assert (await producer.get(f"/console/{path}")).status_code == 403
     assert ids["order"] not in (await producer.get("/console/search/options?q=4711")).text
+
+
+@pytest.mark.parametrize(("role", "is_allowed"), [(Role.OPERATOR, True), (Role.VIEWER, False)])
+async def test_the_panel_masks_secrets_and_respects_permissions(
+    visit: Callable[[Role], Any], store: Store, *, role: Role, is_allowed: bool
+) -> None:
+    job = await store.run(enqueue_job(new_job("echo", {"to": "<ada>", "password": "hunter2"})))
+    visitor: Visitor = await visit(role)
+
+    text = await visitor.text(f"/console/jobs/{job.id}/panel")
+
+    assert ("<ada>" in text, "Cancel…" in text) == (is_allowed, is_allowed)
+    assert "hunter2" not in text

@@ -62,7 +62,7 @@ async def test_a_view_is_its_owners_alone(visit: Callable[[Role], Any], store: S
     deleted = await admin.post(f"/console/views/{theirs.id}/delete")
 
     assert "bob" not in words(page.text)
-    assert "bob" not in words((await admin.get("/console/jobs?queue=mail")).text)
+    assert "bob" not in words((await admin.get("/console/jobs")).text)
     assert (renamed.status_code, deleted.status_code) == (404, 404)
     assert await kept(store, "bob") == [("jobs", "bob's own", "queue=mail")]
 

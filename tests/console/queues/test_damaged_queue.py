@@ -11,7 +11,7 @@ from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 
 PAGES = (
-    *("", "/queues", "/queues/fine", "/jobs", "/jobs?state=completed", "/jobs?type=echo"),
+    *("", "/queues", "/queues/fine", "/jobs", "/jobs?q=state:completed", "/jobs?q=type:echo"),
     *("/jobs/new", "/failed", "/operations", "/operations/new?action=retry&q=state:dead", "/workers"),
     *("/metrics", "/system", "/search?q=ma", "/account"),
 )

@@ -14,7 +14,7 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.queues import views
 from leaseforge_console.tables import TablePage, TableQuery
 from tests.console import sample
-from tests.console.browsing import Visitor
+from tests.console.browsing import Visitor, hidden_fields
 
 SNAPSHOT = sample.snapshot(
     sample.queue("mail", ready=5, oldest_s=9.0),
@@ -109,8 +109,11 @@ async def test_page_names_the_customer_who_fills_the_queue(operator: Visitor, vi
     text = await operator.text("/console/queues/mail")
 
     assert "No worker runs this queue. 80% of the waiting jobs have customer:acme." in text
-    assert "globex 6 20% Move to another queue" in text
+    assert "globex 6 Move to another queue" in text
     assert "Move to" not in await viewer.text("/console/queues/mail")
+    fields = hidden_fields((await operator.get("/console/queues/mail")).text, "/console/operations")
+    assert (await store.run(count_jobs(parse_query(fields["q"])))).total == 24
+    assert 'name="to_queue"' in (await operator.post("/console/operations", fields)).text
 
 
 async def test_query_of_a_slice_finds_exactly_its_jobs(store: Store) -> None:

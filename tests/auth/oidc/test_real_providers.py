@@ -79,7 +79,7 @@ async def test_groups_of_canaille_give_roles(serve: Serve, simple: RealProvider)
     for name, role in (("ada", "operator"), ("grace", "admin")):
         page = await log_in(await site.browser(), simple, name)
         assert page.status_code == 200, page.text
-        assert f">{role}</span>" in page.text
+        assert f", {role}</p>" in page.text
 
 
 async def test_nested_roles_of_the_certified_provider_give_roles(serve: Serve, certified: RealProvider) -> None:
@@ -154,7 +154,7 @@ async def test_a_way_back_cannot_be_replayed(site: Site, provider: RealProvider)
 
     assert first.status_code == 200
     assert again.status_code == 400
-    assert "This login is over" in words(again.text)
+    assert "This sign-in has expired" in words(again.text)
 
 
 async def test_a_way_back_is_of_no_use_in_another_browser(site: Site, provider: RealProvider) -> None:
@@ -164,7 +164,7 @@ async def test_a_way_back_is_of_no_use_in_another_browser(site: Site, provider: 
     stranger = await (await site.browser()).open(address)
 
     assert stranger.status_code == 400
-    assert "This login was begun elsewhere" in words(stranger.text)
+    assert "This sign-in started in another browser" in words(stranger.text)
     assert (await browser.open(address)).status_code == 400
 
 
@@ -175,7 +175,7 @@ async def test_a_code_the_provider_did_not_give_is_refused(site: Site, provider:
     page = await browser.open(address.replace(f"code={query_of(address)['code']}", "code=invented"))
 
     assert page.status_code == 400
-    assert "This login is over" in words(page.text)
+    assert "This sign-in has expired" in words(page.text)
 
 
 async def test_two_tabs_end_where_each_wanted(site: Site, provider: RealProvider) -> None:

@@ -101,7 +101,7 @@ def test_failed_jobs_are_opened_and_retried_with_single_keys(
     expect(page.locator("#main")).to_be_focused()
 
     console.open("/account")
-    page.get_by_role("button", name="Switch single keys off").click()
+    page.get_by_role("button", name="Turn off").click()
     console.expect_message("Single keys are off")
     console.open("/account")
     keys.press("?")

@@ -150,8 +150,8 @@ async def test_what_is_wrong_is_said_with_its_place_and_nothing_is_lost(
     ("payload", "content_type", "told"),
     [
         (b"\x00\xff", "application/octet-stream", "application/octet-stream, not JSON"),
-        (b"\xff\xfe", "application/json", "binary, though it was called JSON"),
-        (b'"' + b"x" * 600_000 + b'"', "application/json", "at most 256.0 KiB can be edited"),
+        (b"\xff\xfe", "application/json", "is binary"),
+        (b'"' + b"x" * 600_000 + b'"', "application/json", "At most 256.0 KiB can be edited"),
         (b"{{ 7 * 7 }}", "text/<script>", "text/<script>, not JSON"),
     ],
 )
@@ -205,7 +205,7 @@ async def test_a_job_that_was_retried_meanwhile_is_left_as_it_is(operator: Visit
     dead_again = await send(operator, job_id, preview)
     late = await operator.post(f"/console/jobs/{job_id}/edit", operation="rev-3", payload="{}")
 
-    assert (ready.status_code, dead_again.status_code, late.status_code) == (409, 409, 422)
+    assert (ready.status_code, dead_again.status_code, late.status_code) == (409, 409, 409)
     assert "Nothing was changed" in words(ready.text)
     assert "Only failed jobs can be edited" in words(editing.text)
     assert "changed while you were editing" in words(dead_again.text)

@@ -2,8 +2,10 @@
 
 import json
 from collections.abc import Callable
+from contextvars import copy_context
 from datetime import UTC, datetime
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import httpx
 import pytest
@@ -15,6 +17,8 @@ from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
+from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.job_detail.new_views import blank, parse_job
 from tests.api.support import report_worker
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_edit import typed_in
@@ -130,7 +134,7 @@ async def test_all_that_is_wrong_is_said_at_once_and_what_was_typed_stays(operat
 @pytest.mark.parametrize(
     ("fields", "told"),
     [
-        ({"delay": "5", "at": "2030-05-01T08:15"}, "Excludes a delay"),
+        ({"delay": "5", "at": "2030-05-01T08:15"}, "Cannot be combined with a delay"),
         ({"payload": ""}, "Nothing was typed"),
         ({"payload": '{"password": "••••••"}'}, "stands for no masked value"),
         ({"payload": '"' + "x" * 300_000 + '"'}, "At most 256.0 KiB"),
@@ -223,3 +227,11 @@ async def test_a_worker_that_does_not_know_the_type_is_told_about(operator: Visi
 
     assert "No worker of default knows unheard_of." in told
     assert "No worker runs mail." in words((await operator.get(unserved.headers["location"])).text)
+
+
+def test_start_time_is_in_the_time_zone_of_the_user() -> None:
+    context = copy_context()
+    context.run(TIME_ZONE.set, ZoneInfo("Asia/Tokyo"))
+    draft = blank(queue="mail", job_type="echo").updated(texts={"at": "2026-01-01T09:00"})
+
+    assert str(context.run(parse_job, draft, created_by="ada").at) == "2026-01-01 00:00:00+00:00"

@@ -12,6 +12,7 @@ from leaseforge.bulk.actions import create_operation
 from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge.schedules.actions import run_schedule, save_schedule
 from leaseforge.schedules.timing import Schedule
 from leaseforge.search.fields import publish_search_fields
@@ -23,8 +24,8 @@ from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.operator import cancel_job, configure_queue, delete_job, pause_queue, retry_job
 from leaseforge.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.validation import new_job
-from leaseforge.workers.payload_schemas import publish_payload_schemas
 from leaseforge.workers.registration import command_worker, register_worker
+from leaseforge.workers.task_info import publish_payload_schemas, publish_task_defaults
 from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
@@ -129,6 +130,7 @@ def lived(line: LiveQueue) -> LiveQueue:
     line.run(register_worker(structs.replace(REPORT, release="4f2a")))
     line.run(record_history())
     line.run(publish_search_fields({"work": ["order"]}))
+    line.run(publish_task_defaults({"work": RetryPolicy()}))
     line.run(publish_payload_schemas({"work": b'{"type":"integer"}'}))
     line.run(command_worker(REPORT.id, "quiet"))
     line.run(roll_up_all(holder="one", missed_s=7200))

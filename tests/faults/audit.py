@@ -30,6 +30,7 @@ _MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:")
 _OF_SYSTEM = (
     "schema",
     "forms",
+    "task-defaults",
     "search-fields",
     "releases",
     "queues",

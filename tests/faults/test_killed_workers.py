@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 from tests.worker.workers import all_ended, counts, ended, enqueue, many, running, the_job
 
 CALLS = (
-    "publish_payload_schemas:1",
+    "publish_task_info:1",
     "register_worker:1",
     "register_worker:3",
     "wait:1",

@@ -91,9 +91,9 @@ from leaseforge.transitions.worker import (
 from leaseforge.validation import new_job
 from leaseforge.workers.leases import leases_call, lost_call
 from leaseforge.workers.model import WorkerReport, WorkerState
-from leaseforge.workers.payload_schemas import payload_schema_call, publish_payload_schemas
 from leaseforge.workers.queries import get_worker, list_workers
 from leaseforge.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.support.live_queue import trim_call
 
 QUEUE = "line"
@@ -195,8 +195,8 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_held_keys": held_keys_call(queue, 0, 10),
         "read_composition": composition_call(queue, JobState.READY),
         "read_search_fields": list_search_fields(),
-        "publish_payload_schemas": publish_payload_schemas({"work": b"{}"}),
-        "read_payload_schema": payload_schema_call("work"),
+        "publish_task_info": publish_payload_schemas({"work": b"{}"}),
+        "read_task_info": payload_schema_call("work"),
         "read_worker": _first(get_worker("w1")),
         "read_workers": _first(list_workers()),
     }

@@ -14,9 +14,10 @@ from leaseforge import Client, Context, JobState, Worker, task
 from leaseforge.errors import SettingsError, StoreUnavailable, WorkerStuck
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge.registry import Registry
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks import TaskError
-from leaseforge.workers.payload_schemas import payload_schema_call
+from leaseforge.workers.task_info import payload_schema_call, task_defaults_call
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.running import attempt
@@ -53,9 +54,10 @@ def test_a_started_worker_claims_and_leaves_in_order(client: Client, redis_url: 
     assert not [thread.name for thread in threading.enumerate() if thread.name in ("worker", "renewal")]
 
 
-def test_a_worker_tells_what_its_payloads_look_like(client: Client, redis_url: str) -> None:
+def test_a_worker_publishes_payload_schemas_and_defaults(client: Client, redis_url: str) -> None:
     with Worker([double], redis_url=redis_url, queues="default"), connect_sync(redis_url) as store:
         assert eventually_sync(lambda: store.run(payload_schema_call("double")) or False) == b'{"type":"integer"}'
+        assert eventually_sync(lambda: store.run(task_defaults_call("double")) or False) == RetryPolicy()
 
 
 def test_it_starts_and_stops_in_threads_that_are_not_the_main_one(client: Client, redis_url: str) -> None:

@@ -266,6 +266,7 @@ class BaseWorker(BackgroundRunner):
             redis_status=self.redis_status,
             meters=self.meters,
             payloads=self._tasks.forms(),
+            defaults={task.name: self._settings.policy.with_options(task.options) for task in self._tasks},
             search_fields=self._tasks.search_fields(),
         )
 

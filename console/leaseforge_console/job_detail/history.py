@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from leaseforge.jobs import Attempt, Job, JobError, JobState, LogLine
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge_console.filters import duration, plural, relative
 
 FAILURES = {"failed": "failed", "timeout": "timed out"}
@@ -52,14 +53,14 @@ def last_traceback(job: Job) -> str:
     return next((attempt.traceback for attempt in reversed(job.history) if job.error and attempt.error), "")
 
 
-def max_attempts(job: Job) -> int | None:
-    """The limit of attempts, if the job sets it or has reached it."""
+def max_attempts(job: Job, defaults: RetryPolicy | None) -> int | None:
+    """The limit of attempts, if known. A limit that the job reached may differ from today's default."""
     if job.options.max_attempts is None and job.reason == "attempts_exhausted":
         return job.failures
-    return job.options.max_attempts
+    return (defaults.with_options(job.options) if defaults else job.options).max_attempts
 
 
-def list_events(job: Job, log: Sequence[LogLine], now: datetime) -> list[Event]:
+def list_events(job: Job, log: Sequence[LogLine], now: datetime, defaults: RetryPolicy | None = None) -> list[Event]:
     """Returns the events, oldest first. Every log line belongs to exactly one."""
     events = [Event(job.created_at, "waiting", f"Created by {job.created_by}" if job.created_by else "Created")]
     last_run = _last_run(job, now)
@@ -69,7 +70,7 @@ def list_events(job: Job, log: Sequence[LogLine], now: datetime) -> list[Event]:
     earlier_lines = [line for line in other_lines if not last_run or line.fence != last_fence]
     if earlier_lines or (job.history and job.history[0].number > 1):
         events.append(Event(None, "paused", "Earlier attempts", "Their details are not kept.", log=earlier_lines))
-    events += _attempts(job, log)
+    events += _attempts(job, log, max_attempts(job, defaults))
     if last_run:
         events.append(replace(last_run, log=[line for line in other_lines if line.fence == last_fence]))
     if job.state is JobState.DEAD:
@@ -83,7 +84,7 @@ def list_events(job: Job, log: Sequence[LogLine], now: datetime) -> list[Event]:
     return events
 
 
-def _attempts(job: Job, log: Sequence[LogLine]) -> Iterator[Event]:
+def _attempts(job: Job, log: Sequence[LogLine], limit: int | None) -> Iterator[Event]:
     """Numbers the failures since the last manual retry, and shows a repeated error once."""
     counted = [each for each in job.history if each.outcome in FAILURES and each.number > job.attempts_base]
     numbers = {each.fence: job.failures - index for index, each in enumerate(reversed(counted))}
@@ -94,7 +95,7 @@ def _attempts(job: Job, log: Sequence[LogLine]) -> Iterator[Event]:
         if is_retry_pending and attempt.number > job.attempts_base:
             is_retry_pending = False
             yield retried
-        tone, title, note = _describe(attempt, numbers.get(attempt.fence), max_attempts(job))
+        tone, title, note = _describe(attempt, numbers.get(attempt.fence), limit)
         if attempt.error and tone != "paused":
             note = "Same error." if attempt.error == previous else error_text(attempt.error)
             previous = attempt.error

@@ -14,7 +14,7 @@ from leaseforge.queries.jobs import get_job
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge.workers.payload_schemas import payload_schema_call
+from leaseforge.workers.task_info import payload_schema_call
 from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission

@@ -15,6 +15,7 @@ from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.search.family import get_family
 from leaseforge.store.async_store import Store
 from leaseforge.validation import JSON
+from leaseforge.workers.task_info import task_defaults_call
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
@@ -41,6 +42,7 @@ async def _load(store: Store, _snapshot: Snapshot, job_id: str) -> JobData:
         log=await store.run(get_job_log(job.queue, job_id)),
         family=await store.run(get_family(job)) if job.root or job.follow_ups or job.batch or job.members else None,
         group=await store.run(get_error_group(job.queue, group)) if group else None,
+        defaults=await store.run(task_defaults_call(job.type)),
     )
 
 

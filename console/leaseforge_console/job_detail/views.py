@@ -7,6 +7,7 @@ from datetime import datetime
 
 from leaseforge.jobs import ErrorGroup, Job, JobState, LogLine
 from leaseforge.observability.trace_context import TraceContext, is_traceparent
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge.search.family import Family, FamilyMember
 from leaseforge.search.query import JobQuery
 from leaseforge.validation import JSON
@@ -33,6 +34,7 @@ class JobData:
     log: Sequence[LogLine] = ()
     family: Family | None = None
     group: ErrorGroup | None = None
+    defaults: RetryPolicy | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +94,9 @@ def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
         frame=find_own_frame(traceback, data.group.frame if data.group else ""),
         release_note=describe_releases(data.group.releases, releases) if data.group else "",
         warning=find_blocker(snapshot, job.queue, job.type) if job.state is JobState.READY else "",
-        events=list_events(job, data.log, now),
+        events=list_events(job, data.log, now, data.defaults),
         related=place_related(job, data.family, now) if data.family else None,
-        details=list_details(job, now),
+        details=list_details(job, now, data.defaults),
         tags={tag: str(JobQuery().narrow(tag=tag)) for tag in job.search + job.tags},
         workers={worker.id for worker in snapshot.workers},
         trace_id=TraceContext(job.traceparent).trace_id if is_traceparent(job.traceparent) else None,
@@ -168,7 +170,7 @@ def _spans(job: Job | None, now: datetime) -> Iterator[Span]:
         yield STATE_LABELS.get(job.state, job.state), job.started_at.timestamp(), end
 
 
-def list_details(job: Job, now: datetime) -> list[tuple[str, str]]:
+def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[tuple[str, str]]:
     """Labels and values of the Details panel, without the empty ones."""
 
     def moment(at: datetime | None) -> str:
@@ -177,15 +179,22 @@ def list_details(job: Job, now: datetime) -> list[tuple[str, str]]:
     def length(seconds: float | None) -> str:
         return "" if seconds is None else duration(seconds)
 
-    options, limit = job.options, max_attempts(job)
-    attempts = "Task default" if limit is None else f"{limit:,}" if limit else "Unlimited"
+    def inherited(text: str) -> str:
+        return f"{text} (task default)" if text else "Task default"
+
+    options, limit = job.options, max_attempts(job, defaults)
+    timeout = delay = ""
+    if defaults:
+        timeout = duration(defaults.timeout_ms / 1000) if defaults.timeout_ms else "None"
+        delay = duration(defaults.backoff_base_ms / 1000)
+    attempts = "" if limit is None else f"{limit:,}" if limit else "Unlimited"
     details = {
         "Priority": f"{job.priority:,}",
         "Created": moment(job.created_at) + (f" by {job.created_by}" if job.created_by else ""),
         "Scheduled for": moment(job.scheduled_at),
-        "Max attempts": attempts + (" (task default)" if limit and options.max_attempts is None else ""),
-        "Timeout": length(options.timeout) or "Task default",
-        "Retry delay": length(options.retry_delay),
+        "Max attempts": inherited(attempts) if options.max_attempts is None else attempts,
+        "Timeout": length(options.timeout) or inherited(timeout),
+        "Retry delay": length(options.retry_delay) or inherited(delay),
         "Max retry delay": length(options.max_retry_delay),
         "Manual retries": f"{job.replays:,}" if job.replays else "",
         "Result kept for": length(options.keep_result),

@@ -36,6 +36,8 @@ SYSTEM = "sys"
 PAYLOAD_SCHEMAS = "forms"
 """JSON Schemas of payloads, by job type."""
 PAYLOAD_SCHEMAS_PUBLISHED = "forms-published"
+TASK_DEFAULTS = "task-defaults"
+TASK_DEFAULTS_PUBLISHED = "task-defaults-published"
 
 LAYOUT_VERSION = 5
 """Version of the stored data. Raise it when programs of the old and the new version cannot share a store."""

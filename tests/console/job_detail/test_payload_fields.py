@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from leaseforge.store.async_store import Store
-from leaseforge.workers.payload_schemas import publish_payload_schemas
+from leaseforge.workers.task_info import publish_payload_schemas
 from leaseforge_console.job_detail.payload_form import MAX_FIELDS, PayloadForm, payload_form, payload_of, texts_of
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_new_job import PATH, job_behind
@@ -64,7 +64,7 @@ def test_each_member_has_the_field_of_its_kind() -> None:
     hints = {one.name: one.hint for one in form.fields}
     assert hints["email"] == "Where to write. As in a@b.c."
     assert hints["size"] == "If empty: small."
-    assert form.fields[2].offers == (('"large"', "large"), ('"small"', "small"))
+    assert form.fields[2].options == [("", ""), ('"large"', "large"), ('"small"', "small")]
 
 
 @pytest.mark.parametrize("declared", [Plain, Loose])

@@ -3,6 +3,7 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.jobs import Job, JobState, LogLine, Members, Options
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge.search.family import Family, FamilyMember
 from leaseforge_console.job_detail import views
 from leaseforge_console.job_detail.history import list_events
@@ -85,9 +86,13 @@ def test_large_family_keeps_this_job_and_failed_ones_on_one_axis() -> None:
     ]
 
 
-def test_details_show_the_options() -> None:
-    options = Options(max_attempts=0, timeout_ms=30_000, backoff_base_ms=2_000)
+def test_details_prefer_own_options_to_task_defaults() -> None:
+    options = Options(max_attempts=0, backoff_base_ms=2_000)
 
-    details = dict(views.list_details(job(options=options), NOW))
+    details = dict(views.list_details(job(options=options), NOW, RetryPolicy(timeout_ms=30_000)))
 
-    assert (details["Max attempts"], details["Timeout"], details["Retry delay"]) == ("Unlimited", "30 s", "2.0 s")
+    assert (details["Max attempts"], details["Timeout"], details["Retry delay"]) == (
+        "Unlimited",
+        "30 s (task default)",
+        "2.0 s",
+    )

@@ -30,8 +30,8 @@ from leaseforge.transitions.operator import promote_job as engine_promote_job
 from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.validation import new_job
-from leaseforge.workers.payload_schemas import payload_schema_call, publish_payload_schemas
 from leaseforge.workers.registration import command_worker, register_worker
+from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.engine.store.any_store import AnyStore
 from tests.support.bulk_steps import order
 from tests.support.index_audit import audit_index
@@ -235,7 +235,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     purge_dead: {"purge_dead"},
     journal: {"set_journal", "set_queue_journal", "read_changes", "restore_jobs", "trim_changes"},
     publish_fields: {"publish_search_fields"},
-    publish_forms: {"publish_payload_schemas"},
+    publish_forms: {"publish_task_info"},
     bulk_operations: {
         "bulk_create",
         "bulk_collect",

@@ -92,7 +92,7 @@ def test_what_payloads_look_like_is_told_once_after_the_first_report_that_gets_t
 
     desk.report(4)
 
-    told = [call.rest for call in desk.store.calls if call.script.name == "publish_payload_schemas"]
+    told = [call.rest for call in desk.store.calls if call.script.name == "publish_task_info"]
     assert told == [("echo", b"{}"), ("echo", b"{}")]
     assert not desk.redis_status.degraded
     assert not desk.store.answers

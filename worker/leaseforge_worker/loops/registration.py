@@ -16,10 +16,11 @@ import structlog
 
 from leaseforge.errors import StoreError
 from leaseforge.observability import log_events
+from leaseforge.retry_policy import RetryPolicy
 from leaseforge.search.fields import FieldsByType, publish_search_fields
 from leaseforge.workers.model import ReportedJob, WorkerReport, WorkerState
-from leaseforge.workers.payload_schemas import publish_payload_schemas
 from leaseforge.workers.registration import deregister_worker, register_worker
+from leaseforge.workers.task_info import publish_payload_schemas, publish_task_defaults
 from leaseforge_worker.loops.lease_renewal import RunsSync
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
@@ -41,7 +42,7 @@ class WorkerRegistration:
     """The entry of one worker in the registry.
 
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
-    counts as alive. `payloads` (JSON Schemas) and `search_fields` are published after the first report, and again
+    counts as alive. `payloads`, `defaults` and `search_fields` are published after the first report, and again
     after Redis has lost its data.
     `command` is called with quiet, resume or stop when an operator sends this command.
     """
@@ -62,6 +63,7 @@ class WorkerRegistration:
         redis_status: RedisStatus,
         meters: WorkerMetrics,
         payloads: Mapping[str, bytes],
+        defaults: Mapping[str, RetryPolicy] | None = None,
         release: str = "",
         search_fields: FieldsByType,
         clock: Clock = time.monotonic,
@@ -85,6 +87,8 @@ class WorkerRegistration:
         self._publications = [publish_search_fields(search_fields)] if search_fields else []
         if payloads:
             self._publications.append(publish_payload_schemas(payloads))
+        if defaults:
+            self._publications.append(publish_task_defaults(defaults))
         self._unpublished = list(self._publications)
         self._last_command_id = ""
         self._started_ms = int(time.time() * 1000)

@@ -1,7 +1,7 @@
 """What payloads look like: kept by type, bounded in size and number."""
 
 from leaseforge import limits
-from leaseforge.workers.payload_schemas import payload_schema_call, publish_payload_schemas
+from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.support.live_queue import LiveQueue
 
 

@@ -1,0 +1,29 @@
+-- publish_task_info: stores one value for each of a worker's tasks: its payload schema or its defaults
+--
+-- An empty value removes that of the type. If there are too many types, those published longest ago are removed.
+--
+-- KEYS[1] values    hash type -> value
+-- KEYS[2] published zset type -> time of the last publication
+-- ARGV[1] limit int maximum number of types
+-- ARGV[2...] type text | value text
+-- returns number of types with a value
+-- flags allow-oom
+local function publish_task_info(K, A)
+  for i = 2, #A, 2 do
+    if A[i + 1] == '' then
+      redis.call('HDEL', K.values, A[i])
+      redis.call('ZREM', K.published, A[i])
+    else
+      redis.call('HSET', K.values, A[i], A[i + 1])
+      redis.call('ZADD', K.published, NOW_TEXT, A[i])
+    end
+  end
+  local excess = redis.call('ZCARD', K.published) - tonumber(A[1])
+  if excess > 0 then
+    for _, name in ipairs(redis.call('ZRANGE', K.published, 0, excess - 1)) do
+      redis.call('HDEL', K.values, name)
+      redis.call('ZREM', K.published, name)
+    end
+  end
+  return redis.call('HLEN', K.values)
+end

@@ -191,7 +191,7 @@ def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[
     details = {
         "Priority": f"{job.priority:,}",
         "Created": moment(job.created_at) + (f" by {job.created_by}" if job.created_by else ""),
-        "Scheduled for": moment(job.scheduled_at),
+        "Batch deadline" if job.members else "Scheduled for": moment(job.scheduled_at),
         "Max attempts": inherited(attempts) if options.max_attempts is None else attempts,
         "Timeout": length(options.timeout) or inherited(timeout),
         "Retry delay": length(options.retry_delay) or inherited(delay),

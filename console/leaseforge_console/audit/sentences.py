@@ -39,6 +39,9 @@ _PHRASES = {
     "dlq.purge": "purge {}",
     "dlq.mark_known": "mark an error as known",
     "schedule.skip": "skip the next run of {}",
+    "schedule.pause_all": "pause all schedules",
+    "schedule.preview": "preview a schedule",
+    "worker.dismiss": "dismiss the crash of {}",
     "bulk.create": "prepare operation {}",
 }
 _NOUNS = {"dlq": "failed job", "bulk": "operation", "token": "API token"}

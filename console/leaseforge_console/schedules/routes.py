@@ -120,7 +120,7 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     try:
         if form.stored is None:
             await _check_name_is_free(ctx.store, name)
-            ctx.audit(schedule=name)
+            ctx.audit(name=name)
         info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.user), form.to_schedule())
     except BadInput as error:
         form.errors = by_field(error)

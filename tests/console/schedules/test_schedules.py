@@ -48,6 +48,7 @@ async def test_editing_keeps_secrets_and_options_without_showing_them(operator: 
 
     after = await store.run(get_schedule(NAME))
     assert (after.job, after.when.cron) == (before.job, "0 3 * * *")
+    assert 'value="1 min"' in pages
     assert "hunter2" not in pages
     assert "&lt;script&gt;x" in pages
 

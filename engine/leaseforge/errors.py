@@ -123,6 +123,13 @@ class ScheduleInCode(LeaseforgeError):
         super().__init__(f"schedule {name} is declared in code: change it there, or pause it")
 
 
+class IncidentNotFound(LeaseforgeError):
+    """No open incident has this id."""
+
+    def __init__(self, incident_id: str) -> None:
+        super().__init__(f"no open incident has the id {incident_id!r}; it may have closed")
+
+
 class WorkerNotFound(LeaseforgeError):
     """No worker has this id. It never registered, it deregistered, or its registration expired."""
 

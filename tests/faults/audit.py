@@ -38,6 +38,7 @@ _OF_SYSTEM = (
     "worker:",
     "command:",
     "leader:",
+    "incidents:",
     "consumers:",
     "guard",
     "stats:",

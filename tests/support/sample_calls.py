@@ -20,6 +20,7 @@ from leaseforge.bulk.calls import (
     read_progress_call,
     save_progress_call,
 )
+from leaseforge.incidents import calls as incidents
 from leaseforge.jobs import JobState
 from leaseforge.journal.changes import (
     JobRecord,
@@ -156,6 +157,10 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_waiting": _first(get_waiting([queue])),
         "record_releases": record_releases([Release(datetime(2026, 1, 1, tzinfo=UTC), "4f2a")]),
         "read_releases": list_releases(),
+        "save_incident": incidents.save_incident_call("eviction", b"", b"{}"),
+        "read_open_incidents": incidents.open_incidents_call(),
+        "read_closed_incidents": incidents.closed_incidents_call(0, 10),
+        "read_notifications": incidents.notifications_call("0-0", 10),
         "roll_up": roll_up_call(queue),
         "add_statistics": add_statistics_call(BucketSize.TEN_SECONDS, 1, [(10_000, [[1] * len(SERIES)] * 2)]),
         "requeue": requeue_call(queue, job_id, action_id="op"),

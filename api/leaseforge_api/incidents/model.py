@@ -52,6 +52,29 @@ class Incident:
 
 
 @dataclass(frozen=True, slots=True)
+class IncidentRecord:
+    """A stored incident. A problem that returns after it closed gets a new `id`.
+
+    `incident` is the last result of its rule. `cleared_at` is set while the cause is gone.
+    """
+
+    id: str
+    incident: Incident
+    opened_at: datetime
+    cleared_at: datetime | None = None
+    closed_at: datetime | None = None
+    acknowledged_by: str | None = None
+    assignee: str | None = None
+    muted_until: datetime | None = None
+    muted_until_count: int | None = None
+
+    @property
+    def is_muted(self) -> bool:
+        """Whether the incident is hidden from the overview and the bell."""
+        return bool(self.muted_until or self.muted_until_count)
+
+
+@dataclass(frozen=True, slots=True)
 class Signals:
     """The costly input of the rules. The keys of the mappings are queues."""
 

@@ -13,6 +13,7 @@ class Permission(StrEnum):
     DELAYED_WRITE = "delayed:write"
     DLQ_READ = "dlq:read"
     DLQ_WRITE = "dlq:write"
+    INCIDENTS_WRITE = "incidents:write"
     JOBS_ENQUEUE = "jobs:enqueue"
     JOBS_READ = "jobs:read"
     JOBS_READ_OWN = "jobs:read_own"
@@ -63,6 +64,7 @@ _OPERATOR = _VIEWER | {
     Permission.QUEUES_WRITE,
     Permission.WORKERS_WRITE,
     Permission.SCHEDULES_WRITE,
+    Permission.INCIDENTS_WRITE,
 }
 
 ROLE_PERMISSIONS: dict[Role, frozenset[Permission]] = {

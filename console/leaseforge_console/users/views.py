@@ -33,6 +33,7 @@ PERMISSIONS: dict[Permission, tuple[str, str]] = {
     Permission.WORKERS_WRITE: ("Workers", "quiet, resume, stop"),
     Permission.SCHEDULES_READ: ("Schedules", "view"),
     Permission.SCHEDULES_WRITE: ("Schedules", "change"),
+    Permission.INCIDENTS_WRITE: ("Incidents", "change"),
     Permission.METRICS_READ: ("Metrics", "view"),
     Permission.SYSTEM_READ: ("System", "view"),
     Permission.USERS_READ: ("Users", "view"),

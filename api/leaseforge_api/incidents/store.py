@@ -1,0 +1,100 @@
+"""Opens, changes, closes and lists the incidents in Redis."""
+
+import secrets
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+import msgspec
+
+from leaseforge.errors import IncidentNotFound
+from leaseforge.incidents import calls
+from leaseforge.store.call import Call, Plan
+from leaseforge_api.incidents.model import Incident, IncidentRecord
+
+CLOSE_AFTER = timedelta(minutes=5)
+MAX_OPEN = 500
+
+_decode = msgspec.json.Decoder(IncidentRecord).decode
+
+
+def list_open() -> Plan[list[IncidentRecord]]:
+    """Returns all open incidents, newest first."""
+    records = map(_decode, (yield from calls.open_incidents_call()))
+    return sorted(records, key=lambda record: (record.opened_at, record.id), reverse=True)
+
+
+def list_incidents(*, is_closed: bool, offset: int, limit: int) -> Plan[tuple[int, list[IncidentRecord]]]:
+    """Returns the number of open or closed incidents and a page of them, newest first."""
+    if is_closed:
+        total, page = yield from calls.closed_incidents_call(offset, limit)
+        return total, [_decode(stored) for stored in page]
+    records = yield from list_open()
+    return len(records), records[offset : offset + limit]
+
+
+def read_notifications(after: str = "0-0", limit: int = 100) -> Plan[list[tuple[str, IncidentRecord]]]:
+    """Returns the notifications that follow the id `after`: each id, and the record when it opened or closed."""
+    entries = yield from calls.notifications_call(after, limit)
+    return [(entry_id, _decode(stored)) for entry_id, stored in entries]
+
+
+def sync_incidents(found: Sequence[Incident], now: datetime) -> Plan[list[IncidentRecord]]:
+    """Stores the result of the rules. Returns the incidents that opened or closed.
+
+    A record that changes meanwhile is left for the next call.
+    """
+    unrecorded = {incident.key: incident for incident in found}
+    all_stored = yield from calls.open_incidents_call()
+    changed = []
+    for stored in all_stored:
+        before = _decode(stored)
+        record = _advance(before, unrecorded.pop(before.incident.key, None), now)
+        if record != before and (yield from _save(stored, record)) and record.closed_at:
+            changed.append(record)
+    for incident in list(unrecorded.values())[: max(MAX_OPEN - len(all_stored), 0)]:
+        record = IncidentRecord(secrets.token_hex(8), incident, now)
+        if (yield from _save(b"", record)):
+            changed.append(record)
+    return changed
+
+
+def get_incident(incident_id: str) -> Plan[IncidentRecord]:
+    """Returns an open incident. Raises IncidentNotFound."""
+    return _decode((yield from _find(incident_id)))
+
+
+def change_incident(incident_id: str, change: Callable[[IncidentRecord], IncidentRecord]) -> Plan[IncidentRecord]:
+    """Applies `change` to an open incident, and again after a concurrent change. Raises IncidentNotFound."""
+    while True:
+        stored = yield from _find(incident_id)
+        record = change(_decode(stored))
+        if (yield from _save(stored, record)):
+            return record
+
+
+def _advance(record: IncidentRecord, incident: Incident | None, now: datetime) -> IncidentRecord:
+    if record.muted_until and now >= record.muted_until:
+        record = replace(record, muted_until=None)
+    if incident:
+        if record.muted_until_count and (incident.count or 0) >= record.muted_until_count:
+            record = replace(record, muted_until_count=None)
+        return replace(record, incident=incident, cleared_at=None)
+    if record.cleared_at is None:
+        return replace(record, cleared_at=now)
+    # A mute keeps the incident open, so that a cause that comes and goes sends no alerts.
+    if now - record.cleared_at >= CLOSE_AFTER and not record.muted_until:
+        return replace(record, closed_at=now, muted_until_count=None)
+    return record
+
+
+def _find(incident_id: str) -> Plan[bytes]:
+    for stored in (yield from calls.open_incidents_call()):
+        if _decode(stored).id == incident_id:
+            return stored
+    raise IncidentNotFound(incident_id)
+
+
+def _save(before: bytes, record: IncidentRecord) -> Call[bool]:
+    after = msgspec.json.encode(record)
+    return calls.save_incident_call(record.incident.key, before, after, is_closed=record.closed_at is not None)

@@ -1,0 +1,1 @@
+"""Storage of incidents. Their rules and records are in `leaseforge_api.incidents`."""

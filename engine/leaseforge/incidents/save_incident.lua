@@ -1,0 +1,33 @@
+-- save_incident: opens, changes or closes an incident, if its record is still the one that the caller read
+--
+-- Opening and closing also add a notification. Of several servers that try the same change, only one adds it.
+-- The latest 1,000 closed incidents and 2,000 notifications are kept.
+--
+-- KEYS[1] open   hash   key -> record
+-- KEYS[2] closed list   records, last closed first
+-- KEYS[3] outbox stream notifications
+-- ARGV[1] key       text identifies the problem
+-- ARGV[2] before    text the record that the caller read; empty to open an incident
+-- ARGV[3] after     text the new record
+-- ARGV[4] is_closed int  1 to close the incident
+-- returns 1 if the change is stored, 0 if another change came first
+-- flags allow-oom
+local function save_incident(K, A)
+  local key, before, after, is_closed = A[1], A[2], A[3], A[4] == '1'
+  local stored = redis.call('HGET', K.open, key) or ''
+  local last_closed = redis.call('LINDEX', K.closed, 0)
+  if stored ~= before then
+    return (stored == after or last_closed == after) and 1 or 0
+  end
+  if is_closed or before == '' then
+    redis.call('XADD', K.outbox, 'MAXLEN', 2000, '*', 'record', after)
+  end
+  if is_closed then
+    redis.call('HDEL', K.open, key)
+    redis.call('LPUSH', K.closed, after)
+    redis.call('LTRIM', K.closed, 0, 999)
+  else
+    redis.call('HSET', K.open, key, after)
+  end
+  return 1
+end

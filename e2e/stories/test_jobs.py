@@ -42,7 +42,7 @@ def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
     console = visit()
     page = console.page
 
-    page.get_by_label("Find a job").fill(job_id)
+    page.locator("#search").fill(job_id)
     page.keyboard.press("Enter")
     page.wait_for_url("**/console/jobs/*")
     expect(page.get_by_role("region", name="Error")).to_contain_text("ValidationError")
@@ -69,7 +69,7 @@ def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
     assert wait_for_state(product, job_id, JobState.COMPLETED).payload == b'{"duration_ms":10}'
 
 
-def test_a_deleted_job_disappears_for_others_who_look_at_it(
+def test_an_erased_job_disappears_for_others_who_look_at_it(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     [job_id] = dead_jobs(product, served_queue)
@@ -85,8 +85,14 @@ def test_a_deleted_job_disappears_for_others_who_look_at_it(
     other.page.route("**/console/jobs/*", answer_late)
     console.page.get_by_label("More actions").click()
     console.page.get_by_role("link", name="Delete…").click()
+    console.dialog.get_by_role("button", name="Delete").click()
+    console.expect_message(f"Deleted job {job_id}")
+    expect(other.heading()).to_contain_text("Deleted")
+    console.open(f"/jobs/{job_id}")
+    console.page.get_by_label("More actions").click()
+    console.page.get_by_role("link", name="Erase…").click()
     with other.watch.expecting(404):
-        console.dialog.get_by_role("button", name="Delete").click()
+        console.dialog.get_by_role("button", name="Erase").click()
         console.expect_message(f"Deleted job {job_id}")
         expect(other.heading()).to_have_text("No such job")
     assert len(loads) == 1

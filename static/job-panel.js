@@ -41,7 +41,7 @@
   });
   document.addEventListener("keydown", (event) => {
     if (event.key === "Escape" && !document.querySelector("dialog[open]")) close();
-    if (!rowLink(event)) return;
+    if (!rowLink(event) || event.ctrlKey || event.metaKey || event.altKey) return;
     if (event.key === " ") {
       event.preventDefault();
       show(rowLink(event));

@@ -51,6 +51,9 @@ local function perform(K, action, id, operation, user, value)
     return reprioritise(K, { id, operation, value })
   elseif action == 'reschedule' then
     return reschedule(K, { id, operation, value, '0' })
+  elseif redis.call('HGET', record_key(id), 'waits') == 'batch' then
+    -- A query for scheduled jobs matches these by accident. Only an action on one job may end a batch early.
+    return { 'conflict', WAITS_FOR_BATCH }
   end
   return promote_job(K, { id, operation })
 end

@@ -95,6 +95,7 @@ def test_batch_waits_for_a_moved_member(line: LiveQueue, other: LiveQueue, runne
     line.run(create_batch([new_job("work", b"{}", queue="line")], then))
 
     assert runner.do("move").counts().failed == runner.do("reschedule").counts().failed == {"follows_batch": 1}
+    assert runner.do("promote", type="report").counts().failed == {"follows_batch": 1}
     assert line.job(then.id).waits_for == "batch"
 
     other.settle(other.claim_one(), Outcome.COMPLETE)

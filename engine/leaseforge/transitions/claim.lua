@@ -161,7 +161,7 @@ local function claim(K, A)
         used_slots, job.key_limit = used_slots or {}, key_limit_of(counters, job.key_limit)
       end
       if job.key and not take_slot(K, used_slots, id, job.key, job.key_limit) then
-        hold_job(K, entry, job.key, job[TYPE], job[REV])
+        hold_job(K, entry, job.key, job[TYPE])
         held_keys = held_keys or {}
         held_keys[job.key] = true
       else

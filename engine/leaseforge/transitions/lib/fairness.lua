@@ -2,6 +2,7 @@
 --
 -- Turns change only the sequence with which a job enters `ready`. A job whose key has no free slot is held: it waits in
 -- `scheduled`, and `held:<key>` keeps its place. A damaged key never stops a transition.
+-- Holding and returning a job keep its `rev`, so that a bulk operation does not skip it as changed.
 -- uses records, index
 
 -- priority -> place of the turn that workers are claiming
@@ -105,11 +106,11 @@ end
 
 -- ready -> scheduled. The caller removes `entry` from `ready` and calls `count_held`. The job is due in an hour, so
 -- that it runs even if the keys above are damaged.
-local function hold_job(K, entry, key, job_type, rev)
+local function hold_job(K, entry, key, job_type)
   local id = entry_id(entry)
   redis.call('ZADD', K.scheduled, text(NOW + 3600000), id)
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. key, redis.call('ZSCORE', K.ready, entry), entry))
-  redis.call('HSET', record_key(id), 'state', 'scheduled', 'waits', 'key', 'rev', text(int_or_zero(rev) + 1))
+  redis.call('HSET', record_key(id), 'state', 'scheduled', 'waits', 'key')
   count_state(job_type, 'ready', 'scheduled')
 end
 
@@ -130,8 +131,8 @@ local function return_held_jobs(K, meta)
         break
       end
       local id = entry_id(entry)
-      local state, waits, seq, own_limit, priority, job_type, rev =
-        unpack(read_record(id, 'waits', 'seq', 'key_limit', 'priority', 'type', 'rev') or {})
+      local state, waits, seq, own_limit, priority, job_type =
+        unpack(read_record(id, 'waits', 'seq', 'key_limit', 'priority', 'type') or {})
       if state == 'scheduled' and waits == 'key' and ready_member(seq, id) == entry then
         if used >= (key_limit_of(meta, own_limit) or math.huge) then
           break
@@ -139,7 +140,7 @@ local function return_held_jobs(K, meta)
         used = used + 1
         redis.call('ZREM', K.scheduled, id)
         redis.call('ZADD', K.ready, ready_score(priority), entry)
-        redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT, 'rev', text(int_or_zero(rev) + 1))
+        redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT)
         redis.call('HDEL', record_key(id), 'waits')
         count_state(job_type, 'scheduled', 'ready')
       end

@@ -51,7 +51,7 @@ async def configure_queue(context: ActionContext, name: str, changes: Mapping[st
 async def purge_queue(
     context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
 ) -> PurgeAnswer:
-    """Deletes the ready jobs that existed at `sequence` and `as_of_ms`."""
+    """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
     options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
     purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
     context.note(removed=purged.removed)

@@ -153,7 +153,7 @@ async def purge(
     context: NamedDependency[ActionContext],
     data: JSONBody[PurgeRequest | None] = None,
 ) -> PurgeAnswer:
-    """Deletes the queue's ready jobs: those that existed at `frozen`, or those that exist now."""
+    """Deletes the queue's ready and held jobs: those that existed at `frozen`, or those that exist now."""
     info = await store.run(get_queue(name))
     frozen = data.frozen if data and data.frozen is not UNSET else Frozen(info.sequence, info.as_of_ms)
     erase = data is not None and data.erase

@@ -172,11 +172,12 @@ def resume(name: str, reason: str | None, as_json: bool) -> None:
 @json_option
 @erase_option
 def purge(name: str, reason: str | None, yes: bool, erase: bool, as_json: bool) -> None:
-    """Delete all ready jobs of a queue, except those enqueued after the prompt."""
+    """Delete all ready and held jobs of a queue, except those enqueued after the prompt."""
     with api_client() as client:
         queue = client.get(f"queues/{segment(name)}")
         ready = count_of(queue["counts"]["ready"], "ready job")
-        confirm(f"Delete {ready} of {queue['name']}{' for good' if erase else ''}?", yes=yes)
+        held = f" and {count_of(queue['held'], 'held job')}" if queue["held"] else ""
+        confirm(f"Delete {ready}{held} of {queue['name']}{' for good' if erase else ''}?", yes=yes)
         answer = _post(client, name, "purge", reason, frozen=queue["frozen"], erase=erase)
     print_purge(answer, as_json=as_json)
 

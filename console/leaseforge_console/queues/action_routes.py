@@ -30,7 +30,7 @@ TYPE_NAME_ABOVE = 1_000
 
 @dataclass(frozen=True, slots=True)
 class PurgeSelection:
-    """The ready jobs that the dialog counted. A purge deletes no later ones."""
+    """The ready and held jobs that the dialog counted. A purge deletes no later ones."""
 
     count: int
     sequence: int
@@ -79,7 +79,8 @@ async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str
 async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Counts the jobs that a purge deletes."""
     info = await ctx.store.run(get_queue(queue))
-    return await _render_purge(ctx, info, PurgeSelection(info.counts[JobState.READY], info.sequence, info.as_of_ms))
+    count = info.counts[JobState.READY] + info.held
+    return await _render_purge(ctx, info, PurgeSelection(count, info.sequence, info.as_of_ms))
 
 
 @post("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE, audit="queue.purge"))

@@ -360,7 +360,7 @@ class AsyncClient:
         await self.run(plans.set_limits(queue, limits))
 
     async def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
-        """Deletes the jobs of a queue that are ready now, and returns their number."""
+        """Deletes the jobs of a queue that are ready or held now, and returns their number."""
         return await self.run(plans.purge(queue, action_id, erase=erase))
 
     async def purge_dead(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:

@@ -235,7 +235,7 @@ def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:
 
 
 def purge(queue: str, action_id: str | None, *, erase: bool) -> Plan[int]:
-    """Deletes the jobs that are ready now. Jobs that arrive during the purge stay."""
+    """Deletes the jobs that are ready or held now. Jobs that arrive during the purge stay."""
     info = yield from get_queue(queue)
     options = _purge_options(action_id, erase=erase)
     purged = yield from operator.purge_queue(queue, sequence=info.sequence, as_of_ms=info.as_of_ms, options=options)

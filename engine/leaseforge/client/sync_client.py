@@ -351,7 +351,7 @@ class Client:
         self.run(plans.set_limits(queue, limits))
 
     def purge(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:
-        """Deletes the jobs of a queue that are ready now, and returns their number."""
+        """Deletes the jobs of a queue that are ready or held now, and returns their number."""
         return self.run(plans.purge(queue, action_id, erase=erase))
 
     def purge_dead(self, queue: str, /, *, erase: bool = False, action_id: str | None = None) -> int:

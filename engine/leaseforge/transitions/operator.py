@@ -80,7 +80,7 @@ def purge_call(
     skip: int = 0,
     options: DeleteOptions = _RESTORABLE,
 ) -> Call[PurgedChunk]:
-    """Deletes up to 200 of the jobs that were ready at `as_of_ms` (Redis time)."""
+    """Deletes up to 200 of the jobs that were ready or held at `as_of_ms` (Redis time)."""
     return Call(
         ENGINE.load("purge"),
         queue_keys(queue, "counts", "ready", "deleted"),
@@ -212,7 +212,7 @@ def resume_queue(queue: str) -> Plan[ResultCode]:
 
 
 def purge_queue(queue: str, *, sequence: int, as_of_ms: int, options: DeleteOptions = _RESTORABLE) -> Plan[Purged]:
-    """Deletes the jobs that were ready when the operator read `QueueInfo.sequence` and `QueueInfo.as_of_ms`.
+    """Deletes the jobs that were ready or held when the operator read `QueueInfo.sequence` and `QueueInfo.as_of_ms`.
 
     Newer jobs stay. Safe to repeat.
     """

@@ -183,3 +183,22 @@ def test_all_jobs_run_if_a_key_has_the_wrong_type(line: LiveQueue, name: str) ->
                 line.settle(job, Outcome.COMPLETE)
             line.make_due(*jobs)
     assert {line.state(job) for job in jobs} == {"completed"}
+
+
+def test_purge_deletes_the_held_jobs_that_were_counted(line: LiveQueue) -> None:
+    delayed = line.add_many(201, key="a", delay_ms=600_000)
+    flood = line.add_many(205, key="a", key_limit=1)
+    [running] = line.claim(2)
+    shown = line.run(get_queue(line.name))
+    newer = line.add(key="a", key_limit=1)
+    assert claimed_ids(line) == []
+    line.settle(running, Outcome.COMPLETE)
+
+    purged = line.run(purge_queue(line.name, sequence=shown.sequence, as_of_ms=shown.as_of_ms))
+
+    assert purged.removed == shown.held == 204
+    assert claimed_ids(line) == [newer]
+    assert line.raw.zcard(line.key("scheduled")) == len(delayed)
+    line.run(restore_job(flood[-1], action_id="undo"))
+    assert line.ready() == [flood[-1]]
+    audit_all(line.raw, line.name)

@@ -5,6 +5,8 @@
 -- Holding and returning a job keep its `rev`, so that a bulk operation does not skip it as changed.
 -- uses records, index
 
+local HOLD_MS = 3600000
+
 -- priority -> place of the turn that workers are claiming
 local current_turns
 
@@ -108,7 +110,7 @@ end
 -- that it runs even if the keys above are damaged.
 local function hold_job(K, entry, key, job_type)
   local id = entry_id(entry)
-  redis.call('ZADD', K.scheduled, text(NOW + 3600000), id)
+  redis.call('ZADD', K.scheduled, text(NOW + HOLD_MS), id)
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. key, redis.call('ZSCORE', K.ready, entry), entry))
   redis.call('HSET', record_key(id), 'state', 'scheduled', 'waits', 'key')
   count_state(job_type, 'ready', 'scheduled')

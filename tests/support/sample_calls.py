@@ -36,6 +36,7 @@ from leaseforge.journal.changes import (
 from leaseforge.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.queries.held_keys import held_keys_call
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
+from leaseforge.queries.moves import read_move_call
 from leaseforge.queries.queues import get_queue, list_queue_names
 from leaseforge.schedules import calls as schedules
 from leaseforge.search import sets
@@ -141,6 +142,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "retry": retry_call(queue, job_id, action_id="op", payload=b"new"),
         "delete": delete_call(queue, job_id),
         "restore": restore_call(queue, job_id, action_id="undo"),
+        "read_move": read_move_call(queue, job_id),
         "read_job": job_call(queue, job_id),
         "read_jobs": _first(list_jobs(queue, JobState.READY)),
         "read_set_sizes": sets.sizes_call(queue, {"ready": (0, 1)}),

@@ -1,9 +1,10 @@
 """Converts the arguments of client methods for the engine, and its replies for the caller."""
 
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any, TypedDict, TypeVar
 
 from leaseforge.batches import producer
@@ -11,6 +12,7 @@ from leaseforge.errors import BadInput, BatchOver, FieldProblem, IdempotencyConf
 from leaseforge.jobs import Enqueued, Job, JobOptions, JobRef, JobState, LogLine, NewJob, ResultCode, Seconds, to_ms
 from leaseforge.limits import MAX_PAGE
 from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary
+from leaseforge.queries.moves import follow_job
 from leaseforge.queries.queues import get_queue
 from leaseforge.search.composition import Composition, get_composition
 from leaseforge.search.family import Family, get_family
@@ -122,7 +124,7 @@ def _reference(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
 def read_job(job: JobRef | str) -> Plan[Job]:
     """Reads a job with its content."""
     job_id, queue = id_and_queue(job)
-    return get_job(job_id, queue=queue)
+    return follow_job(get_job, job_id, queue)
 
 
 def find_page(query: str, cursor: str | None) -> Plan[JobPage]:
@@ -133,14 +135,14 @@ def find_page(query: str, cursor: str | None) -> Plan[JobPage]:
 def read_log(job: JobRef | str) -> Plan[list[LogLine]]:
     """Reads the log of a job. Raises JobNotFound."""
     job_id, queue = id_and_queue(job)
-    summary = yield from get_job_summary(job_id, queue=queue)
+    summary = yield from follow_job(get_job_summary, job_id, queue)
     return (yield from get_job_log(summary.queue, job_id))
 
 
 def read_family(job: JobRef | str) -> Plan[Family]:
     """Reads the family of a job. Raises JobNotFound."""
     job_id, queue = id_and_queue(job)
-    found = yield from get_job(job_id, queue=queue, with_deleted=True)
+    found = yield from follow_job(partial(get_job, with_deleted=True), job_id, queue)
     return (yield from get_family(found))
 
 
@@ -153,51 +155,43 @@ def read_composition(queue: str, state: str) -> Plan[Composition]:
 
 def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Cancels a job that has not ended."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(operator.cancel_job(job_id, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(operator.cancel_job, action_id=_or_random(action_id)))
 
 
 def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[bool]:
     """Retries a dead job. `...` keeps its payload, because None is a payload too."""
-    job_id, queue = id_and_queue(job)
     body = None if payload is ... else encode_payload(payload)
-    return _try_action(operator.retry_job(job_id, queue=queue, payload=body, action_id=_or_random(action_id)))
+    return _try_action(job, partial(operator.retry_job, payload=body, action_id=_or_random(action_id)))
 
 
 def requeue(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Runs an ended job again."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(operator.requeue_job(job_id, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(operator.requeue_job, action_id=_or_random(action_id)))
 
 
 def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Promotes a scheduled or retrying job."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(operator.promote_job(job_id, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(operator.promote_job, action_id=_or_random(action_id)))
 
 
 def reprioritise(job: JobRef | str, priority: int, action_id: str | None) -> Plan[bool]:
     """Changes the priority of a waiting job."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(waiting.reprioritise_job(job_id, priority, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(waiting.reprioritise_job, priority=priority, action_id=_or_random(action_id)))
 
 
 def reschedule(job: JobRef | str, at: datetime | None, delay: Seconds | None, action_id: str | None) -> Plan[bool]:
     """Changes the due time of a waiting job."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(waiting.reschedule_job(job_id, at=at, delay=delay, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(waiting.reschedule_job, at=at, delay=delay, action_id=_or_random(action_id)))
 
 
 def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:
     """Deletes a job that is not running."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(operator.delete_job(job_id, queue=queue, options=operator.DeleteOptions(erase=erase)))
+    return _try_action(job, partial(operator.delete_job, options=operator.DeleteOptions(erase=erase)))
 
 
 def restore(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Restores a deleted job."""
-    job_id, queue = id_and_queue(job)
-    return _try_action(operator.restore_job(job_id, queue=queue, action_id=_or_random(action_id)))
+    return _try_action(job, partial(operator.restore_job, action_id=_or_random(action_id)))
 
 
 def _purge_options(action_id: str | None, *, erase: bool) -> operator.DeleteOptions:
@@ -210,10 +204,10 @@ def _or_random(action_id: str | None) -> str:
     return uuid.uuid4().hex if action_id is None else action_id
 
 
-def _try_action(action: Plan[ResultCode]) -> Plan[bool]:
+def _try_action(job: JobRef | str, action: Callable[..., Plan[ResultCode]]) -> Plan[bool]:
     """Returns False if the job's state does not allow the action: a worker can change it at any moment."""
     try:
-        yield from action
+        yield from follow_job(action, *id_and_queue(job))
     except InvalidTransition:
         return False
     return True

@@ -10,6 +10,7 @@ from leaseforge.errors import BadInput, FieldProblem, JobFailed
 from leaseforge.jobs import ENDED, Job, JobRef, JobState, Seconds
 from leaseforge.payloads import decode_result
 from leaseforge.queries.jobs import get_job, get_job_summary
+from leaseforge.queries.moves import follow_job
 from leaseforge.store.call import Pause, Plan
 from leaseforge.tasks import AnyTask, Task
 
@@ -34,7 +35,7 @@ class JobPoller:
         while True:
             if last is not None:
                 yield from self._pause(last)
-            job = yield from get_job_summary(self._id, queue=self._queue)
+            job = yield from follow_job(get_job_summary, self._id, self._queue, self._deadline - time.monotonic())
             self._queue = job.queue
             if job.state in ENDED:
                 job = yield from get_job(self._id, queue=self._queue)

@@ -9,8 +9,10 @@ from leaseforge.batches.reports import report_batch
 from leaseforge.bulk.actions import create_operation
 from leaseforge.bulk.model import BulkChange
 from leaseforge.bulk.steps import count_outcomes
-from leaseforge.errors import QueueNotFound
-from leaseforge.jobs import JobState
+from leaseforge.client import plans
+from leaseforge.client.results import JobPoller
+from leaseforge.errors import JobNotFound, QueueNotFound
+from leaseforge.jobs import JobRef, JobState
 from leaseforge.journal.changes import enable_journal, read_changes
 from leaseforge.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
 from leaseforge.transitions.worker import Outcome
@@ -139,3 +141,29 @@ def test_jobs_that_were_held_after_the_preview_are_not_skipped(line: LiveQueue, 
 
     assert work.counts().done == 3
     assert line.raw.keys(line.key("held*")) == []
+
+
+def test_client_follows_a_moved_job(line: LiveQueue, other: LiveQueue, runner: Runner) -> None:
+    ref: JobRef = JobRef(line.add(), "line", created=True)
+    poller = JobPoller(ref, 0)
+    move_to_outbox(runner)
+    with pytest.raises(TimeoutError, match="still moving"):
+        line.run(poller.next_change())
+
+    line.run(forward_follow_ups("line"))
+
+    assert line.run(poller.next_change()).queue == line.run(plans.read_job(ref)).queue == "other"
+    assert line.run(plans.delete(ref))
+    with pytest.raises(JobNotFound):
+        line.run(plans.read_job(ref))
+
+
+def test_client_does_not_follow_to_another_job_with_the_same_id(
+    line: LiveQueue, other: LiveQueue, runner: Runner
+) -> None:
+    ref: JobRef = JobRef(other.add(id=line.add()), "line", created=True)
+    move_to_outbox(runner)
+    line.run(forward_follow_ups("line"))
+
+    with pytest.raises(JobNotFound):
+        line.run(plans.cancel(ref, None))

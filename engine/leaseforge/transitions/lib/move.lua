@@ -13,6 +13,10 @@ local function moved_fields(id, digest)
   if unique_key then
     extra.unique, extra.unique_ttl = unique_key, int_or_zero(unique_ttl)
   end
+  local queue, earlier = string.match(PREFIX, '{(.-)}'), extra.moved_from or ' '
+  if not string.find(earlier, ' ' .. queue .. ' ', 1, true) then
+    extra.moved_from = earlier .. queue .. ' '
+  end
   extra.idem, extra.body = digest, string.rep('0', 64)
   extra.spare_id = string.format('%s-%s-4%s-8%s-%s', string.match(digest, '(........)(....)(...)(...)(............)'))
   return extra

@@ -1,0 +1,13 @@
+-- read_move: reads whether a job was moved to this queue or is leaving it
+--
+-- KEYS[1] guard  none never exists, see lib/queue.lua
+-- KEYS[2] outbox hash jobs for other queues
+-- ARGV[1] id text the job
+-- returns its earlier queues, separated by spaces; 1 if it is leaving
+-- flags no-writes
+-- uses queue
+local function read_move(K, A)
+  local record = read_record(A[1], 'moved_from')
+  local entry = ignore_damage(redis.pcall('HGET', K.outbox, A[1]))
+  return { record and record[2] or '', type(entry) == 'string' and string.sub(entry, 5, 9) == 'move:' and 1 or 0 }
+end

@@ -248,3 +248,25 @@ def test_a_batch_from_the_journal_waits_for_its_restored_members(line: LiveQueue
     complete(line)
 
     assert line.raw.zscore(line.key("scheduled"), then) <= line.now_ms() + 600_000
+
+
+def test_then_waits_for_held_members_and_for_its_own_key(line: LiveQueue) -> None:
+    first, second, then = (job(key="a", key_limit=1) for _ in range(3))
+    line.run(create_batch([first, second], then))
+    [running] = line.claim(3)
+    line.run(purge_queue(line.name, sequence=2, as_of_ms=line.now_ms()))
+    assert (line.job(then.id).waits_for, line.job(then.id).members) == ("batch", Members(open=1, removed=1))
+    line.add(key="a", key_limit=1, priority=1)
+
+    line.settle(running, Outcome.COMPLETE)
+    line.sweep()
+    [running] = line.claim(3)
+
+    assert line.job(then.id).waits_for == "key"
+    line.settle(running, Outcome.COMPLETE)
+    assert line.claim_one().members == Members(completed=1, removed=1)
+
+
+def test_a_batch_with_the_unique_key_of_a_waiting_one_stores_nothing(line: LiveQueue) -> None:
+    first, second = (line.run(create_batch([job()], job(unique_key="u"))) for _ in range(2))
+    assert (second.id, len(line.ready())) == (first.id, 1)

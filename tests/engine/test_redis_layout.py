@@ -9,6 +9,7 @@ from msgspec import structs
 
 from leaseforge.batches.producer import create_batch
 from leaseforge.bulk.actions import create_operation
+from leaseforge.bulk.model import BulkChange
 from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
@@ -57,7 +58,7 @@ def turn_journal_on() -> Plan[None]:
 
 
 @pytest.fixture
-def lived(line: LiveQueue) -> LiveQueue:
+def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
     """A queue to which everything has happened that leaves a trace, and a server beside it."""
     line.run(layout_call())
     full = new_job(
@@ -80,6 +81,9 @@ def lived(line: LiveQueue) -> LiveQueue:
             replace(related, parent=Parent(full.id, line.name, "full"), root=full.id, batch=full.id, search=("t",))
         )
     )
+    with LiveQueue(redis_url, "earlier") as earlier:
+        earlier.add(tags=("moves",), delay_ms=60_000)
+        Runner(earlier).do("move", change=BulkChange(line.name), tag="moves")
     for home in (line.name, "elsewhere"):
         line.run(create_batch([new_job("work", queue=line.name, delay_ms=60_000)], new_job("then", queue=home)))
     for switch in (turn_journal_on, disable_journal, turn_journal_on):

@@ -73,3 +73,14 @@ async def test_a_client_that_leaves_a_stream_is_no_error(
 
 async def is_stored(store: Store) -> bool:
     return await ready_types(store) == ["a"]
+
+
+async def test_a_key_and_its_limit_are_checked_and_stored(stub: Any, store: Store, producer: Metadata) -> None:
+    cases = [("acme", 2), ("acme", 0), ("", 2), ("acme", -1)]
+    tasks = (NewTask(task_type="a", key=key, key_limit=limit) for key, limit in cases)
+
+    outcomes = [result.outcome async for result in stub.EnqueueStream(tasks, metadata=producer)]
+
+    assert outcomes == [EnqueueResult.CREATED] * 2 + [EnqueueResult.REFUSED] * 2
+    page = await store.run(list_jobs("default", JobState.READY))
+    assert [(job.key, job.key_limit) for job in page.items] == [("acme", 2), ("acme", None)]

@@ -132,12 +132,11 @@ def test_unknown_queue_is_refused(line: LiveQueue) -> None:
 def test_jobs_that_were_held_after_the_preview_are_not_skipped(line: LiveQueue, runner: Runner, action: str) -> None:
     line.add_many(4, key="a", key_limit=1)
     running = line.claim_one()
-    work = runner.collect(runner.create(action, state=JobState.READY))
+    operation = runner.collect(runner.create(action, state=JobState.READY))
     assert not line.claim(3)
     line.settle(running, Outcome.COMPLETE)
 
-    work = runner.start(work)
-    runner.act(work)
+    work = runner.finish(runner.start(operation))
 
     assert work.counts().done == 3
     assert line.raw.keys(line.key("held*")) == []

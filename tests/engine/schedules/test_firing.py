@@ -10,12 +10,16 @@ from typing import Any, TypeVar
 import pytest
 
 from leaseforge import BadInput, JobState, Schedule, ScheduleInCode, ScheduleInfo, ScheduleNotFound, StoreFull
+from leaseforge.errors import JournalFull
+from leaseforge.journal.changes import enable_journal
+from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.schedules import actions, calls
 from leaseforge.schedules.firing import fire_due
 from leaseforge.schedules.timing import Missed, Overlap
 from leaseforge.store.call import Batch, Call, Plan
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
+from tests.engine.journal.test_changes import fill_stream
 from tests.support.live_queue import LiveQueue
 
 T = TypeVar("T")
@@ -267,6 +271,19 @@ def test_run_stays_due_while_redis_is_full(timeline: Timeline, line: LiveQueue) 
         line.raw.config_set("maxmemory", limit)
 
     assert line.sweep().due_schedules == (NAME,)
+    assert timeline.fire(0 * HOUR) == "enqueued"
+
+
+def test_full_journal_delays_a_run_and_keeps_the_job_to_replace(timeline: Timeline, line: LiveQueue) -> None:
+    timeline.save(Schedule("0 * * * *", overlap="replace"))
+    timeline.fire()
+    line.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
+    fill_stream(line)
+
+    with line.unchanged(), pytest.raises(JournalFull):
+        timeline.fire()
+
+    line.raw.xtrim(line.key("changes"), 0, approximate=False)
     assert timeline.fire(0 * HOUR) == "enqueued"
 
 

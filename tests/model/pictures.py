@@ -16,7 +16,7 @@ from tests.support.audit import PARTS, Snapshot
 
 STATES = tuple(str(state) for state in JobState)
 ENDED = frozenset({"completed", "cancelled", "dead", "deleted"})
-COARSE = (300, 3600)
+COARSE = (300, 3600, 86400)
 
 _TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due"})
 _WHOLE = frozenset(

@@ -110,7 +110,8 @@ def _stopping_signals(stop: Callable[[], None], is_led: Callable[[], bool]) -> I
         yield
     finally:
         for number, handler in before.items():
-            signal.signal(number, handler)
+            # A parent may repeat its request to stop, which must not kill a worker that is already exiting.
+            signal.signal(number, signal.SIG_IGN if is_led() else handler)
 
 
 def _wait_for_threads(timeout_s: float) -> list[str]:

@@ -186,7 +186,7 @@ def _roll(
     assert _enqueued(store) == submitter.made + told["enqueued"]
     for worker in installation.workers.values():
         worker.end(within_s=120)
-    [queue] = audit(redis_url).values()
+    queue = audit(redis_url)[QUEUE]
     # No lease ended without its worker: a stop that is asked for costs no job an attempt.
     assert queue.counts.get("recovered", 0) == 0
 

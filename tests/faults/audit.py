@@ -24,7 +24,21 @@ from tests.faults.produced import Produced
 from tests.support.audit import TERMINAL, Snapshot, problems, reference_problems, snapshot
 
 _KEY = re.compile(r"lf:\{([^{}]+)\}:(.+)", re.DOTALL)
-_OF_QUEUES = ("job:", "error:", "stats:", "idem:", "unique:", "claim:", "lost:", "index:")
+_OF_QUEUES = (
+    "job:",
+    "error:",
+    "stats:",
+    "idem:",
+    "unique:",
+    "claim:",
+    "lost:",
+    "index:",
+    "schedule:",
+    "runs:",
+    "batch:",
+    "held:",
+    "slots:",
+)
 _MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:")
 """Keys that must go by themselves, whatever happens to who made them."""
 _OF_SYSTEM = (

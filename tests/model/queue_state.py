@@ -114,6 +114,8 @@ class QueueState:
     def _meta(self) -> dict[str, str]:
         words: dict[str, Any] = {
             "paused": "1" if self.paused else None,
+            "paused_until": 0 if self.paused else None,
+            "paused_by": "" if self.paused else None,
             "seq": self.seq if self.exists else None,
             "fence": self.fence or None,
             "lease_ms": self.lease_ms or None,

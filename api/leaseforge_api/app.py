@@ -19,6 +19,7 @@ from leaseforge_api.audit.routes import audit_router
 from leaseforge_api.auth.oidc_routes import is_browser_login, oidc_router
 from leaseforge_api.auth.routes import auth_router
 from leaseforge_api.background.bulk_runner import run_bulk_operations
+from leaseforge_api.background.incident_evaluator import IncidentEvaluator
 from leaseforge_api.background.statistics_rollup import run_statistics_rollup
 from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_api.batches.routes import batches_router
@@ -28,6 +29,7 @@ from leaseforge_api.errors import answer_problem
 from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.routes import events_router
 from leaseforge_api.events.stream import TokenValidity
+from leaseforge_api.incidents.routes import incidents_router
 from leaseforge_api.jobs.action_routes import job_actions_router
 from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
 from leaseforge_api.jobs.family_routes import job_family_router
@@ -100,12 +102,16 @@ def create_app(
     services = build_services(settings, connected, is_alone=meters.http.is_alone)
     root_path = settings.auth.root_path
     feed = EventFeed()
+
+    def journal_error() -> str:
+        return meters.journal.error if meters.journal else ""
+
     live = Live(
         connected,
         ended=services.sessions.ended,
         heartbeats=meters.heartbeats,
         standing=[feed.topic],
-        journal_error=lambda: meters.journal.error if meters.journal else "",
+        journal_error=journal_error,
     )
     coalescing = EnqueueBatcher(connected, is_alone=meters.http.is_alone)
     job_reader = JobReader(connected, settings)
@@ -128,6 +134,7 @@ def create_app(
                 loops.create_task(
                     run_bulk_operations(connected, services.authenticate.trail, stop, bulk_wakeup, meters.heartbeats)
                 )
+                loops.create_task(IncidentEvaluator(connected, journal_error).run(stop, meters.heartbeats))
                 copying = loops.create_task(_copy_to_postgres(settings, connected, stop, meters))
                 try:
                     yield
@@ -163,6 +170,7 @@ def create_app(
                     scheduled_router,
                     dead_router,
                     events_router,
+                    incidents_router,
                     job_actions_router,
                     job_history_router,
                     job_family_router,

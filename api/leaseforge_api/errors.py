@@ -85,6 +85,7 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
     errors.ErrorGroupNotFound: ErrorKind(404, "error-group-not-found", "No such error group"),
     errors.ScheduleNotFound: ErrorKind(404, "schedule-not-found", "No such schedule", "It may have been deleted."),
     errors.ScheduleInCode: ErrorKind(409, "schedule-in-code", "The schedule is declared in code"),
+    errors.IncidentNotFound: ErrorKind(404, "incident-not-found", "No such open incident", "It may have closed."),
     errors.WorkerNotFound: ErrorKind(
         404, "worker-not-found", "No such worker", "It has stopped, or has not reported for a long time."
     ),

@@ -21,6 +21,7 @@ from leaseforge_console.bulk.routes import routes as bulk_routes
 from leaseforge_console.console import Console
 from leaseforge_console.context import provide_context, stream_layout
 from leaseforge_console.dead.routes import routes as dead_routes
+from leaseforge_console.incidents.routes import routes as incidents_routes
 from leaseforge_console.job_detail.routes import routes as job_detail_routes
 from leaseforge_console.jobs.routes import routes as jobs_routes
 from leaseforge_console.login.routes import routes as login_routes
@@ -51,6 +52,7 @@ _ROUTES = [
     *login_routes,
     *metrics_routes,
     *overview_routes,
+    *incidents_routes,
     *queues_routes,
     *schedules_routes,
     *search_routes,

@@ -96,7 +96,7 @@ def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tupl
 
 
 def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
-    kinds = [incident.kind for incident in snapshot.incidents]
+    kinds = [incident.kind for incident in snapshot.unmuted_incidents]
     new = snapshot.new_failures
     return {
         "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
@@ -108,8 +108,8 @@ def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
 
 
 def visible_incidents(snapshot: Snapshot, identity: Identity) -> tuple[Incident, ...]:
-    """Returns the open incidents whose page the user may open."""
-    return tuple(incident for incident in snapshot.incidents if identity.can(incident.action.permission))
+    """Returns the unmuted incidents whose page the user may open."""
+    return tuple(incident for incident in snapshot.unmuted_incidents if identity.can(incident.action.permission))
 
 
 def read_theme(cookies: Mapping[str, str]) -> str:

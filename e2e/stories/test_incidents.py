@@ -9,7 +9,7 @@ from e2e.producing import dead_jobs
 from e2e.product import Product
 
 
-def test_new_error_appears_live_and_one_click_prepares_its_retry(
+def test_new_error_appears_live_and_can_be_retried_acknowledged_and_muted(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     console = visit("/")
@@ -21,3 +21,12 @@ def test_new_error_appears_live_and_one_click_prepares_its_retry(
     incident.get_by_role("button", name="Retry…").click()
 
     expect(console.dialog).to_contain_text("Retry 20")
+    console.dialog.get_by_role("link", name="Cancel").click()
+
+    incident.locator("summary").click(timeout=60_000)  # the menu appears when the incident is stored
+    incident.get_by_role("button", name="Acknowledge").click()
+    expect(incident).to_contain_text("Acknowledged by")
+    incident.locator("summary").click()
+    incident.get_by_role("link", name="Mute…").click()
+    console.dialog.get_by_role("button", name="Mute").click()
+    expect(incident).to_have_count(0)

@@ -7,6 +7,7 @@ LeaseforgeError
 ├── JobNotFound
 ├── JobFailed             the job has no result: it is dead or cancelled
 ├── QueueNotFound
+├── IncidentNotFound
 ├── WorkerNotFound
 ├── ScheduleNotFound
 ├── ScheduleInCode        only a change of the code can edit or delete the schedule

@@ -1,5 +1,7 @@
 """Jobs brought into the states a test needs, the way a worker would."""
 
+from dataclasses import replace
+from datetime import timedelta
 from itertools import count
 
 from leaseforge.store.async_store import Store
@@ -9,6 +11,8 @@ from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.validation import new_job
 from leaseforge.workers.model import WorkerReport, WorkerState
 from leaseforge.workers.registration import register_worker
+from leaseforge_api.background.incident_evaluator import IncidentEvaluator
+from leaseforge_api.live.poller import read_snapshot
 
 RUN_ID = "tester"
 NUMBERS = count(1)
@@ -40,6 +44,14 @@ async def kill_job(store: Store, queue: str = "default", *, unique_key: str | No
     claimed = await claim_job(store, queue, unique_key=unique_key)
     await settle(store, claimed, Outcome.FAIL, error_kind="ValueError", error_message="no such address", max_attempts=1)
     return claimed.id
+
+
+async def evaluate_incidents(store: Store, *, after_s: float = 0, evaluator: IncidentEvaluator | None = None) -> None:
+    """Applies the rules as if `after_s` seconds had passed. By default a newly started server does it."""
+    snapshot = await read_snapshot(store)
+    await (evaluator or IncidentEvaluator(store)).evaluate(
+        replace(snapshot, now=snapshot.now + timedelta(seconds=after_s))
+    )
 
 
 async def report_worker(store: Store, worker_id: str) -> None:

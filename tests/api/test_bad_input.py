@@ -21,7 +21,7 @@ def _nothing_changes(redis_client: "redis.Redis", admin: dict[str, str]) -> Iter
     yield
     # Accounts are there before, refused changes are audited, and a leader is elected for the statistics.
     own = (b"lf-auth:{sys}:account", b"lf-auth:{sys}:admins", b"lf-auth:{sys}:audit", b"lf:{sys}:leader:")
-    assert [key for key in redis_client.scan_iter("*") if not key.startswith(own)] == []
+    assert [key for key in redis_client.scan_iter("*") if not key.startswith((*own, b"lf:{sys}:incidents:"))] == []
 
 
 def nested(depth: int) -> str:

@@ -237,6 +237,7 @@ _CHANGES = {"name": "{}", "username": '{"disabled": false}', "schedule": '{"ever
 MISSING = {
     "job_id": "job-not-found",
     "worker_id": "worker-not-found",
+    "incident_id": "incident-not-found",
     "operation_id": "bulk-not-found",
     "token_id": "token-not-found",
     "username": "user-not-found",

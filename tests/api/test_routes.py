@@ -40,6 +40,7 @@ class Route:
             ("name", "nowhere"),
             ("schedule", "none"),
             ("worker_id", "none"),
+            ("incident_id", "none"),
             ("token_id", "none"),
             ("operation_id", "none"),
             ("session_id", "none"),

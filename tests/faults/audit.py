@@ -31,7 +31,7 @@ _OF_QUEUES = (
     "idem:",
     "unique:",
     "claim:",
-    "lost:",
+    "lost:", "crashed",
     "index:",
     "schedule:",
     "runs:",
@@ -39,7 +39,7 @@ _OF_QUEUES = (
     "held:",
     "slots:",
 )
-_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:")
+_MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed")
 """Keys that must go by themselves, whatever happens to who made them."""
 _OF_SYSTEM = (
     "schema",

@@ -29,9 +29,9 @@ from leaseforge_api.events.schemas import (
     worker_event,
 )
 from leaseforge_api.field_types import instant
+from leaseforge_api.incidents.schemas import incident_shown
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_api.system.schemas import finding
 
 MAX_KEPT = 1_000
 """Events that happen once (`job`, `gone`) and are kept for streams that reconnect."""
@@ -39,14 +39,13 @@ MAX_JOBS = 20
 """Dead jobs of one queue sent per read. The counts of the queue include all of them."""
 MAX_QUEUES = 50
 """Queues checked for dead jobs per read."""
-MAX_NOTICES = 100
 
 _NAMES = {
     EventTopic.QUEUES: "queue",
     EventTopic.JOBS: "job",
     EventTopic.WORKERS: "worker",
     EventTopic.OPERATIONS: "operation",
-    EventTopic.NOTICES: "notice",
+    EventTopic.INCIDENTS: "incident",
 }
 
 
@@ -60,7 +59,7 @@ class _Event:
 
 
 class EventFeed:
-    """The latest state of each queue, worker, operation and notice. `topic` is what the poller reads."""
+    """The latest state of each queue, worker, operation and incident. `topic` is what the poller reads."""
 
     def __init__(self) -> None:
         self._run = secrets.token_hex(6)
@@ -105,7 +104,7 @@ class EventFeed:
         found |= {(EventTopic.QUEUES, info.name): queue_event(info) for info in snapshot.queues}
         found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
         found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
-        found |= {(EventTopic.NOTICES, one.key): finding(one) for one in snapshot.incidents[:MAX_NOTICES]}
+        found |= {(EventTopic.INCIDENTS, key): incident_shown(one) for key, one in snapshot.incident_records.items()}
         self._note(found, died, snapshot.now)
         return self._number
 

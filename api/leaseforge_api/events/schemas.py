@@ -22,7 +22,7 @@ class EventTopic(StrEnum):
     JOBS = "jobs"
     WORKERS = "workers"
     OPERATIONS = "operations"
-    NOTICES = "notices"
+    INCIDENTS = "incidents"
 
     @property
     def permission(self) -> Permission:
@@ -35,7 +35,7 @@ _PERMISSIONS = {
     EventTopic.JOBS: Permission.JOBS_READ,
     EventTopic.WORKERS: Permission.WORKERS_READ,
     EventTopic.OPERATIONS: Permission.JOBS_READ,
-    EventTopic.NOTICES: Permission.SYSTEM_READ,
+    EventTopic.INCIDENTS: Permission.SYSTEM_READ,
 }
 
 

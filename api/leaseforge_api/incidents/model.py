@@ -9,6 +9,7 @@ from leaseforge.journal.lag import JournalLag
 from leaseforge.schedules.model import ScheduleInfo
 from leaseforge.statistics.history import Point, Rate
 from leaseforge.store.server_report import ServerReport
+from leaseforge.workers.leases import LostJob
 from leaseforge_auth.access.permissions import Permission
 
 
@@ -79,6 +80,7 @@ class Signals:
     """The costly input of the rules. The keys of the mappings are queues."""
 
     error_groups: Sequence[ErrorGroup] = ()
+    crashed_jobs: Sequence[LostJob] = ()
     waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     rates: Mapping[str, Rate] = field(default_factory=dict)
     usual_wait_s: Mapping[str, float] = field(default_factory=dict)

@@ -19,6 +19,7 @@ from leaseforge.search.counts import counters_call
 from leaseforge.statistics.history import get_rates, get_throughput, get_type_statistics, quantile
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
+from leaseforge.workers.leases import crashed_call
 from leaseforge_api.incidents import rules
 from leaseforge_api.incidents.model import Signals
 from leaseforge_api.live.snapshot import Snapshot
@@ -64,7 +65,12 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
     served.sort(key=lambda queue: -(queue.oldest_ready_s or 0))
     waiting = [queue.name for queue in served if queue.counts[JobState.READY] or queue.counts[JobState.RETRYING]]
     slow = [queue.name for queue in served if (queue.oldest_ready_s or 0) >= rules.BEHIND_S]
+    with_crashes = [
+        queue.name for queue in snapshot.queues if queue.totals.get("recovered") or queue.totals.get("crashed")
+    ]
+    crashed = await store.run(read_each(with_crashes, crashed_call, lambda *_: []))
     return Signals(
+        crashed_jobs=[job for jobs in crashed for job in jobs],
         error_groups=await store.run(_read_error_groups()),
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),

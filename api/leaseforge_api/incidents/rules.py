@@ -40,13 +40,14 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
     """Returns all open incidents, critical ones first. Keys are unique."""
     found = [
         *_check_storage(signals),
+        *_check_crashes(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
         *_check_workers(snapshot),
         *_check_leases(signals),
         *_check_schedules(signals),
     ]
-    # An unknown type can have both dead and waiting jobs.
+    # An unknown or crashing type can have both dead and waiting jobs.
     by_key = {incident.key: incident for incident in found}
     return tuple(sorted(by_key.values(), key=_rank))
 
@@ -159,6 +160,26 @@ def _check_spike(groups: Sequence[ErrorGroup], now: datetime) -> Iterator[Incide
         )
 
 
+def _check_crashes(signals: Signals) -> Iterator[Incident]:
+    """Reports unfinished jobs that crashed twice. Once they are dead, their error group continues the incident."""
+    by_type: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for job in signals.crashed_jobs:
+        if job.state not in (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD):
+            by_type[job.queue, job.type].append(job.id)
+    for (queue, job_type), ids in by_type.items():
+        count = len(set(ids))
+        yield Incident(
+            "job_crashes",
+            f"{job_type} crashed two workers",
+            "Its next attempt may crash another worker. Cancel the job to prevent this.",
+            Action("Open job", f"/jobs/{ids[0]}", Permission.JOBS_READ),
+            queue=queue,
+            subject=job_type,
+            count=count,
+            unit=_jobs(count, "affected"),
+        )
+
+
 def _crashing_jobs(group: ErrorGroup) -> Incident:
     path = _search_path("/jobs", queue=group.queue, state=JobState.DEAD, group=group.key)
     return replace(
@@ -252,11 +273,12 @@ def _check_leases(signals: Signals) -> Iterator[Incident]:
 def _check_schedules(signals: Signals) -> Iterator[Incident]:
     for schedule in signals.schedules:
         if schedule.late_by:
+            path = f"/schedules/{quote(schedule.name, safe='')}?queue={schedule.queue}"
             yield Incident(
                 "schedule_late",
                 f"Schedule {schedule.name} is late",
                 f"No worker of {schedule.queue} has started this run.",
-                Action("See schedules", "/schedules", Permission.SCHEDULES_READ),
+                Action("Open schedule", path, Permission.SCHEDULES_READ),
                 queue=schedule.queue,
                 subject=schedule.name,
                 since=schedule.next_run_at,

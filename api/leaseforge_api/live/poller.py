@@ -11,20 +11,22 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
 import structlog
 
 from leaseforge.bulk.actions import count_open_operations
-from leaseforge.errors import BulkNotFound, JobNotFound, LeaseforgeError, QueueNotFound, WorkerNotFound
+from leaseforge.errors import BulkNotFound, JobNotFound, LeaseforgeError, QueueNotFound, WorkerNotFound, WrongKeyType
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.queries.queues import list_queues
 from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge.workers.queries import list_all_workers
+from leaseforge_api.incidents.model import IncidentRecord
 from leaseforge_api.incidents.monitor import IncidentMonitor
+from leaseforge_api.incidents.store import list_open
 from leaseforge_api.live.reservation import Reservation
 from leaseforge_api.live.snapshot import Snapshot
 
@@ -99,7 +101,7 @@ class TooManyStreams(LeaseforgeError):
 
 
 async def read_snapshot(store: Store) -> Snapshot:
-    """All queues, workers and open bulk operations.
+    """All queues, workers, open bulk operations and stored incidents.
 
     Concurrent requests share a read. No request gets a read that started before it, because that might lack the
     user's last change.
@@ -108,10 +110,20 @@ async def read_snapshot(store: Store) -> Snapshot:
 
 
 async def _read_snapshot(store: Store) -> Snapshot:
-    queues, workers, operations = await asyncio.gather(
-        store.run(list_queues()), store.run(list_all_workers()), store.run(count_open_operations())
+    queues, workers, operations, records = await asyncio.gather(
+        store.run(list_queues()),
+        store.run(list_all_workers()),
+        store.run(count_open_operations()),
+        _read_records(store),
     )
-    return Snapshot.of(queues, workers, operations)
+    return replace(Snapshot.of(queues, workers, operations), incident_records=records)
+
+
+async def _read_records(store: Store) -> dict[str, IncidentRecord]:
+    try:
+        return {record.incident.key: record for record in await store.run(list_open())}
+    except WrongKeyType:  # one damaged key must not break every page
+        return {}
 
 
 _SHARED: SharedReads[Store, Snapshot] = SharedReads(_read_snapshot, is_alone=lambda: False)

@@ -8,7 +8,7 @@ from leaseforge.bulk.actions import OpenOperations
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
-from leaseforge_api.incidents.model import Incident
+from leaseforge_api.incidents.model import Incident, IncidentRecord
 
 ALL_QUEUES = "*"
 """In a worker's list of queues: all queues."""
@@ -23,7 +23,7 @@ class Snapshot:
 
     `now` is the clock of Redis if known, so that ages do not depend on this machine's clock. `serving` maps
     each queue to the workers that claim from it. `IncidentMonitor` adds `incidents` and `new_failures`, the number of
-    dead jobs with a new error.
+    dead jobs with a new error. `incident_records` has the stored open incidents by key.
     """
 
     now: datetime
@@ -33,6 +33,7 @@ class Snapshot:
     serving: Mapping[str, tuple[WorkerInfo, ...]] = field(default_factory=dict)
     incidents: tuple[Incident, ...] = ()
     new_failures: int = 0
+    incident_records: Mapping[str, IncidentRecord] = field(default_factory=dict)
 
     @classmethod
     def of(
@@ -48,6 +49,12 @@ class Snapshot:
         in_order = tuple(sorted(workers, key=lambda worker: (worker.host, worker.pid, worker.id)))
         by_name = tuple(separate_claimed_ahead(by_name, in_order))
         return cls(now, by_name, in_order, operations, _serving(in_order))
+
+    @property
+    def unmuted_incidents(self) -> list[Incident]:
+        """The incidents that need attention."""
+        muted = {key for key, record in self.incident_records.items() if record.is_muted}
+        return [incident for incident in self.incidents if incident.key not in muted]
 
     def total(self, state: JobState, queue: str = "") -> int:
         """Number of jobs in this state, in one queue or in all."""

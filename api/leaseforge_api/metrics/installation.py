@@ -1,5 +1,6 @@
 """Metrics of the whole installation. Every server reports the same values: use one server, or the maximum."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
@@ -13,6 +14,8 @@ from leaseforge.queries.queues import QueueInfo, list_queues
 from leaseforge.store.async_store import Store
 from leaseforge.workers.model import WorkerInfo, WorkerState
 from leaseforge.workers.queries import list_all_workers
+from leaseforge_api.incidents.model import IncidentRecord
+from leaseforge_api.incidents.store import list_open
 
 TOTALS = {
     "enqueued": ("leaseforge_tasks_enqueued", "Jobs accepted"),
@@ -52,6 +55,8 @@ async def read_installation(store: Store) -> list[Metric]:
         families.append(consumer_family(infos, workers))
     with suppress(ScriptFault):
         families += journal_families(await store.run(read_journal_lag()))
+    with suppress(ScriptFault):
+        families.append(incident_family(await store.run(list_open())))
     with suppress(StoreError):  # the Redis user may not have permission
         families += memory_families(await store.info())
     return families
@@ -107,6 +112,18 @@ def consumer_family(infos: Iterable[QueueInfo], workers: Iterable[WorkerInfo]) -
                 serving[queue] = serving.get(queue, 0) + 1
     for info in infos:
         family.add_metric([info.name], serving.get(info.name, 0))
+    return family
+
+
+def incident_family(records: Iterable[IncidentRecord]) -> Metric:
+    """Open incidents by severity. Muted ones count only as muted."""
+    family = GaugeMetricFamily("leaseforge_incidents_open", "Open incidents", labels=["severity"])
+    counts = Counter(critical=0, warning=0, muted=0)
+    for record in records:
+        severity = "critical" if record.incident.is_critical else "warning"
+        counts["muted" if record.is_muted else severity] += 1
+    for severity, count in counts.items():
+        family.add_metric([severity], count)
     return family
 
 

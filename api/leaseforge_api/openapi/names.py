@@ -24,6 +24,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "bulk": "One action on all jobs that match a filter. Create an operation, check its count, then run it. "
     "A running operation can be paused and aborted.",
     "workers": "Worker processes: their state, their jobs, and commands to them.",
+    "incidents": "Problems that need an operator: list, acknowledge, mute and assign them.",
     "metrics": "Statistics over time for charts. Prometheus uses `/metrics`, which is not part of this API.",
     "events": "Changes as a stream of server-sent events, so that programs need not poll.",
     "system": "Version, totals and health of the installation.",

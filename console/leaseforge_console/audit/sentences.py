@@ -113,6 +113,8 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
     """Returns the action in the infinitive, and the label of its target."""
     resource, _, verb = entry.action.partition(".")
     phrase = _PHRASES.get(entry.action, f"{verb.replace('_', ' ') or 'use'} {_NOUNS.get(resource, resource)} {{}}")
+    if resource == "incident" and "title" in entry.detail:
+        return phrase, f"“{entry.detail['title']}”"
     match entry.action, entry.detail:
         case "bulk.run", {"action": str(action), "total": int(total), "done": int(done)}:
             noun, scope = _selection(str(entry.detail.get("q", "")))

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from urllib.parse import quote
 
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
@@ -11,7 +12,7 @@ from leaseforge.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiti
 from leaseforge.statistics.releases import Release
 from leaseforge.statistics.trends import TypeTrend
 from leaseforge.workers.model import WorkerState
-from leaseforge_api.incidents.model import Incident
+from leaseforge_api.incidents.model import Incident, IncidentRecord
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_auth.access.identity import Identity
@@ -37,6 +38,14 @@ class IncidentRow:
     incident: Incident
     spark: charts.Drawing
     retry_query: str
+    record: IncidentRecord | None
+
+    @property
+    def run_path(self) -> str:
+        """The path that runs a late schedule now. Empty for other incidents."""
+        if self.incident.kind != "schedule_late":
+            return ""
+        return f"/schedules/{quote(self.incident.subject, safe='')}/run?queue={self.incident.queue}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +76,7 @@ class OverviewPage:
     """The page for one user. Lost workers are not counted."""
 
     incidents: Sequence[IncidentRow]
+    muted: int
     pager: Pager
     queues: Sequence[QueueRow]
     queue_count: int
@@ -85,7 +95,11 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
     offset = offset if 0 <= offset < len(incidents) else 0
     workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
     return OverviewPage(
-        incidents=[_incident_row(each, data.queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]],
+        incidents=[
+            _incident_row(each, snapshot.incident_records.get(each.key), data.queues)
+            for each in incidents[offset : offset + INCIDENTS_PER_PAGE]
+        ],
+        muted=sum(record.is_muted for record in snapshot.incident_records.values()),
         pager=offset_pager(f"/?seconds={data.seconds}", offset, INCIDENTS_PER_PAGE, len(incidents), "incident"),
         queues=data.queues,
         queue_count=len(snapshot.queues),
@@ -132,11 +146,11 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
     return charts.chart("Finished jobs", points[0].at, step_s, series, marks=releases)
 
 
-def _incident_row(incident: Incident, queues: Sequence[QueueRow]) -> IncidentRow:
+def _incident_row(incident: Incident, record: IncidentRecord | None, queues: Sequence[QueueRow]) -> IncidentRow:
     spark = charts.spark_bars(incident.trend) if incident.trend else charts.Drawing(width=1, paths=())
     if not incident.subject:
         spark = next((row.spark for row in queues if row.queue.name == incident.queue), spark)
     if not 0 < len(incident.groups) <= MAX_RETRY_GROUPS:
-        return IncidentRow(incident, spark, "")
+        return IncidentRow(incident, spark, "", record)
     query = JobQuery().narrow(queue=incident.queue, state=JobState.DEAD, group=incident.groups)
-    return IncidentRow(incident, spark, str(query))
+    return IncidentRow(incident, spark, str(query), record)

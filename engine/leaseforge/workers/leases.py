@@ -8,7 +8,7 @@ from typing import Any
 from leaseforge.jobs import Progress
 from leaseforge.store.call import Batch, Call, Plan, queue_keys
 from leaseforge.store.decoding import datetime_or_none, fence_of_token, int_or_zero, read_progress
-from leaseforge.store.keys import lost_key
+from leaseforge.store.keys import lost_key, queue_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import is_job_id, queue_name_problem
 from leaseforge.workers.model import ReportedJob, WorkerInfo
@@ -72,11 +72,19 @@ def lost_jobs(info: WorkerInfo) -> Plan[tuple[LostJob, ...]]:
 
 def lost_call(queue: str, worker_id: str) -> Call[list[LostJob]]:
     """The lost jobs of one queue."""
+    return _listed_jobs_call(queue, lost_key(queue, worker_id))
 
+
+def crashed_call(queue: str) -> Call[list[LostJob]]:
+    """The jobs of a queue that recently crashed for the second time, newest first."""
+    return _listed_jobs_call(queue, queue_key(queue, "crashed"))
+
+
+def _listed_jobs_call(queue: str, key: str) -> Call[list[LostJob]]:
     def read(raw: Sequence[Any]) -> list[LostJob]:
         return [LostJob(job_id, queue, job_type, state) for job_id, job_type, state in map(_decode_row, raw)]
 
-    keys = (*queue_keys(queue), ("lost", lost_key(queue, worker_id)))
+    keys = (*queue_keys(queue), ("lost", key))
     return Call(ENGINE.load("read_lost"), keys, (), read)
 
 

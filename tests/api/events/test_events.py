@@ -32,12 +32,12 @@ from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.tokens.jwt import TokenKeys
 from leaseforge_console.app import create_server_app
 from tests.api.conftest import SECRET, Bearer
-from tests.api.support import claim_next, kill_job, report_worker, settle
+from tests.api.support import claim_next, evaluate_incidents, kill_job, report_worker, settle
 from tests.support import eventually
 
 pytestmark = pytest.mark.slow
 
-ALL = ["queues", "jobs", "workers", "operations", "notices"]
+ALL = ["queues", "jobs", "workers", "operations", "incidents"]
 
 
 @dataclass
@@ -134,7 +134,8 @@ async def test_a_stream_tells_everything_there_is_and_then_what_changes(
         assert await listener.hears("start") == {"topics": ALL, "resumed": False}
         assert (await listener.hears("queue", name="mail"))["counts"]["ready"] == 1
         assert (await listener.hears("worker", id="one"))["state"] == "running"
-        await listener.hears("notice", kind="no_worker", queue="mail")
+        await evaluate_incidents(store)
+        await listener.hears("incident", kind="no_worker", queue="mail")
         await listener.hears("synced")
         assert listener.raw.startswith("retry: 3000\n")
 
@@ -147,7 +148,9 @@ async def test_a_stream_tells_everything_there_is_and_then_what_changes(
         assert (job["status"], job["error"]["message"], job["queue"]) == ("dead", "no such address", "mail")
         await listener.hears("operation", id=operation.id, created_by="ada")
         await listener.hears("queue", name="mail", paused=True)
-        await listener.hears("gone", event="notice", key="no_worker:mail")
+        await evaluate_incidents(store)
+        await evaluate_incidents(store, after_s=301)
+        await listener.hears("gone", event="incident", key="no_worker:mail")
         assert "hidden" not in listener.raw
         assert len(listener.data("worker")) == 1
 

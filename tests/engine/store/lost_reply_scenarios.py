@@ -6,6 +6,7 @@ from typing import Any
 from leaseforge.bulk.actions import create_operation, pause_operation, run_operation
 from leaseforge.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
 from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, count_outcomes, drop_progress, load_progress
+from leaseforge.incidents.calls import closed_incidents_call, notifications_call, save_incident_call
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.journal.changes import enable_journal, read_changes, read_records, restore_jobs, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
@@ -103,6 +104,14 @@ async def add_up(door: AnyStore, line: LiveQueue) -> None:
 
     series = await door.run(get_throughput(seconds=7200, step=BucketSize.TEN_SECONDS))
     assert sum(point.enqueued for point in series.points) == 1
+
+
+async def open_and_close_incident(door: AnyStore, line: LiveQueue) -> None:
+    assert await door.run(save_incident_call("eviction", b"", b"opened"))
+    assert await door.run(save_incident_call("eviction", b"opened", b"closed", is_closed=True))
+
+    assert [record for _, record in await door.run(notifications_call("0-0", 10))] == [b"opened", b"closed"]
+    assert await door.run(closed_incidents_call(0, 10)) == (1, [b"closed"])
 
 
 async def command(door: AnyStore, line: LiveQueue) -> None:
@@ -225,6 +234,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     configure: {"configure"},
     speak: {"progress", "log"},
     forward: {"register_queue", "enqueue", "remove_forwarded"},
+    open_and_close_incident: {"save_incident"},
     add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},
     command: {"command_worker"},
     reindex: {"reindex_jobs", "prune_index"},

@@ -23,6 +23,13 @@ local function charge_crash(K, id, job, limit, pause, set)
     count_type(K, 'dead', job_type)
     return 'dead'
   end
+  if crashes == 2 then
+    -- One crash can hit any job of a worker. The second opens an incident.
+    local key = PREFIX .. 'crashed'
+    ignore_damage(redis.pcall('LPUSH', key, id))
+    ignore_damage(redis.pcall('LTRIM', key, 0, 99))
+    redis.call('PEXPIRE', key, 3600000)
+  end
   if pause then
     redis.call('ZADD', K.retrying, text(NOW + pause), id)
     return 'retrying'

@@ -1,0 +1,94 @@
+"""Routes that list, acknowledge, mute and assign incidents."""
+
+from typing import Annotated, Literal
+
+from litestar import Router, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, JSONBody, QueryParameter
+
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import incidents as actions
+from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.incidents.schemas import AssignRequest, IncidentShown, MuteRequest, incident_shown
+from leaseforge_api.incidents.store import list_incidents
+from leaseforge_api.jobs.requests import ActionRequest
+from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.server.bodies import JsonBody
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.accounts.users import Users
+
+InState = Annotated[Literal["open", "closed"], QueryParameter(name="state", description="Which incidents to list.")]
+
+
+@get("/incidents", summary="List incidents", **permission(Permission.SYSTEM_READ))
+async def index(
+    store: NamedDependency[Store], page: NamedDependency[PageRequest], in_state: InState = "open"
+) -> PageResponse[IncidentShown]:
+    """The open incidents, or the latest 1,000 closed ones. Newest first."""
+    total, records = await store.run(
+        list_incidents(is_closed=in_state == "closed", offset=page.offset, limit=page.limit)
+    )
+    return page.listed([incident_shown(record) for record in records], total)
+
+
+@post(
+    "/incidents/{incident_id:str}/acknowledge",
+    summary="Acknowledge an incident",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.INCIDENTS_WRITE, audit="incident.acknowledge"),
+)
+async def acknowledge(
+    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
+) -> IncidentShown:
+    """Shows others that you have seen the incident. It stays open."""
+    return incident_shown(await actions.acknowledge(context, incident_id))
+
+
+@post(
+    "/incidents/{incident_id:str}/mute",
+    summary="Mute an incident",
+    status_code=200,
+    dto=JsonBody[MuteRequest],
+    **permission(Permission.INCIDENTS_WRITE, audit="incident.mute"),
+)
+async def mute(
+    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[MuteRequest | None] = None
+) -> IncidentShown:
+    """Hides the incident from the overview and the bell, for a time or until its count doubles."""
+    return incident_shown(await actions.mute(context, incident_id, data.seconds if data else None))
+
+
+@post(
+    "/incidents/{incident_id:str}/unmute",
+    summary="Unmute an incident",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.INCIDENTS_WRITE, audit="incident.unmute"),
+)
+async def unmute(
+    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
+) -> IncidentShown:
+    """Ends a mute."""
+    return incident_shown(await actions.unmute(context, incident_id))
+
+
+@post(
+    "/incidents/{incident_id:str}/assign",
+    summary="Assign an incident",
+    status_code=200,
+    dto=JsonBody[AssignRequest],
+    **permission(Permission.INCIDENTS_WRITE, audit="incident.assign"),
+)
+async def assign(
+    incident_id: FromPath[str],
+    context: NamedDependency[ActionContext],
+    users: NamedDependency[Users],
+    data: JSONBody[AssignRequest],
+) -> IncidentShown:
+    """Names the user who handles the incident."""
+    return incident_shown(await actions.assign(context, users, incident_id, data.assignee))
+
+
+incidents_router = Router("/", route_handlers=[index, acknowledge, mute, unmute, assign], tags=["incidents"])

@@ -1,0 +1,144 @@
+"""Incidents open once, close after five quiet minutes, and can be handled through the API."""
+
+import asyncio
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import redis
+
+from leaseforge import Schedule
+from leaseforge.schedules.actions import delete_schedule, save_schedule
+from leaseforge.store.async_store import Store
+from leaseforge.store.keys import queue_key
+from leaseforge.transitions.enqueue import enqueue_job
+from leaseforge.transitions.operator import promote_job, requeue_job
+from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
+from leaseforge_api.background.incident_evaluator import IncidentEvaluator
+from leaseforge_api.incidents import rules
+from leaseforge_api.incidents.model import Incident, IncidentRecord
+from leaseforge_api.incidents.store import change_incident, list_open, read_notifications, sync_incidents
+from tests.api.conftest import Client
+from tests.api.support import claim_job, claim_next, evaluate_incidents, kill_job, report_worker, settle
+
+INCIDENT = Incident("no_worker", "No worker", "Start one.", rules.SEE_WORKERS, queue="mail", count=5, error="private")
+
+
+async def sync(store: Store, after_s: int, *found: Incident) -> list[IncidentRecord]:
+    return await store.run(sync_incidents(found, datetime.now(UTC) + timedelta(seconds=after_s)))
+
+
+async def notifications(store: Store) -> list[str]:
+    """Leaves out the warnings about the setup of the test's Redis."""
+    records = [record for _, record in await store.run(read_notifications())]
+    return [
+        f"{record.incident.kind} {'closed' if record.closed_at else 'opened'}"
+        for record in records
+        if record.incident.action != rules.SEE_SYSTEM
+    ]
+
+
+async def test_competing_servers_open_and_close_an_incident_once(store: Store) -> None:
+    for after_s, found in ((0, [INCIDENT]), (10, []), (310, [])):
+        await asyncio.gather(*(sync(store, after_s, *found) for _ in range(5)))
+
+    assert await notifications(store) == ["no_worker opened", "no_worker closed"]
+
+
+async def test_returning_cause_restarts_the_five_minutes(store: Store) -> None:
+    [opened] = await sync(store, 0, INCIDENT)
+    for after_s, found in ((10, []), (200, [INCIDENT]), (210, []), (490, [])):
+        assert await sync(store, after_s, *found) == []
+
+    [closed] = await sync(store, 510)
+    [again] = await sync(store, 520, INCIDENT)
+
+    assert opened.id == closed.id != again.id
+
+
+async def test_timed_mute_keeps_an_incident_open(store: Store) -> None:
+    [opened] = await sync(store, 0, INCIDENT)
+    until = opened.opened_at + timedelta(hours=1)
+    await store.run(change_incident(opened.id, lambda record: replace(record, muted_until=until)))
+
+    assert [len(await sync(store, after_s)) for after_s in (10, 3000, 3600)] == [0, 0, 1]
+
+
+async def test_staged_faults_open_and_close(
+    store: Store, redis_client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rules, "NO_WORKER_S", 0)
+    monkeypatch.setattr(rules, "BEHIND_S", 0)
+    await report_worker(store, "one")
+    dead = await kill_job(store, "billing")
+    for queue in ("default", "mail"):
+        await store.run(enqueue_job(new_job("resize", queue=queue)))
+    await store.run(save_schedule("late", new_job("echo"), Schedule("0 3 * * *")))
+    redis_client.zadd(queue_key("default", "schedules"), {"late": 1000})
+    await evaluate_incidents(store)
+
+    await store.run(delete_schedule("late"))
+    await store.run(requeue_job(dead, action_id="retry"))
+    for queue in ("default", "mail", "billing"):
+        await claim_next(store, queue)
+    await evaluate_incidents(store)
+    await evaluate_incidents(store, after_s=301)
+
+    kinds = ("no_worker", "queue_behind", "schedule_late", "type_failing", "unknown_type")
+    assert sorted(await notifications(store)) == [f"{kind} {step}" for kind in kinds for step in ("closed", "opened")]
+
+
+async def test_second_crash_opens_an_incident_until_the_job_completes(store: Store) -> None:
+    claimed = await claim_job(store)
+    for expected in ([], ["job_crashes opened"]):
+        await settle(store, claimed, Outcome.CRASH, error_kind="crash", delay_ms=60_000)
+        await evaluate_incidents(store)
+        assert await notifications(store) == expected
+        await store.run(promote_job(claimed.id, action_id=claimed.token))
+        claimed = await claim_next(store, "default")
+
+    await settle(store, claimed, Outcome.COMPLETE)
+    await evaluate_incidents(store)
+    await evaluate_incidents(store, after_s=301)
+
+    assert await notifications(store) == ["job_crashes opened", "job_crashes closed"]
+
+
+async def test_unknown_type_opens_after_a_minute(store: Store) -> None:
+    evaluator = IncidentEvaluator(store)
+    await report_worker(store, "one")
+    await store.run(enqueue_job(new_job("resize")))
+
+    for after_s, expected in ((0, []), (30, []), (60, ["unknown_type opened"])):
+        await evaluate_incidents(store, after_s=after_s, evaluator=evaluator)
+        assert await notifications(store) == expected
+
+
+async def test_operator_handles_an_incident(client: Client, admin: dict[str, str], store: Store) -> None:
+    [opened] = await sync(store, 0, INCIDENT)
+    path = f"/api/incidents/{opened.id}"
+
+    username = (await client.post(f"{path}/acknowledge", headers=admin)).json()["acknowledged_by"]
+    await client.post(f"{path}/assign", json={"assignee": username}, headers=admin)
+    await client.post(f"{path}/mute", json={"reason": "deploy"}, headers=admin)
+    await sync(store, 10, replace(INCIDENT, count=9))
+
+    listed = await client.get("/api/incidents", headers=admin)
+    [shown] = [item for item in listed.json()["items"] if item["id"] == opened.id]
+    assert (shown["assignee"], shown["count"], shown["muted_until_count"]) == (username, 9, 10)
+    assert "private" not in listed.text
+    assert 'leaseforge_incidents_open{severity="muted"} 1.0' in (await client.get("/metrics", headers=admin)).text
+    entry = (await client.get("/api/audit", headers=admin)).json()["items"][0]
+    assert (entry["action"], entry["target"], entry["reason"]) == ("incident.mute", opened.id, "deploy")
+    await sync(store, 20, replace(INCIDENT, count=10))
+    assert not any(record.is_muted for record in await store.run(list_open()))
+
+
+@pytest.mark.parametrize(("action", "body"), [("mute", {}), ("mute", {"seconds": 0}), ("assign", {"assignee": "who"})])
+async def test_invalid_action_is_refused(
+    client: Client, admin: dict[str, str], store: Store, action: str, body: dict[str, object]
+) -> None:
+    [opened] = await sync(store, 0, replace(INCIDENT, count=None))
+
+    assert (await client.post(f"/api/incidents/{opened.id}/{action}", json=body, headers=admin)).status_code == 400

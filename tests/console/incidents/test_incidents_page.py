@@ -1,0 +1,52 @@
+"""The list of incidents, and the actions on the overview."""
+
+import redis
+
+from leaseforge import Schedule
+from leaseforge.schedules.actions import save_schedule
+from leaseforge.store.async_store import Store
+from leaseforge.store.keys import queue_key
+from leaseforge.validation import new_job
+from leaseforge_api.incidents.store import list_open
+from tests.api.support import evaluate_incidents, kill_job
+from tests.console.browsing import Visitor, live_regions
+
+
+async def open_incident(store: Store) -> str:
+    await kill_job(store, "billing")
+    await evaluate_incidents(store)
+    [record] = [record for record in await store.run(list_open()) if record.incident.queue]
+    return f"/console/incidents/{record.id}"
+
+
+async def test_muted_incident_leaves_overview_and_bell_but_stays_listed(operator: Visitor, store: Store) -> None:
+    listed = await operator.submit(f"{await open_incident(store)}/mute", length="doubled")
+
+    regions = live_regions((await operator.get("/console")).text)
+    assert "Muted until the count reaches 2" in listed.text
+    assert "echo failed" not in regions["incidents"] + regions["bell"]
+    assert "1 muted" in regions["incidents"]
+
+
+async def test_unknown_assignee_keeps_the_dialog_open(operator: Visitor, store: Store) -> None:
+    answer = await operator.submit(f"{await open_incident(store)}/assign", assignee="who")
+
+    assert answer.status_code == 422
+    assert "No user has this name." in answer.text
+
+
+async def test_closed_incident_is_in_the_history(viewer: Visitor, store: Store) -> None:
+    await open_incident(store)
+    for after_s in (3600, 3901):
+        await evaluate_incidents(store, after_s=after_s)
+
+    assert "echo failed" in live_regions((await viewer.get("/console/incidents?state=closed")).text)["incidents"]
+
+
+async def test_late_schedule_offers_run_now(operator: Visitor, viewer: Visitor, store: Store, redis_url: str) -> None:
+    await store.run(save_schedule("digest/acme", new_job("echo"), Schedule("0 3 * * *")))
+    with redis.Redis.from_url(redis_url) as raw:
+        raw.zadd(queue_key("default", "schedules"), {"digest/acme": 1000})
+
+    assert 'action="/console/schedules/digest%2Facme/run?queue=default"' in (await operator.get("/console")).text
+    assert "Run now" not in (await viewer.get("/console")).text

@@ -162,7 +162,6 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "save_incident": incidents.save_incident_call("eviction", b"", b"{}"),
         "read_open_incidents": incidents.open_incidents_call(),
         "read_closed_incidents": incidents.closed_incidents_call(0, 10),
-        "read_notifications": incidents.notifications_call("0-0", 10),
         "roll_up": roll_up_call(queue),
         "add_statistics": add_statistics_call(BucketSize.TEN_SECONDS, 1, [(10_000, [[1] * len(SERIES)] * 2)]),
         "requeue": requeue_call(queue, job_id, action_id="op"),

@@ -33,12 +33,6 @@ def list_incidents(*, is_closed: bool, offset: int, limit: int) -> Plan[tuple[in
     return len(records), records[offset : offset + limit]
 
 
-def read_notifications(after: str = "0-0", limit: int = 100) -> Plan[list[tuple[str, IncidentRecord]]]:
-    """Returns the notifications that follow the id `after`: each id, and the record when it opened or closed."""
-    entries = yield from calls.notifications_call(after, limit)
-    return [(entry_id, _decode(stored)) for entry_id, stored in entries]
-
-
 def sync_incidents(found: Sequence[Incident], now: datetime) -> Plan[list[IncidentRecord]]:
     """Stores the result of the rules. Returns the incidents that opened or closed.
 

@@ -6,13 +6,12 @@ from leaseforge.store.scripts import ENGINE
 
 _OPEN = ("open", system_key("incidents:open"))
 _CLOSED = ("closed", system_key("incidents:closed"))
-_OUTBOX = ("outbox", system_key("incidents:outbox"))
 
 
 def save_incident_call(key: str, before: bytes, after: bytes, *, is_closed: bool = False) -> Call[bool]:
     """Replaces the record `before`. Returns False if another change came first."""
     args = (("key", key), ("before", before), ("after", after), ("is_closed", int(is_closed)))
-    return Call(ENGINE.load("save_incident"), (_OPEN, _CLOSED, _OUTBOX), args, bool)
+    return Call(ENGINE.load("save_incident"), (_OPEN, _CLOSED), args, bool)
 
 
 def open_incidents_call() -> Call[list[bytes]]:
@@ -24,13 +23,3 @@ def closed_incidents_call(offset: int, limit: int) -> Call[tuple[int, list[bytes
     """Reads the number of closed incidents and a page of their records."""
     args = (("first", offset), ("last", offset + limit - 1))
     return Call(ENGINE.load("read_closed_incidents"), (_CLOSED,), args, lambda reply: (reply[0], reply[1]))
-
-
-def notifications_call(after: str, limit: int) -> Call[list[tuple[str, bytes]]]:
-    """Reads ids and records of the notifications that follow the id `after`."""
-    return Call(
-        ENGINE.load("read_notifications"),
-        (_OUTBOX,),
-        (("after", after), ("limit", limit)),
-        lambda reply: [(entry_id.decode(), fields[1]) for entry_id, fields in reply],
-    )

@@ -1,11 +1,10 @@
 -- save_incident: opens, changes or closes an incident, if its record is still the one that the caller read
 --
--- Opening and closing also add a notification. Of several servers that try the same change, only one adds it.
--- The latest 1,000 closed incidents and 2,000 notifications are kept.
+-- Of several servers that try the same change, only one succeeds.
+-- The latest 1,000 closed incidents are kept.
 --
--- KEYS[1] open   hash   key -> record
--- KEYS[2] closed list   records, last closed first
--- KEYS[3] outbox stream notifications
+-- KEYS[1] open   hash key -> record
+-- KEYS[2] closed list records, last closed first
 -- ARGV[1] key       text identifies the problem
 -- ARGV[2] before    text the record that the caller read; empty to open an incident
 -- ARGV[3] after     text the new record
@@ -18,9 +17,6 @@ local function save_incident(K, A)
   local last_closed = redis.call('LINDEX', K.closed, 0)
   if stored ~= before then
     return (stored == after or last_closed == after) and 1 or 0
-  end
-  if is_closed or before == '' then
-    redis.call('XADD', K.outbox, 'MAXLEN', 2000, '*', 'record', after)
   end
   if is_closed then
     redis.call('HDEL', K.open, key)

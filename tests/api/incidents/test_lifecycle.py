@@ -18,7 +18,7 @@ from leaseforge.validation import new_job
 from leaseforge_api.background.incident_evaluator import IncidentEvaluator
 from leaseforge_api.incidents import rules
 from leaseforge_api.incidents.model import Incident, IncidentRecord
-from leaseforge_api.incidents.store import change_incident, list_open, read_notifications, sync_incidents
+from leaseforge_api.incidents.store import change_incident, list_incidents, list_open, sync_incidents
 from tests.api.conftest import Client
 from tests.api.support import claim_job, claim_next, evaluate_incidents, kill_job, report_worker, settle
 
@@ -29,11 +29,12 @@ async def sync(store: Store, after_s: int, *found: Incident) -> list[IncidentRec
     return await store.run(sync_incidents(found, datetime.now(UTC) + timedelta(seconds=after_s)))
 
 
-async def notifications(store: Store) -> list[str]:
+async def history(store: Store) -> list[str]:
     """Leaves out the warnings about the setup of the test's Redis."""
-    records = [record for _, record in await store.run(read_notifications())]
+    _, closed = await store.run(list_incidents(is_closed=True, offset=0, limit=100))
     return [
-        f"{record.incident.kind} {'closed' if record.closed_at else 'opened'}"
+        f"{record.incident.kind} {step}"
+        for step, records in (("opened", [*closed, *await store.run(list_open())]), ("closed", closed))
         for record in records
         if record.incident.action != rules.SEE_SYSTEM
     ]
@@ -43,7 +44,7 @@ async def test_competing_servers_open_and_close_an_incident_once(store: Store) -
     for after_s, found in ((0, [INCIDENT]), (10, []), (310, [])):
         await asyncio.gather(*(sync(store, after_s, *found) for _ in range(5)))
 
-    assert await notifications(store) == ["no_worker opened", "no_worker closed"]
+    assert await history(store) == ["no_worker opened", "no_worker closed"]
 
 
 async def test_returning_cause_restarts_the_five_minutes(store: Store) -> None:
@@ -69,7 +70,7 @@ async def test_staged_faults_open_and_close(
     store: Store, redis_client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rules, "NO_WORKER_S", 0)
-    monkeypatch.setattr(rules, "BEHIND_S", 0)
+    monkeypatch.setattr(rules, "BEHIND_S", 0.001)
     await report_worker(store, "one")
     dead = await kill_job(store, "billing")
     for queue in ("default", "mail"):
@@ -86,7 +87,7 @@ async def test_staged_faults_open_and_close(
     await evaluate_incidents(store, after_s=301)
 
     kinds = ("no_worker", "queue_behind", "schedule_late", "type_failing", "unknown_type")
-    assert sorted(await notifications(store)) == [f"{kind} {step}" for kind in kinds for step in ("closed", "opened")]
+    assert sorted(await history(store)) == [f"{kind} {step}" for kind in kinds for step in ("closed", "opened")]
 
 
 async def test_second_crash_opens_an_incident_until_the_job_completes(store: Store) -> None:
@@ -94,7 +95,7 @@ async def test_second_crash_opens_an_incident_until_the_job_completes(store: Sto
     for expected in ([], ["job_crashes opened"]):
         await settle(store, claimed, Outcome.CRASH, error_kind="crash", delay_ms=60_000)
         await evaluate_incidents(store)
-        assert await notifications(store) == expected
+        assert await history(store) == expected
         await store.run(promote_job(claimed.id, action_id=claimed.token))
         claimed = await claim_next(store, "default")
 
@@ -102,7 +103,7 @@ async def test_second_crash_opens_an_incident_until_the_job_completes(store: Sto
     await evaluate_incidents(store)
     await evaluate_incidents(store, after_s=301)
 
-    assert await notifications(store) == ["job_crashes opened", "job_crashes closed"]
+    assert await history(store) == ["job_crashes opened", "job_crashes closed"]
 
 
 async def test_unknown_type_opens_after_a_minute(store: Store) -> None:
@@ -112,7 +113,7 @@ async def test_unknown_type_opens_after_a_minute(store: Store) -> None:
 
     for after_s, expected in ((0, []), (30, []), (60, ["unknown_type opened"])):
         await evaluate_incidents(store, after_s=after_s, evaluator=evaluator)
-        assert await notifications(store) == expected
+        assert await history(store) == expected
 
 
 async def test_operator_handles_an_incident(client: Client, admin: dict[str, str], store: Store) -> None:

@@ -1,6 +1,7 @@
 """The list of incidents, and the actions on the overview."""
 
 import redis
+from litestar import Litestar
 
 from leaseforge import Schedule
 from leaseforge.schedules.actions import save_schedule
@@ -43,10 +44,13 @@ async def test_closed_incident_is_in_the_history(viewer: Visitor, store: Store) 
     assert "echo failed" in live_regions((await viewer.get("/console/incidents?state=closed")).text)["incidents"]
 
 
-async def test_late_schedule_offers_run_now(operator: Visitor, viewer: Visitor, store: Store, redis_url: str) -> None:
+async def test_late_schedule_offers_run_now(
+    operator: Visitor, viewer: Visitor, store: Store, redis_url: str, app: Litestar
+) -> None:
     await store.run(save_schedule("digest/acme", new_job("echo"), Schedule("0 3 * * *")))
     with redis.Redis.from_url(redis_url) as raw:
         raw.zadd(queue_key("default", "schedules"), {"digest/acme": 1000})
+    app.state.live.refresh()
 
     assert 'action="/console/schedules/digest%2Facme/run?queue=default"' in (await operator.get("/console")).text
     assert "Run now" not in (await viewer.get("/console")).text

@@ -6,7 +6,7 @@ from typing import Any
 from leaseforge.bulk.actions import create_operation, pause_operation, run_operation
 from leaseforge.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
 from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, count_outcomes, drop_progress, load_progress
-from leaseforge.incidents.calls import closed_incidents_call, notifications_call, save_incident_call
+from leaseforge.incidents.calls import closed_incidents_call, save_incident_call
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.journal.changes import enable_journal, read_changes, read_records, restore_jobs, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
@@ -110,7 +110,6 @@ async def open_and_close_incident(door: AnyStore, line: LiveQueue) -> None:
     assert await door.run(save_incident_call("eviction", b"", b"opened"))
     assert await door.run(save_incident_call("eviction", b"opened", b"closed", is_closed=True))
 
-    assert [record for _, record in await door.run(notifications_call("0-0", 10))] == [b"opened", b"closed"]
     assert await door.run(closed_incidents_call(0, 10)) == (1, [b"closed"])
 
 

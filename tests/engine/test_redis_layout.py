@@ -10,6 +10,7 @@ from msgspec import structs
 from leaseforge.batches.producer import create_batch
 from leaseforge.bulk.actions import create_operation
 from leaseforge.bulk.model import BulkChange
+from leaseforge.incidents.calls import save_incident_call
 from leaseforge.jobs import Parent
 from leaseforge.journal.changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.limits import MIN_JOURNAL_ENTRIES
@@ -105,6 +106,12 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
     line.raw.hdel(line.key("meta"), "recover_from")
     line.sweep()
     line.settle(line.claim_one(), Outcome.FAIL, error_kind="Broken", max_attempts=1)
+
+    crashing = line.add()
+    line.raw.hset(line.key(f"job:{crashing}"), "recoveries", 1)
+    line.settle(line.claim_one(), Outcome.CRASH, error_kind="crash", delay_ms=60_000)
+    for is_closed in (True, False):
+        line.run(save_incident_call("eviction", b"", b"{}", is_closed=is_closed))
 
     later = line.add()
     line.settle(line.claim_one(), Outcome.FAIL, error_kind="Broken", max_attempts=9, delay_ms=60_000)

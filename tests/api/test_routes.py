@@ -107,6 +107,7 @@ NOT_AUDITED = {
     "POST /enqueue",
     "POST /console/theme",  # cookies of the browser
     "POST /console/keys",
+    "POST /console/time-zone",  # changes only how times are shown
     "POST /console/jobs/new",
     "POST /console/jobs/{job_id}/edit",  # shows what would change
 }

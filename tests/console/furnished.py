@@ -1,21 +1,24 @@
 """An installation with one of everything, and a visitor who finds the way to each page and form by its links."""
 
-import html
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import parse_qsl, urlencode
 
 import httpx
 from msgspec.structs import replace
 
 from leaseforge.jobs import ResultCode
 from leaseforge.observability.trace_context import is_tracestate
+from leaseforge.schedules.actions import save_schedule
+from leaseforge.schedules.timing import Schedule
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.operator import pause_queue
 from leaseforge.transitions.worker import Outcome, exchange_call, log_call, progress_call
+from leaseforge.validation import new_job
+from leaseforge.workers.crashes import record_crash
 from leaseforge.workers.model import WorkerState
 from leaseforge.workers.registration import register_worker
 from leaseforge_auth.access.permissions import Role
@@ -24,9 +27,9 @@ from tests.api.support import NUMBERS, RUN_ID, settle, worker_report
 from tests.console.browsing import Visitor
 from tests.support.invalid_data import store_unchecked_job
 
-MOST_PAGES = 400
-MOST_JOBS = 14
-"""Jobs of every state are looked at; of everything else one is like the other."""
+MAX_PAGES = 400
+MAX_JOBS = 14
+"""The walk visits enough jobs to see every state, and one page of each other kind."""
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 
 
@@ -51,7 +54,7 @@ class Texts:
 
 
 async def furnish(store: Store, texts: Texts = Texts()) -> None:
-    """Jobs in every state, queues that run and are paused, workers, people with sessions."""
+    """Creates jobs in every state, a paused queue, schedules, users, and workers, one of them crashed."""
 
     async def add(queue: str, number: int = 0, **fields: Any) -> None:
         job = store_unchecked_job(
@@ -77,9 +80,9 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
         await add(queue)
         call = exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=600_000, want=1)
         [claimed] = (await store.run(call)).claimed
-        told = progress_call(queue, claimed.id, claimed.token, percent=50, note=texts.progress)
+        progress = progress_call(queue, claimed.id, claimed.token, percent=50, note=texts.progress)
         lines = log_call(queue, claimed.id, claimed.token, first=1, lines=[texts.log, texts.log])
-        assert await store.run(told) is ResultCode.OK
+        assert await store.run(progress) is ResultCode.OK
         assert await store.run(lines) is ResultCode.OK
         if settlement:
             outcome = settlement.pop("outcome")
@@ -91,9 +94,12 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
     await add("swept")
     await add("held")
     await store.run(pause_queue("held"))
-    for name, state in ((texts.worker_id, WorkerState.RUNNING), (f"{texts.worker_id}2", WorkerState.QUIET)):
+    for name in ("daily", "reports/weekly"):
+        await store.run(save_schedule(name, new_job("echo", texts.payload, queue="ready"), Schedule(cron="0 3 29 2 *")))
+    for pid, state in enumerate((WorkerState.RUNNING, WorkerState.QUIET, WorkerState.RUNNING), start=1):
         report = replace(
-            worker_report(name),
+            worker_report(f"{texts.worker_id}{pid}"),
+            pid=pid,
             host=texts.host,
             queues=("ready", "held"),
             version=texts.version,
@@ -102,6 +108,7 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
             ttl_ms=600_000,
         )
         await store.run(register_worker(report))
+    await store.run(record_crash(texts.host, 3, 137, texts.log))
     for name in ("dora", "dan"):
         await store.run(create_account(name, password_hash="x", roles=[Role.VIEWER], origin="api"))
     await store.run(change_account("dan", disabled=True))
@@ -126,12 +133,12 @@ class _Reader(HTMLParser):
         self.links: list[str] = []
         self.forms: list[Form] = []
         self._form: Form | None = None
-        self._asks: list[Form] = []
+        self._get_forms: list[Form] = []
         self._select = self._area = ""
 
     def led_to(self) -> list[str]:
-        """Addresses of links, and of forms that only ask."""
-        return self.links + [f"{form.action}?{urlencode(form.fields)}" for form in self._asks]
+        """Addresses of links, and of GET forms."""
+        return self.links + [f"{form.action}?{urlencode(form.fields)}" for form in self._get_forms]
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         at = {name: value or "" for name, value in attrs}
@@ -142,7 +149,7 @@ class _Reader(HTMLParser):
             if at.get("method") == "post":
                 self.forms.append(self._form)
             elif at.get("role") != "search":
-                self._asks.append(self._form)
+                self._get_forms.append(self._form)
         elif self._form is None:
             return
         elif tag == "input" and at.get("name"):
@@ -153,6 +160,8 @@ class _Reader(HTMLParser):
                 self._form.fields[at["name"]] = at.get("value", "")
                 if not at.get("value") and at.get("type") != "hidden":
                     self._form.blank.add(at["name"])
+        elif tag == "button" and at.get("formaction"):
+            self.forms.append(Form(at["formaction"], self.page, dict(self._form.fields), set(self._form.blank)))
         elif tag == "button" and at.get("name"):
             self._form.fields.setdefault(at["name"], at.get("value", ""))
         elif tag == "select":
@@ -184,18 +193,24 @@ def read(page: str, text: str) -> tuple[list[str], list[Form]]:
 
 
 def shape(path: str) -> str:
-    """Addresses that differ only in ids lead to the same kind of page."""
-    return re.sub(r"[0-9a-f]{16,}", "*", _ID.sub("*", html.unescape(path)))
+    """The kind of a page: its URL without ids and parameter values. Of a search, only the state counts."""
+    path, _, query = path.partition("?")
+    params = dict(parse_qsl(query))
+    state = re.findall(r"state:\w+", params.get("q", ""))
+    return " ".join(
+        [re.sub(r"[0-9a-f]{16,}", "*", _ID.sub("*", path)), *sorted(params), *state, params.get("action", "")]
+    )
 
 
-async def walk(visitor: Visitor, *, near: str = "") -> AsyncIterator[tuple[str, httpx.Response]]:
-    """Every page that links lead to from the Overview, with its text; those whose address is like `near` first."""
+async def walk(visitor: Visitor) -> AsyncIterator[tuple[str, httpx.Response]]:
+    """Follows links from the overview, and yields each kind of page."""
     waiting = {"/console": None}
+    seen = set(waiting)
     kinds: dict[str, int] = {}
-    for _ in range(MOST_PAGES):
+    for _ in range(MAX_PAGES):
         if not waiting:
             return
-        path = max(waiting, key=lambda known: _alike(known, near)) if near else next(iter(waiting))
+        path = next(iter(waiting))
         del waiting[path]
         answer = await visitor.get(path)
         if answer.status_code == 303:
@@ -205,14 +220,11 @@ async def walk(visitor: Visitor, *, near: str = "") -> AsyncIterator[tuple[str, 
         for link in links:
             kind = shape(link)
             if (
-                link not in waiting
-                and kinds.get(kind, 0) < (MOST_JOBS if "/jobs/*" in kind or "/operations/*" in kind else 1)
+                link not in seen
+                and kinds.get(kind, 0) < (MAX_JOBS if "/jobs/*" in kind or "/operations/*" in kind else 1)
                 and "/export" not in link
             ):
                 kinds[kind] = kinds.get(kind, 0) + 1
                 waiting[link] = None
-    raise AssertionError(f"more than {MOST_PAGES} kinds of pages")
-
-
-def _alike(path: str, near: str) -> int:
-    return next((place for place, (one, other) in enumerate(zip(path, near, strict=False)) if one != other), len(near))
+                seen.add(link)
+    raise AssertionError(f"more than {MAX_PAGES} kinds of pages")

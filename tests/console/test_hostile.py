@@ -1,7 +1,7 @@
-"""Whatever producers and workers write is shown, never obeyed: on every page a visitor finds, and in every stream."""
+"""Every page and stream escapes the text of producers, workers and users."""
 
-import html
 import json
+import re
 from collections.abc import Callable
 from html.parser import HTMLParser
 from typing import Any
@@ -12,6 +12,7 @@ from litestar import Litestar
 
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
+from leaseforge_console.live import find_regions
 from tests.console.browsing import Visitor
 from tests.console.furnished import Texts, furnish, walk
 from tests.console.test_stream import opened
@@ -34,7 +35,7 @@ CORPUS = {
 _ALLOWED_SCRIPT_SOURCE = "/static/"
 
 
-class _Judge(HTMLParser):
+class _MarkupChecker(HTMLParser):
     """Reports elements and attributes that no template of ours writes."""
 
     def __init__(self) -> None:
@@ -46,9 +47,9 @@ class _Judge(HTMLParser):
         if tag in ("img", "iframe", "object", "embed", "base", "style"):
             self.problems.append(f"<{tag}>")
         if tag == "script" and not at.get("src", "").startswith(_ALLOWED_SCRIPT_SOURCE):
-            self.problems.append("a script of nobody's")
+            self.problems.append("injected script")
         if tag == "hx-partial" and at.get("hx-target") == "#main":
-            self.problems.append("a partial of nobody's")
+            self.problems.append("injected partial")
         for name, value in at.items():
             if name.startswith("on") or name == "style":
                 self.problems.append(f"{name} on <{tag}>")
@@ -59,13 +60,13 @@ class _Judge(HTMLParser):
 
     def handle_data(self, data: str) -> None:
         if self.lasttag == "h1" and data == "taken over":
-            self.problems.append("a heading of nobody's")
+            self.problems.append("injected heading")
 
 
 def problems(text: str) -> list[str]:
-    judge = _Judge()
-    judge.feed(text)
-    return judge.problems
+    checker = _MarkupChecker()
+    checker.feed(text)
+    return checker.problems
 
 
 @pytest.mark.parametrize(
@@ -80,7 +81,7 @@ def problems(text: str) -> list[str]:
         "<p style='x'>",
     ],
 )
-def test_what_is_planted_is_found(planted: str) -> None:
+def test_checker_finds_injected_markup(planted: str) -> None:
     assert problems(planted)
 
 
@@ -104,27 +105,30 @@ def hostile(text: str) -> Texts:
 
 
 async def act(visitor: Visitor, text: str) -> None:
-    """What people write: reasons, names of views, what they look for. A text that cannot be is refused, not broken."""
+    """Submits the text as a reason, a name and a search. It may be refused, but causes no server error."""
     sent = [
         await visitor.post("/console/queues/ready/pause", reason=text),
-        await visitor.post("/console/views", list="jobs", name=text[:60], type="send_email"),
-        await visitor.post("/console/operations", list="jobs", action="cancel", queue="swept", all="1"),
+        await visitor.post("/console/views", name=text[:60], q="type:send_email"),
+        await visitor.post("/console/operations", action="cancel", q="queue:swept", all="1"),
     ]
-    operation = sent[-1].headers["location"]
-    sent.append(await visitor.post(f"{operation}/run", known="", reason=text))
+    operation = sent[-1].headers["location"].removesuffix("/run")
+    sent.append(await visitor.post(f"{operation}/run", reason=text))
     assert {answer.status_code for answer in sent} <= {303, 422}, [answer.status_code for answer in sent]
     assert [answer.status_code for answer in sent[2:]] == [303, 303]
-    for path in ("/console/jobs", "/console/dead/jobs", "/console/audit", "/console/find"):
-        for name in ("type", "text", "tag", "user", "q"):
-            answer = await visitor.get(f"{path}?{urlencode({name: text})}")
-            assert answer.status_code < 500, (path, name)
-            assert not problems(answer.text), (path, name)
+    searches = [
+        (page, "q")
+        for page in ("jobs", "jobs/suggestions", "failed", "queues", "workers", "schedules", "search", "search/options")
+    ]
+    for page, name in (*searches, ("audit", "user"), ("metrics", "type"), ("schedule-preview", "cron")):
+        answer = await visitor.get(f"/console/{page}?{urlencode({name: text})}")
+        assert answer.status_code in (200, 303, 400, 422), page
+        assert not problems(answer.text), page
 
 
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name == "script" else pytest.mark.soak) for name in CORPUS]
 )
-async def test_every_page_and_stream_shows_it_and_obeys_nothing(
+async def test_every_page_and_stream_escapes_hostile_text(
     name: str, visit: Callable[[Role], Any], store: Store, app: Litestar
 ) -> None:
     text = CORPUS[name]
@@ -133,23 +137,26 @@ async def test_every_page_and_stream_shows_it_and_obeys_nothing(
     await visitor.get("/console/queues/ready/pause")
     await act(visitor, text)
 
-    streams: set[str] = set()
+    streams: dict[frozenset[str], str] = {}
     pages = 0
     async for path, answer in walk(visitor):
         assert answer.status_code == 200, f"{path} answered {answer.status_code}"
         if not answer.headers["content-type"].startswith("text/html"):
-            # A download: browsers are told to keep it, and not to guess what it is. The description of the API is ours.
+            # Browsers must save a download, and not guess its type.
             kept = answer.headers.get("content-disposition", "").startswith("attachment")
             assert kept or path == "/console/api/openapi.json", path
             assert answer.headers["x-content-type-options"] == "nosniff", path
             continue
         assert not problems(answer.text), f"{path}: {problems(answer.text)}"
-        assert len(answer.content) < 250_000, path
+        assert len(answer.content) < 150_000, path
         pages += 1
-        if 'hx-sse:connect="' in answer.text:
-            streams.add(html.unescape(answer.text.split('hx-sse:connect="')[1].split('"')[0]))
-    kinds = {stream.partition("?")[0].rsplit("/", 1)[0]: stream for stream in streams}
-    for stream in kinds.values():
+        if re.fullmatch(r"/console/jobs/[0-9a-f-]{36}", path):
+            panel = await visitor.get(f"{path}/panel", htmx=True)
+            assert (panel.status_code, problems(panel.text)) == (200, []), path
+        if "/console/live?" not in answer.text and (regions := find_regions(answer.text)):
+            streams[frozenset(regions)] = path
+    assert len(streams) > 10
+    for stream in streams.values():
         live = opened(visitor, app, stream)
         sent = await live.wait_for("event: (beat|gone)")
         assert not problems(sent), f"{stream}: {problems(sent)}"

@@ -1,4 +1,4 @@
-"""The rules of the templates, each with something planted that breaks it: a rule that finds nothing guards nothing."""
+"""Safety rules of the templates. Each has examples that break it, to show that it can fail."""
 
 import re
 from collections.abc import Callable
@@ -11,9 +11,9 @@ TEMPLATES = asset_dir("templates")
 NAMES = sorted(path.relative_to(TEMPLATES).as_posix() for path in TEMPLATES.rglob("*.html"))
 Rule = Callable[[str, str], list[str]]
 _CONTROL = re.compile(r"<(?:input|select|textarea)\b[^>]*>")
-_OWN = ("pages/account/", "partials/account/", "partials/credentials/", "partials/shared/views", "pages/views/")
-"""What everybody may do to what is their own."""
-_ADDRESS = re.compile(r'\b(?:href|src|action|hx-get|hx-post|hx-sse:connect)="([^"]*)"')
+_SELF_SERVICE = ("account/", "layouts/", "jobs/views")
+"""Their actions concern only the user's own account, and need no permission."""
+_ADDRESS = re.compile(r'\b(?:href|src|action|hx-get|hx-post|formaction)="([^"]*)"')
 _GOOD_ADDRESS = ("{{ link(", "{{ static(", "{{ server(", "{{ elsewhere(", "#")
 
 
@@ -36,7 +36,7 @@ def nothing_evaluated(_name: str, text: str) -> list[str]:
 def tokens_in_forms(_name: str, text: str) -> list[str]:
     """Every form that changes something carries the session's token."""
     forms = re.findall(r"<form\b.*?</form>", text, re.DOTALL)
-    posting = [form for form in forms if 'method="post"' in form or re.search(r"posts?_to", form)]
+    posting = [form for form in forms if 'method="post"' in form or re.search(r"post_to", form)]
     return [form[:80] for form in posting if "token(" not in form and "link('/login')" not in form]
 
 
@@ -46,16 +46,15 @@ def labelled_controls(_name: str, text: str) -> list[str]:
     bare = []
     for tag in _CONTROL.findall(text):
         identity = re.search(r'\bid="([^"]+)"', tag)
-        is_told = 'type="hidden"' in tag or "aria-label=" in tag or (identity and identity[1] in labelled)
-        bare += [] if is_told else [tag]
+        has_label = 'type="hidden"' in tag or "aria-label=" in tag or (identity and identity[1] in labelled)
+        bare += [] if has_label else [tag]
     return bare
 
 
 def permitted_actions(name: str, text: str) -> list[str]:
-    """What changes something stands behind a question for the permission."""
-    acts = re.search(r"\{\{ action\(|asks_at\(", text)
-    is_checked = "layout.can(" in text or name.startswith(_OWN) or name == "macros/ui.html"
-    return [acts[0]] if acts and not is_checked else []
+    """A template that offers an action checks a permission."""
+    is_checked = re.search(r"layout\.can\(|\(layout\.identity\)", text) or name.startswith(_SELF_SERVICE)
+    return [] if is_checked else re.findall(r"forms\.(?:action|toggle|dialog_link)\(", text)
 
 
 def addresses_with_prefix(_name: str, text: str) -> list[str]:
@@ -64,7 +63,7 @@ def addresses_with_prefix(_name: str, text: str) -> list[str]:
 
 
 def nothing_timed(name: str, text: str) -> list[str]:
-    """No page goes away under whoever reads it; the one that leads to the provider has nothing else to show."""
+    """No page reloads by itself, except the redirect to the provider's logout."""
     return [] if name == "login/signed_out.html" else re.findall(r"http-equiv=[\"']?refresh", text, re.IGNORECASE)
 
 
@@ -86,22 +85,22 @@ RULES: dict[Rule, tuple[str, ...]] = {
     nothing_timed: ('<noscript><meta http-equiv="refresh" content="3"></noscript>', "<meta HTTP-EQUIV=refresh>"),
     tokens_in_forms: (
         '<form method="post" action="x"></form>',
-        '<form {{ posts_to("/x") }}>\n<button></button></form>',
+        '<form {{ forms.post_to("/x") }}>\n<button></button></form>',
     ),
     labelled_controls: (
         '<input name="q">',
         '<label for="a">A</label><select id="b"></select>',
         "<textarea></textarea>",
     ),
-    permitted_actions: ('{{ action(layout, "/x", "Do it") }}', '<a {{ asks_at("/x") }}>Do it…</a>'),
+    permitted_actions: ('{{ forms.action("/x", "Pause") }}', '{{ forms.dialog_link("/x", "Pause…") }}'),
     addresses_with_prefix: (
         '<a href="/console/jobs">',
         '<form action="https://elsewhere/">',
         '<a href="{{ job.url }}">',
     ),
 }
-GOOD = """<form {{ posts_to("/x") }}>{{ token(layout) }}<label for="a">A</label><input id="a" name="a"></form>
-{% if layout.can("jobs:write") %}{{ action(layout, "/x", "Do it") }}{% endif %}
+GOOD = """<form {{ forms.post_to("/x") }}>{{ forms.csrf_token() }}<label for="a">A</label><input id="a" name="a"></form>
+{% if layout.can("jobs:write") %}{{ forms.action("/x", "Pause") }}{% endif %}
 <a href="{{ link('/x') }}">{{ text }}</a>"""
 
 
@@ -119,5 +118,5 @@ def test_every_template_keeps_the_rule(rule: Rule) -> None:
     ids=lambda value: getattr(value, "__name__", None),
 )
 def test_the_rule_finds_what_is_planted(rule: Rule, planted: str) -> None:
-    assert rule("pages/planted.html", f"<p>{planted}</p>")
-    assert not rule("pages/planted.html", GOOD)
+    assert rule("queues/planted.html", f"<p>{planted}</p>")
+    assert not rule("queues/planted.html", GOOD)

@@ -1,13 +1,13 @@
-"""Every form of the console sent twice with the same content: the second time nothing happens any more.
+"""Submitting a form twice changes nothing the second time.
 
-The routes are those the application declares, the forms are found by following links: one that is new is tried
-without anybody thinking of it.
+The test takes the routes from the application and finds their forms by following links, so it covers new forms too.
 """
 
 import re
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
 import httpx
@@ -28,13 +28,14 @@ from tests.console.furnished import Form, furnish, read, walk
 from tests.support import eventually
 
 POSTS = {route.template: route for route in ROUTES if route.is_console and route.method == "POST"}
-WITHOUT = {"/console/login": "whoever logs in twice has two sessions"}
+WITHOUT = {"/console/login": "each sign-in creates a session"}
 """Routes that are not tried, with the reason."""
 CHANGE_NOTHING = {
     "/console/theme": "a cookie",
     "/console/keys": "a cookie",
     "/console/jobs/{job_id}/edit": "shows what would change",
-    "/console/jobs/{job_id}/reveal": "shows, and is written down each time",
+    "/console/jobs/{job_id}/reveal": "only writes to the audit log",
+    "/console/schedule-preview": "shows the next runs",
 }
 TYPED: Mapping[str, str] = {
     "username": "newcomer",
@@ -51,21 +52,26 @@ CHOSEN: Mapping[str, dict[str, str]] = {
     "/console/account/tokens/new": {"role": "viewer"},
     "/console/new-user": {"roles": "viewer"},
     "/console/users/{username}/roles": {"roles": "operator"},
+    "/console/time-zone": {"time_zone": "Europe/Berlin"},
+    "/console/new-schedule": {"cron": "0 4 29 2 *"},
+    "/console/schedules/{schedule}/edit": {"cron": "0 5 29 2 *"},
+    "/console/pause-schedules": {"until": f"{datetime.now(UTC) + timedelta(days=1):%Y-%m-%dT%H:%M}"},
     "/console/jobs/new": {"payload": "{}"},
     "/console/views/{view_id}/rename": {"name": "another name"},
 }
-MADE: Sequence[tuple[str, str, dict[str, str]]] = (
+SETUP_FORMS: Sequence[tuple[str, str, dict[str, str]]] = (
     ("/console/account/tokens/new", "/console/account/tokens/new", {"name": "there-already"}),
-    ("/console/jobs?type=send_email", "/console/views", {"name": "there already"}),
-    ("/console/operations/new?action=cancel&queue=held", "/console/operations", {}),
+    ("/console/views/new?q=type:send_email", "/console/views", {"name": "there already"}),
+    ("/console/operations/new?action=cancel&q=queue:held", "/console/operations", {}),
+    ("/console/schedules/reports%2Fweekly/pause", "/console/schedules/{schedule}/pause", {}),
 )
-"""What is made by forms before the walk, so that it finds the pages of it: page, route, fields."""
-ASKED = (
-    "/console/operations/new?action=retry&queue=dead",
-    "/console/jobs?type=echo",
+"""Submitted before the walk, so that it finds the resulting pages: page, route, fields."""
+UNLINKED = (
+    "/console/operations/new?action=retry&q=queue:dead state:dead",
+    "/console/views/new?q=type:echo",
     "/console/queues/ready/settings/review?max_running=7",
 )
-"""Pages that no link leads to: they answer forms that ask."""
+"""Pages that the walk does not reach with these parameters."""
 # Written with every action or by the clock, whatever is asked for.
 IGNORED = re.compile(r"audit|stats|attempts|leader|bulk-alive|\{(?!sys\})[^}]*\}:bulk:|:bulk:.*:")
 
@@ -140,8 +146,8 @@ class Installation:
 
     def take_forms(self, path: str, text: str) -> None:
         """Keeps the first form for each route. What somebody does to his own account he does on its page."""
-        word = re.search(r"Type (?:<b>)?([\w.-]+)(?:</b>)? to confirm", text)
-        typed = {**TYPED, "word": word[1] if word else ""}
+        word = re.search(r"Type ([\w.-]+) to confirm", text)
+        typed = {**TYPED, "typed": word[1] if word else ""}
         for form in read(path, text)[1]:
             action = form.action.partition("?")[0]
             found = [template for template in POSTS if _pattern(template).fullmatch(action)]
@@ -189,16 +195,18 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
         role = Role.ADMIN if name == "root" else Role.VIEWER
         await store.run(create_account(name, password_hash=PASSWORD_HASH, roles=[role], origin="api"))
     await furnish(store)
+    deleted = await store.run(enqueue_job(new_job("echo", queue="ready")))
     async with browser(app) as another, browser(app) as elsewhere, browser(app) as visitor:
         for each, name in ((another, "vera"), (elsewhere, "root"), (visitor, "root")):
             answer = await each.post("/console/login", username=name, password=PASSWORD)
             assert answer.status_code == 303
-        for page, template, fields in MADE:
+        for page, template, fields in SETUP_FORMS:
             at = Installation()
             at.take_forms(page, (await visitor.get(page)).text)
             form = at.forms[template]
             assert (await visitor.post(form.action, form.fields | fields)).status_code < 400, form
-        for page in ASKED:
+        assert (await visitor.post(f"/console/jobs/{deleted.id}/delete")).status_code == 303
+        for page in UNLINKED:
             answer = await visitor.get(page)
             assert answer.status_code == 200, (page, words(answer.text))
             made.take_forms(page, answer.text)
@@ -216,20 +224,20 @@ async def _add_paused_operation(made: Installation, store: Store, visitor: Visit
     for _ in range(40):
         await store.run(enqueue_job(new_job("echo", queue="later", delay_ms=3_600_000)))
     new, running = Installation(), Installation()
-    page = "/console/operations/new?action=promote&list=delayed&queue=later"
+    page = "/console/operations/new?action=promote&q=queue:later state:scheduled"
     new.take_forms(page, (await visitor.get(page)).text)
     form = new.forms["/console/operations"]
-    page = (await visitor.post(form.action, form.fields)).headers["location"]
-    running.take_forms(page, (await visitor.get(page)).text)
+    page = (await visitor.post(form.action, form.fields)).headers["location"].removesuffix("/run")
+    running.take_forms(page, (await visitor.get(f"{page}/run")).text)
     form = running.forms["/console/operations/{operation_id}/run"]
-    assert (await visitor.post(form.action, form.fields | {"rate": "1"})).status_code == 303
+    assert (await visitor.post(form.action, form.fields | {"rate": "1", "how": "all"})).status_code == 303
     running.take_forms(page, (await visitor.get(page)).text)
     made.forms["/console/operations/{operation_id}/pause"] = pause = running.forms[
         "/console/operations/{operation_id}/pause"
     ]
     assert (await visitor.post(pause.action, pause.fields)).status_code == 303
     made.take_forms(page, (await visitor.get(f"{page}/abort")).text)
-    made.forms["its run"] = replace(form, fields=form.fields | {"rate": "1"})
+    made.forms["its run"] = replace(form, fields=form.fields | {"rate": "1", "how": "all"})
 
 
 @pytest.mark.parametrize("route", [route for route in POSTS.values() if route.template not in WITHOUT], ids=str)

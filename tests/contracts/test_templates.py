@@ -24,7 +24,7 @@ def test_there_are_templates() -> None:
 
 def test_htmx_attributes_of_forms_and_links_come_from_macros() -> None:
     for name in NAMES:
-        if not name.startswith(("ui/", "macros/ui.html")):
+        if not name.startswith("ui/"):
             found = re.findall(r"\bhx-(?:get|post|put|delete|patch)\b", read(name))
             assert not found, f"{name} uses {found}: let a macro of ui/ write it"
 
@@ -36,7 +36,7 @@ def test_nothing_comes_from_another_host() -> None:
 
 def test_every_icon_button_says_what_it_does() -> None:
     for name in NAMES:
-        for button in re.findall(r"<(?:button|a)\b[^>]*>\s*\{\{ icon\([^)]*\) \}\}\s*</(?:button|a)>", read(name)):
+        for button in re.findall(r"<(?:button|a)\b[^>]*>\s*\{\{ (?:ui\.)?icon\([^)]*\) \}\}\s*</(?:button|a)>", read(name)):
             assert "aria-label=" in button, f"{name}: {button}"
 
 
@@ -48,7 +48,7 @@ def test_tables_have_headers_with_a_scope() -> None:
 
 def test_partials_extend_nothing_and_pages_extend_a_frame() -> None:
     for name in NAMES:
-        is_page = not name.startswith(("ui/", "macros/", "partials/", "layouts/base")) and "/_" not in name
+        is_page = not name.startswith(("ui/", "layouts/base")) and "/_" not in name
         assert ("{% extends" in read(name)) == is_page, name
 
 

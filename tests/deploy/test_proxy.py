@@ -39,7 +39,7 @@ DETOURS = ("/metrics/", "/metrics//", "//metrics", "/%6Detrics", "/metrics%2F", 
 """Other ways to write an address that proxies keep to themselves."""
 CALLER = "127.0.0.2"
 """Where clients come from: not where the proxy comes from, so that the two can be told apart."""
-_LINK = re.compile(r'(?:href|src|action|hx-get|hx-post|hx-sse:connect)="(/[^"]*)"')
+_LINK = re.compile(r'(?:href|src|action|hx-get|hx-post|data-stream)="(/[^"]*)"')
 
 
 @dataclass(frozen=True)

@@ -17,8 +17,9 @@
     try {
       const response = await fetch(`${link.href}/panel`, { signal: request.signal, redirect: "error" });
       if (!response.ok) throw new Error(response.statusText);
-      panel().innerHTML = await response.text();
-      htmx.process(panel());
+      const text = await response.text();
+      panel().replaceChildren();
+      await htmx.swap({ text, sourceElement: document.body, target: panel(), swap: "beforeend" });
       markRow();
     } catch (error) {
       // The job's page explains a missing job or an ended session.

@@ -46,6 +46,11 @@ def percent(part: float) -> str:
     return f"{value:.0f}%" if 10 <= value < 99.5 else f"{min(max(value, 0.1), 99.9):.1f}%"
 
 
+def to_percent(share: float) -> float:
+    """Converts a share to a number of percent: 0.25 becomes 25."""
+    return 100 * share
+
+
 def size(count: int) -> str:
     """Bytes: `212 B`, `1.2 KiB`, `3.4 MiB`."""
     if count < 1024:
@@ -141,6 +146,7 @@ FILTERS = {
         compact,
         rate,
         percent,
+        to_percent,
         size,
         duration,
         relative,

@@ -1,9 +1,8 @@
 """The data around every page: sidebar, bell, environment badge and theme."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Any
 
 from leaseforge.jobs import JobState
 from leaseforge_api.incidents.model import Incident
@@ -79,10 +78,6 @@ class Layout:
     def can(self, *permissions: str) -> bool:
         """Whether the user has all these permissions."""
         return all(self.identity.can(permission) for permission in permissions)
-
-    def allowed(self, actions: Iterable[Any]) -> tuple[Any, ...]:
-        """Keeps the actions for which the user has all permissions in their attribute `needs`."""
-        return tuple(action for action in actions if self.can(*action.needs))
 
 
 def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tuple[SidebarItem, ...]:

@@ -53,9 +53,6 @@ class TableQuery:
         return bool(self.search or self.only)
 
 
-ALL_ROWS = TableQuery()
-
-
 @dataclass(frozen=True, slots=True)
 class Column(Generic[Row]):
     """A sortable column. `sort_label` describes its order in the sort menu."""

@@ -65,7 +65,7 @@ async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]
 @get("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE))
 async def confirm_resume(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Shows how many jobs will start, and asks for a reason."""
-    return await _render_dialog(ctx, "resume", await ctx.store.run(get_queue(queue)))
+    return await _render_dialog(ctx, "queues/confirm_resume.html", "resume", await ctx.store.run(get_queue(queue)))
 
 
 @post("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE, audit="queue.resume"))
@@ -154,19 +154,21 @@ def _settings_texts(ctx: RequestContext, info: QueueInfo) -> dict[str, str]:
 
 
 async def _render_dialog(
-    ctx: RequestContext, verb: str, info: QueueInfo, error: str = "", **values: object
+    ctx: RequestContext, template: str, verb: str, info: QueueInfo, error: str = "", **values: object
 ) -> Response[str]:
     reason = (await ctx.form()).text("reason") if error else ""
     page = {"queue": info, "path": f"/queues/{info.name}", "error": error, "reason": reason, **values}
     title = PageInfo(f"{verb.capitalize()} {info.name}", "queues")
-    return await ctx.render_dialog(f"queues/confirm_{verb}.html", page, title, status=422 if error else 200)
+    return await ctx.render_dialog(template, page, title, status=422 if error else 200)
 
 
 async def _render_pause(ctx: RequestContext, queue: str, until: str = "", error: str = "") -> Response[str]:
     info = await ctx.store.run(get_queue(queue))
     if info.paused_until and not until:
         until = f"{local(info.paused_until):%Y-%m-%dT%H:%M}"
-    return await _render_dialog(ctx, "pause", info, error, until=until, zone=str(TIME_ZONE.get()))
+    return await _render_dialog(
+        ctx, "queues/confirm_pause.html", "pause", info, error, until=until, zone=str(TIME_ZONE.get())
+    )
 
 
 async def _render_purge(
@@ -174,7 +176,9 @@ async def _render_purge(
 ) -> Response[str]:
     fields = asdict(selection) | {"signature": selection.sign(info.name, ctx.identity.csrf_token)}
     notice, needs_name = await undo.deletion_notice(ctx.store), selection.count > TYPE_NAME_ABOVE
-    return await _render_dialog(ctx, "purge", info, error, fields=fields, notice=notice, needs_name=needs_name)
+    return await _render_dialog(
+        ctx, "queues/confirm_purge.html", "purge", info, error, fields=fields, notice=notice, needs_name=needs_name
+    )
 
 
 async def _render_settings(ctx: RequestContext, info: QueueInfo, errors: dict[str, str]) -> Response[str]:
@@ -189,6 +193,7 @@ async def _render_review(
     deleted = settings.count_deleted(info, changes)
     return await _render_dialog(
         ctx,
+        "queues/confirm_change.html",
         "change",
         info,
         error,

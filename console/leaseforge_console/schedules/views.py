@@ -21,6 +21,7 @@ OVERLAP = {"skip": "Skip this run", "queue": "Wait for it", "allow": "Run both",
 MISSED = {"run_once": "Run once", "skip": "Skip them"}
 _SPARK_RUNS = 20
 _MAX_RUNS_A_DAY = 24
+_MARK_SPACING_PX = 10
 _MAX_STACK = 4
 
 
@@ -96,7 +97,7 @@ def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: in
     for style, at in sorted(runs, key=lambda run: run[0] != "failed"):
         percent = _percent_of_day(at.replace(minute=at.minute // 15 * 15))
         if (level := stacks[percent]) < _MAX_STACK:
-            marks.append((style, percent, level))
+            marks.append((style, percent, level * _MARK_SPACING_PX))
             stacks[percent] += 1
     path = f"/schedules?queue={quote(queue)}" if queue else "/schedules"
     return ScheduleList(

@@ -116,7 +116,7 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
     queue, job = population.names()[number], job_id(7, queue=number)
     paths = (
         *("", "/queues", f"/queues?q={queue[:-1]}", f"/queues/{queue}"),
-        *(f"/queues/{queue}?state={state}" for state in ("ready", "dead", "completed")),
+        *(f"/jobs?q=queue:{queue}+state:{state}" for state in ("ready", "completed")),
         *(f"/queues/{queue}/purge", f"/queues/{queue}/settings"),
         *("/jobs", "/jobs?q=state:ready", "/jobs?q=state:completed", "/jobs?q=type:type-7", "/jobs?q=tag:tenant-7"),
         *("/jobs?q=error:moon", f"/jobs?q=queue:{queue}", f"/jobs/{job}", "/jobs/new"),
@@ -134,7 +134,7 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
             "/operations/new?action=retry&q=state:dead",
         ),
         *("/workers", f"/workers/host-{population.workers // 2:03}", f"/workers?queue={queue}", "/metrics", "/system"),
-        *(f"/search?q={queue[:-1]}", "/audit", "/users", "/tokens", "/account"),
+        *(f"/search?q={queue[:-1]}", "/schedules", "/audit", "/users", "/tokens", "/account"),
     )
     return (f"/console{path}" for path in paths)
 

@@ -196,6 +196,8 @@ def shape(path: str) -> str:
     """The kind of a page: its URL without ids and parameter values. Of a search, only the state counts."""
     path, _, query = path.partition("?")
     params = dict(parse_qsl(query))
+    if params:
+        path = re.sub(r"/queues/[^/]+", "/queues/*", path)
     state = re.findall(r"state:\w+", params.get("q", ""))
     return " ".join(
         [re.sub(r"[0-9a-f]{16,}", "*", _ID.sub("*", path)), *sorted(params), *state, params.get("action", "")]
@@ -221,7 +223,7 @@ async def walk(visitor: Visitor) -> AsyncIterator[tuple[str, httpx.Response]]:
             kind = shape(link)
             if (
                 link not in seen
-                and kinds.get(kind, 0) < (MAX_JOBS if "/jobs/*" in kind or "/operations/*" in kind else 1)
+                and kinds.get(kind, 0) < (MAX_JOBS if kind.strip().endswith(("/jobs/*", "/operations/*")) else 1)
                 and "/export" not in link
             ):
                 kinds[kind] = kinds.get(kind, 0) + 1

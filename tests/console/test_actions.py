@@ -35,7 +35,7 @@ async def test_with_htmx_the_page_on_screen_is_refreshed_and_another_one_opened(
     leave = await operator.post(f"/console/jobs/{job_id}/delete", htmx=True)
 
     assert (stay.status_code, stay.headers["location"]) == (303, "/console/queues")
-    assert (leave.status_code, leave.headers["hx-redirect"]) == (200, "/console/queues/mail?state=dead")
+    assert (leave.status_code, leave.headers["hx-redirect"]) == (200, "/console/jobs?q=queue:mail+state:dead")
 
 
 async def test_a_dead_job_is_retried_once_however_often_the_form_is_sent(operator: Visitor, store: Store) -> None:
@@ -47,12 +47,12 @@ async def test_a_dead_job_is_retried_once_however_often_the_form_is_sent(operato
     await operator.post(f"/console/jobs/{job_id}/retry", fields)
 
     assert first.headers["location"] == f"/console/jobs/{job_id}"
-    assert "put back already" in words((await operator.get(f"/console/jobs/{job_id}")).text)
+    assert "This was already done" in words((await operator.get(f"/console/jobs/{job_id}")).text)
     job = await store.run(get_job(job_id))
     assert (job.state, job.replays) == (JobState.READY, 1)
 
 
-async def test_a_job_that_has_moved_on_is_not_retried(operator: Visitor, store: Store) -> None:
+async def test_a_job_that_has_changed_is_not_retried(operator: Visitor, store: Store) -> None:
     claimed = await claim_job(store)
     await operator.get(f"/console/jobs/{claimed.id}")
 
@@ -60,7 +60,7 @@ async def test_a_job_that_has_moved_on_is_not_retried(operator: Visitor, store: 
     live = await operator.post(f"/console/jobs/{claimed.id}/retry", htmx=True, operation="rev-1")
 
     assert plain.status_code == 409
-    assert "The job has moved on" in words(plain.text)
+    assert "The job has changed" in words(plain.text)
     assert live.status_code == 409
     assert live.headers["hx-retarget"] == "#toasts"
     assert live.text.strip().startswith('<div class="toast bad"')
@@ -82,12 +82,12 @@ async def test_a_job_whose_unique_key_another_holds_stays_dead(operator: Visitor
 
 async def test_deleting_shows_the_job_first_and_leads_to_its_queue(operator: Visitor, store: Store) -> None:
     job_id = await kill_job(store)
-    assert "one job of the queue default" in words((await operator.get(f"/console/jobs/{job_id}/delete")).text)
+    assert f"{job_id} Queue default" in words((await operator.get(f"/console/jobs/{job_id}/delete")).text)
 
     answer = await operator.post(f"/console/jobs/{job_id}/delete")
 
-    assert answer.headers["location"] == "/console/queues/default?state=dead"
-    assert "deleted by" in (await operator.get(f"/console/jobs/{job_id}")).text
+    assert answer.headers["location"] == "/console/jobs?q=queue:default+state:dead"
+    assert f"/jobs/{job_id}/restore" in (await operator.get(f"/console/jobs/{job_id}")).text
 
 
 async def test_a_running_job_is_not_deleted(operator: Visitor, store: Store) -> None:
@@ -96,7 +96,7 @@ async def test_a_running_job_is_not_deleted(operator: Visitor, store: Store) -> 
     page = (await operator.get(f"/console/jobs/{claimed.id}/delete")).text
     answer = await operator.post(f"/console/jobs/{claimed.id}/delete")
 
-    assert "cannot be deleted before it ends" in words(page)
+    assert "state is now running" in words(page).lower()
     assert answer.status_code == 409
     assert (await store.run(get_job(claimed.id))).state is JobState.RUNNING
 

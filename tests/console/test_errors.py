@@ -42,7 +42,7 @@ async def test_every_failure_is_a_page_or_one_message_with_the_requests_id(
     def fail(*_: Any, **__: Any) -> Any:
         raise make()
 
-    monkeypatch.setattr(context, "read_snapshot", fail)
+    monkeypatch.setattr(context.RequestContext, "snapshot", fail)
     page = await operator.get("/console/queues")
     message = await operator.get("/console/queues", htmx=True)
 

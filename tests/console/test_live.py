@@ -195,7 +195,9 @@ async def test_listeners_end_when_the_server_stops(store: Store) -> None:
 async def test_silence_is_broken_by_keepalives(store: Store) -> None:
     async with polling(store, every_s=60) as (live, _):
         updates = live.take(Topic(Counted())).updates(keepalive_s=0.05)
-        await next_update(updates)
+        async with asyncio.timeout(5):
+            while await anext(updates) is None:  # keepalives can precede the first update
+                pass
 
         assert await asyncio.wait_for(anext(updates), 5) is None
 

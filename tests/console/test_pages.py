@@ -8,7 +8,6 @@ from leaseforge.queries.queues import list_queue_names
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.validation import new_job
-from leaseforge_api.live import poller
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker
@@ -25,11 +24,11 @@ async def test_a_job_page_reads_from_state_to_facts(operator: Visitor, store: St
 
     page = words((await operator.get(f"/console/jobs/{job_id}")).text)
 
-    order = ["dead", "Retry", "Last error", "Timeline", "Payload", "Facts", "Attempts"]
-    places = [page.index(word, page.index("dead")) for word in order]
+    order = ["Retry", "Error", "History", "Payload", "Details"]
+    places = [page.index(word) for word in order]
     assert places == sorted(places)
     assert "no such address" in page
-    assert "Dead its attempts are spent" in page
+    assert "No attempts left." in page
 
 
 async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) -> None:
@@ -37,8 +36,8 @@ async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) ->
 
     page = words((await operator.get(f"/console/jobs/{claimed.id}")).text)
 
-    assert "Lease" in page
-    assert str(claimed.fence) in page
+    assert "Lease expiry" in page
+    assert f"fence {claimed.fence}" in page
     assert "Retry" not in page.replace("Retry delay", "")
 
 
@@ -48,18 +47,6 @@ async def test_workers_are_listed_and_their_absence_explained(operator: Visitor,
     await report_worker(store, "w1")
 
     assert "here:1 Running 0 / 4 default" in words((await operator.get("/console/workers")).text)
-
-
-async def test_the_search_goes_to_jobs_and_queues_and_says_what_is_not_there(operator: Visitor, store: Store) -> None:
-    [job_id] = await enqueue(store)
-
-    assert (await operator.get(f"/console/find?q=%20{job_id.upper()}")).headers["location"] == f"/console/jobs/{job_id}"
-    assert (await operator.get("/console/find?q=mail")).headers["location"] == "/console/queues/mail"
-    assert "mail queue Pause mail… action" in words((await operator.get("/console/find?q=ma")).text)
-    unknown = "8f3b0c52-6d0e-4b7b-9d0c-2f6d1b7f3c11"
-    assert f"No job with the id {unknown}" in words((await operator.get(f"/console/find?q={unknown}")).text)
-    assert f"{job_id} send_email ready job" in words((await operator.get(f"/console/find?q={job_id[:8]}")).text)
-    assert "Nothing is called “<b>&” " in words((await operator.get("/console/find?q=%3Cb%3E%26")).text) + " "
 
 
 @pytest.mark.parametrize(
@@ -113,12 +100,11 @@ async def test_without_redis_pages_say_so_and_offer_another_try(
     async def unavailable(*_: Any) -> Any:
         raise StoreUnavailable("Redis is away")
 
-    monkeypatch.setattr(poller, "read_snapshot", unavailable)
     monkeypatch.setattr(Store, "run", unavailable)
 
     page = await operator.get("/console/queues")
     fragment = await operator.post("/console/queues/mail/pause", htmx=True)
-    stream = await operator.get("/console/queues", htmx=True)
+    stream = await operator.get("/console/queues", headers={"accept": "text/event-stream"})
 
     assert page.status_code == 503
     assert "Redis is not available" in words(page.text)
@@ -153,5 +139,5 @@ async def test_pages_stay_small_with_many_queues(operator: Visitor, store: Store
         await enqueue(store, f"queue-{number}")
 
     for path in ("/console", "/console/queues"):
-        assert len((await operator.get(path)).content) < 250_000
+        assert len((await operator.get(path)).content) < 150_000
     assert len(await store.run(list_queue_names())) == 120

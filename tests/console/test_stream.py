@@ -139,7 +139,7 @@ async def test_only_the_parts_that_changed_are_sent_again(operator: Visitor, sto
     await operator.get("/console/queues")
     await operator.post("/console/queues/mail/pause")
 
-    text = await stream.wait_for("paused.*event: beat")
+    text = await stream.wait_for("Paused.*event: beat")
     assert '#queues"' in text
     await stream.close()
 
@@ -172,6 +172,8 @@ async def test_the_stream_of_a_job_that_is_gone_says_so_and_ends(
 
     await operator.get(f"/console/jobs/{job_id}")
     await operator.post(f"/console/jobs/{job_id}/delete")
+    await stream.wait_for("/restore")
+    await operator.post(f"/console/jobs/{job_id}/delete", state="deleted")
 
     await stream.wait_for("event: gone")
     await stream.close()

@@ -11,7 +11,7 @@ TEMPLATES = asset_dir("templates")
 NAMES = sorted(path.relative_to(TEMPLATES).as_posix() for path in TEMPLATES.rglob("*.html"))
 Rule = Callable[[str, str], list[str]]
 _CONTROL = re.compile(r"<(?:input|select|textarea)\b[^>]*>")
-_SELF_SERVICE = ("account/", "layouts/", "jobs/views")
+_SELF_SERVICE = ("account/", "jobs/views", "tokens/index")
 """Their actions concern only the user's own account, and need no permission."""
 _ADDRESS = re.compile(r'\b(?:href|src|action|hx-get|hx-post|formaction)="([^"]*)"')
 _GOOD_ADDRESS = ("{{ link(", "{{ static(", "{{ server(", "{{ elsewhere(", "#")

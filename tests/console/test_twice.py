@@ -56,7 +56,7 @@ CHOSEN: Mapping[str, dict[str, str]] = {
     "/console/new-schedule": {"cron": "0 4 29 2 *"},
     "/console/schedules/{schedule}/edit": {"cron": "0 5 29 2 *"},
     "/console/pause-schedules": {"until": f"{datetime.now(UTC) + timedelta(days=1):%Y-%m-%dT%H:%M}"},
-    "/console/jobs/new": {"payload": "{}"},
+    "/console/jobs/new": {"payload": "{}", "step": ""},
     "/console/views/{view_id}/rename": {"name": "another name"},
 }
 SETUP_FORMS: Sequence[tuple[str, str, dict[str, str]]] = (
@@ -94,6 +94,9 @@ def stored(redis_url: str) -> dict[str, Any]:
             else:
                 _READ[kind](pipeline, name)
         found = {name: value for name, value in zip(names, pipeline.execute(), strict=True) if value}
+    for name, value in found.items():
+        if ":schedule:" in name:
+            del value[b"rev"]  # counts writes, even of the same values
     return {name: value for name, value in found.items() if ":session:" not in name or _stands(found, value)}
 
 

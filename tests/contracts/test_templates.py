@@ -36,7 +36,9 @@ def test_nothing_comes_from_another_host() -> None:
 
 def test_every_icon_button_says_what_it_does() -> None:
     for name in NAMES:
-        for button in re.findall(r"<(?:button|a)\b[^>]*>\s*\{\{ (?:ui\.)?icon\([^)]*\) \}\}\s*</(?:button|a)>", read(name)):
+        for button in re.findall(
+            r"<(?:button|a)\b[^>]*>\s*\{\{ (?:ui\.)?icon\([^)]*\) \}\}\s*</(?:button|a)>", read(name)
+        ):
             assert "aria-label=" in button, f"{name}: {button}"
 
 

@@ -18,9 +18,9 @@ class MuteRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AssignRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """A username, or null to remove the assignment."""
+    """A username. Without `assignee`, the assignment is removed."""
 
-    assignee: Annotated[str, Meta(max_length=256)] | None
+    assignee: Annotated[str, Meta(max_length=256)] | None = None
     reason: Reason | None = None
 
 

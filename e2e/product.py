@@ -89,6 +89,7 @@ def running(
         "LEASEFORGE_ADMIN_PASSWORD": ADMIN[1],
         "LEASEFORGE_USERS": _USERS,
         "LEASEFORGE_ENVIRONMENT": "production",
+        "LEASEFORGE_ALERT_PRIVATE_HOSTS": "127.0.0.1",
         "LEASEFORGE_ROOT_PATH": root_path,
         **(more or {}),
     }

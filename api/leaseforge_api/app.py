@@ -15,9 +15,12 @@ from litestar.types import ASGIApp
 
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.actions.context import action_context
+from leaseforge_api.alerts.routes import alerts_router
+from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.audit.routes import audit_router
 from leaseforge_api.auth.oidc_routes import is_browser_login, oidc_router
 from leaseforge_api.auth.routes import auth_router
+from leaseforge_api.background.alert_dispatcher import run_alert_dispatcher
 from leaseforge_api.background.bulk_runner import run_bulk_operations
 from leaseforge_api.background.incident_evaluator import IncidentEvaluator
 from leaseforge_api.background.statistics_rollup import run_statistics_rollup
@@ -115,6 +118,7 @@ def create_app(
     )
     coalescing = EnqueueBatcher(connected, is_alone=meters.http.is_alone)
     job_reader = JobReader(connected, settings)
+    alert_sender = AlertSender(settings)
     if settings.journal.pg_dsn:
         from leaseforge.journal.writer import JournalProgress  # needs the extra `postgres`
 
@@ -135,6 +139,7 @@ def create_app(
                     run_bulk_operations(connected, services.authenticate.trail, stop, bulk_wakeup, meters.heartbeats)
                 )
                 loops.create_task(IncidentEvaluator(connected, journal_error).run(stop, meters.heartbeats))
+                loops.create_task(run_alert_dispatcher(connected, alert_sender, stop, meters.heartbeats))
                 copying = loops.create_task(_copy_to_postgres(settings, connected, stop, meters))
                 try:
                     yield
@@ -163,6 +168,7 @@ def create_app(
             Router(
                 "/api",
                 route_handlers=[
+                    alerts_router,
                     audit_router,
                     auth_router,
                     bulk_router,
@@ -202,6 +208,7 @@ def create_app(
             "job_reader": _always(job_reader),
             "bulk_wakeup": _always(bulk_wakeup),
             "scrapes": _always(Scrapes(connected, meters)),
+            "alert_sender": _always(alert_sender),
             "accounts": _always(services.accounts),
             "sessions": _always(services.sessions),
             "sso": _always(services.sso),

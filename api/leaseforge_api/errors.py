@@ -83,6 +83,7 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         404, "queue-not-found", "No such queue", "A queue is created when its first job is enqueued."
     ),
     errors.ErrorGroupNotFound: ErrorKind(404, "error-group-not-found", "No such error group"),
+    errors.AlertNotFound: ErrorKind(404, "alert-not-found", "No such alert rule", "It may have been deleted."),
     errors.ScheduleNotFound: ErrorKind(404, "schedule-not-found", "No such schedule", "It may have been deleted."),
     errors.ScheduleInCode: ErrorKind(409, "schedule-in-code", "The schedule is declared in code"),
     errors.IncidentNotFound: ErrorKind(404, "incident-not-found", "No such open incident", "It may have closed."),

@@ -23,6 +23,14 @@ def environment(text: str) -> str:
     return text
 
 
+def host_names(text: str) -> tuple[str, ...]:
+    """Parses a list of host names or IP addresses."""
+    hosts = tuple(text.lower().replace(",", " ").split())
+    if any("/" in host or "*" in host or host.count(":") == 1 for host in hosts):
+        raise ValueError("must be host names or IP addresses without ports, such as smtp.internal,10.0.0.7")
+    return hosts
+
+
 def trace_url(text: str) -> str:
     """Validates the link to a job's trace."""
     url = urlsplit(text)
@@ -33,7 +41,7 @@ def trace_url(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class HttpSettings(ProcessSettings):
-    """Address, shutdown and display settings."""
+    """Address, shutdown, display and alert settings."""
 
     api_addr: tuple[str, int] = setting(
         "LEASEFORGE_API_ADDR", default=("127.0.0.1", 8080), parse=host_and_port, help="host:port of API and console"
@@ -46,6 +54,12 @@ class HttpSettings(ProcessSettings):
     )
     environment: str = setting(
         "LEASEFORGE_ENVIRONMENT", default="development", parse=environment, help="word in the console's badge"
+    )
+    alert_private_hosts: tuple[str, ...] = setting(
+        "LEASEFORGE_ALERT_PRIVATE_HOSTS",
+        default=(),
+        parse=host_names,
+        help="hosts with private addresses that may get alerts, separated by commas",
     )
     trace_url: str = setting(
         "LEASEFORGE_TRACE_URL",

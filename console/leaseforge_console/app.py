@@ -14,6 +14,7 @@ from leaseforge_api.version import VERSION
 from leaseforge_auth.access.route_access import AUTH, public
 from leaseforge_console import errors, preferences
 from leaseforge_console.account.routes import routes as account_routes
+from leaseforge_console.alerts.routes import routes as alerts_routes
 from leaseforge_console.api_reference.routes import routes as api_reference_routes
 from leaseforge_console.assets import static_route
 from leaseforge_console.audit.routes import routes as audit_routes
@@ -57,6 +58,7 @@ _ROUTES = [
     *schedules_routes,
     *search_routes,
     *system_routes,
+    *alerts_routes,
     *tokens_routes,
     *users_routes,
     *workers_routes,

@@ -57,6 +57,7 @@ SIDEBAR = (
     SidebarItem("Health", "workers", "Workers", "/workers", "w", Permission.WORKERS_READ),
     SidebarItem("Health", "metrics", "Metrics", "/metrics", "m", Permission.METRICS_READ),
     SidebarItem("Health", "system", "System", "/system", "s", Permission.SYSTEM_READ),
+    SidebarItem("Admin", "alerts", "Alerts", "/alerts", "l", Permission.ALERTS_WRITE),
     SidebarItem("Admin", "audit", "Audit log", "/audit", "a", Permission.AUDIT_READ),
     SidebarItem("Admin", "users", "Users and tokens", "/users", "u", Permission.USERS_READ),
 )

@@ -57,7 +57,7 @@ def add_data(product: Product, queue: str) -> list[str]:
         *(f"/dead?queue={queue}", f"/dead/jobs?queue={queue}"),
         *("/operations", f"/operations/{OPERATION}", "/metrics", "/system", "/views", "/audit"),
         *(f"/find?{urlencode({'q': HOSTILE[0]})}", "/account", "/account/tokens/new"),
-        *("/users", f"/users/{ADMIN[0]}", f"/users/{VIEWER[0]}/delete", "/new-user", "/tokens"),
+        *("/users", f"/users/{ADMIN[0]}", f"/users/{VIEWER[0]}/delete", "/new-user", "/tokens", "/alerts"),
     ]
 
 

@@ -108,6 +108,13 @@ class ErrorGroupNotFound(LeaseforgeError):
         super().__init__(f"the queue has no error group {group!r}")
 
 
+class AlertNotFound(LeaseforgeError):
+    """No alert rule has this name."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"no alert rule is named {name!r}")
+
+
 class ScheduleNotFound(LeaseforgeError):
     """No schedule has this name."""
 

@@ -232,13 +232,14 @@ TAKES_NAME = [
     if route.opt.get(AUTH) == "bearer" and "{" in route.template and not route.template.endswith("path}")
 ]
 SCHEDULE_NAMES = [name for name in NAMES if re.fullmatch(r"[a-z./:]+", name) and name not in (".", "..")]
-_CHANGES = {"name": "{}", "username": '{"disabled": false}', "schedule": '{"every_seconds": 60}'}
+_CHANGES = {"alert": "{}", "name": "{}", "username": '{"disabled": false}', "schedule": '{"every_seconds": 60}'}
 # No such thing is what is said of an id that nothing can have, too; a name no queue can have is said to be wrong.
 MISSING = {
     "job_id": "job-not-found",
     "worker_id": "worker-not-found",
     "incident_id": "incident-not-found",
     "operation_id": "bulk-not-found",
+    "alert": "alert-not-found",
     "token_id": "token-not-found",
     "username": "user-not-found",
     "session_id": "session-not-found",
@@ -270,6 +271,8 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
         if route.template.startswith(("/jobs", "/dlq")):
             assert answer.status_code in (400, 404), name
             assert answer.json()["error"], name
+        elif str(route) == "PUT /api/alerts/{alert}":
+            assert is_problem(answer, 400, "invalid-request"), name
         elif parameter == "schedule":
             if name in SCHEDULE_NAMES and route.method != "PUT":
                 assert is_problem(answer, 404, "schedule-not-found"), name

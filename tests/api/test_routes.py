@@ -38,6 +38,7 @@ class Route:
         for name, value in (
             ("job_id", MISSING_ID),
             ("name", "nowhere"),
+            ("alert", "none"),
             ("schedule", "none"),
             ("worker_id", "none"),
             ("incident_id", "none"),

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from leaseforge.alerts.calls import save_rule_call
 from leaseforge.batches.producer import create_batch
 from leaseforge.bulk.actions import create_operation
 from leaseforge.bulk.model import BulkChange
@@ -110,6 +111,7 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
     crashing = line.add()
     line.raw.hset(line.key(f"job:{crashing}"), "recoveries", 1)
     line.settle(line.claim_one(), Outcome.CRASH, error_kind="crash", delay_ms=60_000)
+    line.run(save_rule_call("on-call", b"", b"{}"))
     for is_closed in (True, False):
         line.run(save_incident_call("eviction", b"", b"{}", is_closed=is_closed))
 

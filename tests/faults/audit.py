@@ -52,6 +52,7 @@ _OF_SYSTEM = (
     "workers",
     "worker:",
     "command:",
+    "alerts",
     "leader:",
     "incidents:",
     "consumers:",

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
+from leaseforge.alerts import calls as alerts
 from leaseforge.batches.producer import add_members_call, producer_call, start_batch_call
 from leaseforge.batches.reports import Report, mark_reported_call, read_reports_call, receive_reports_call
 from leaseforge.bulk.calls import (
@@ -203,6 +204,8 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_search_fields": list_search_fields(),
         "publish_task_info": publish_payload_schemas({"work": b"{}"}),
         "read_task_info": payload_schema_call("work"),
+        "save_alert_rule": alerts.save_rule_call("on-call", b"", b"{}"),
+        "read_alert_rules": alerts.rules_call(),
         "read_worker": _first(get_worker("w1")),
         "read_workers": _first(list_workers()),
     }

@@ -47,6 +47,11 @@ class Incident:
     groups: tuple[str, ...] = ()
 
     @property
+    def job_type(self) -> str:
+        """The job type that the incident is about, or ""."""
+        return self.subject if self.queue and self.kind != "schedule_late" else ""
+
+    @property
     def key(self) -> str:
         """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
         return ":".join(part for part in (self.kind, self.queue, self.worker, self.subject) if part)

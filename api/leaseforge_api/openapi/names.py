@@ -28,6 +28,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "metrics": "Statistics over time for charts. Prometheus uses `/metrics`, which is not part of this API.",
     "events": "Changes as a stream of server-sent events, so that programs need not poll.",
     "system": "Version, totals and health of the installation.",
+    "alerts": "Rules that send incidents to Slack, email, PagerDuty or a webhook.",
     "audit": "The audit trail: who changed what, when, and with which result.",
     "auth": "Login with a password or single sign-on, and your own account.",
     "sessions": "Your own browser sessions, and logout everywhere.",

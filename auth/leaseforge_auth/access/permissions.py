@@ -8,6 +8,7 @@ from functools import lru_cache
 class Permission(StrEnum):
     """A single permission. `read_own` covers jobs that the caller enqueued. `reveal` shows masked secrets."""
 
+    ALERTS_WRITE = "alerts:write"
     AUDIT_READ = "audit:read"
     DELAYED_READ = "delayed:read"
     DELAYED_WRITE = "delayed:write"

@@ -44,7 +44,7 @@ _PHRASES = {
     "worker.dismiss": "dismiss the crash of {}",
     "bulk.create": "prepare operation {}",
 }
-_NOUNS = {"dlq": "failed job", "bulk": "operation", "token": "API token"}
+_NOUNS = {"alert": "alert rule", "dlq": "failed job", "bulk": "operation", "token": "API token"}
 _PAGES = {
     "queue": "queues",
     "job": "jobs",

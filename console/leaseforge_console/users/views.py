@@ -34,6 +34,7 @@ PERMISSIONS: dict[Permission, tuple[str, str]] = {
     Permission.SCHEDULES_READ: ("Schedules", "view"),
     Permission.SCHEDULES_WRITE: ("Schedules", "change"),
     Permission.INCIDENTS_WRITE: ("Incidents", "change"),
+    Permission.ALERTS_WRITE: ("Alerts", "change"),
     Permission.METRICS_READ: ("Metrics", "view"),
     Permission.SYSTEM_READ: ("System", "view"),
     Permission.USERS_READ: ("Users", "view"),

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from leaseforge.alerts.calls import rules_call, save_rule_call
 from leaseforge.bulk.actions import create_operation, pause_operation, run_operation
 from leaseforge.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
 from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, count_outcomes, drop_progress, load_progress
@@ -104,6 +105,13 @@ async def add_up(door: AnyStore, line: LiveQueue) -> None:
 
     series = await door.run(get_throughput(seconds=7200, step=BucketSize.TEN_SECONDS))
     assert sum(point.enqueued for point in series.points) == 1
+
+
+async def change_alert_rule(door: AnyStore, line: LiveQueue) -> None:
+    assert await door.run(save_rule_call("ops", b"", b"first")) == "ok"
+    assert await door.run(save_rule_call("ops", b"stale", b"second")) == "conflict"
+    assert await door.run(save_rule_call("ops", b"first", b"")) == "ok"
+    assert await door.run(rules_call()) == {}
 
 
 async def open_and_close_incident(door: AnyStore, line: LiveQueue) -> None:
@@ -233,6 +241,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     configure: {"configure"},
     speak: {"progress", "log"},
     forward: {"register_queue", "enqueue", "remove_forwarded"},
+    change_alert_rule: {"save_alert_rule"},
     open_and_close_incident: {"save_incident"},
     add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},
     command: {"command_worker"},

@@ -1,0 +1,1 @@
+"""Alerts: messages to people when an incident opens or closes."""

@@ -1,0 +1,97 @@
+"""Routes that list, save, test and delete alert rules."""
+
+from litestar import Router, delete, get, post, put
+from litestar.di import NamedDependency
+from litestar.params import FromPath, JSONBody
+from msgspec import Struct, field
+
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import alerts as actions
+from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.alerts.model import AlertFilter, AlertRule
+from leaseforge_api.alerts.sender import AlertSender
+from leaseforge_api.alerts.store import list_rules
+from leaseforge_api.field_types import Instant, instant_or_none
+from leaseforge_api.jobs.requests import ActionRequest
+from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.server.bodies import JsonBody
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+
+
+class AlertRuleRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The destination and the filter of a rule. Without `url`, an existing rule keeps its URL."""
+
+    url: str = ""
+    filter: AlertFilter = field(default_factory=AlertFilter)
+
+
+class AlertRuleResponse(Struct, frozen=True):
+    """An alert rule without its URL. `error` is set if its last message failed."""
+
+    name: str
+    service: str
+    filter: AlertFilter
+    sent_at: Instant | None
+    error: str | None
+
+
+class AlertTestResponse(Struct, frozen=True):
+    """The result of a test message."""
+
+    delivered: bool
+    error: str | None
+
+
+@get("/", summary="List alert rules", **permission(Permission.SYSTEM_READ))
+async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[AlertRuleResponse]:
+    """All rules, sorted by name."""
+    rules = await store.run(list_rules())
+    return page.listed([_response(rule) for rule in page.part_of(rules)], len(rules))
+
+
+@put(
+    "/{alert:str}",
+    summary="Save an alert rule",
+    dto=JsonBody[AlertRuleRequest],
+    **permission(Permission.ALERTS_WRITE, audit="alert.save"),
+)
+async def save(
+    alert: FromPath[str],
+    data: JSONBody[AlertRuleRequest],
+    context: NamedDependency[ActionContext],
+    alert_sender: NamedDependency[AlertSender],
+) -> AlertRuleResponse:
+    """Creates or replaces a rule. A new URL also gets the incidents that are already open."""
+    return _response(await actions.save_rule(context, alert_sender, alert, data.url, data.filter))
+
+
+@post(
+    "/{alert:str}/test",
+    summary="Test an alert rule",
+    status_code=200,
+    dto=JsonBody[ActionRequest],
+    **permission(Permission.ALERTS_WRITE, audit="alert.test"),
+)
+async def send_test(
+    alert: FromPath[str],
+    context: NamedDependency[ActionContext],
+    alert_sender: NamedDependency[AlertSender],
+    data: JSONBody[ActionRequest | None] = None,
+) -> AlertTestResponse:
+    """Sends a test message and waits for the result."""
+    error = await actions.send_test(context, alert_sender, alert)
+    return AlertTestResponse(error is None, error)
+
+
+@delete("/{alert:str}", summary="Delete an alert rule", **permission(Permission.ALERTS_WRITE, audit="alert.delete"))
+async def remove(alert: FromPath[str], context: NamedDependency[ActionContext]) -> None:
+    """Deletes a rule. Its destination gets no further messages."""
+    await actions.delete_rule(context, alert)
+
+
+def _response(rule: AlertRule) -> AlertRuleResponse:
+    return AlertRuleResponse(rule.name, rule.service, rule.filter, instant_or_none(rule.sent_at), rule.error)
+
+
+alerts_router = Router("/alerts", route_handlers=[index, save, send_test, remove], tags=["alerts"])

@@ -1,0 +1,141 @@
+"""Lists, edits, tests and deletes alert rules."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath
+
+from leaseforge.errors import BadInput
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import alerts as actions
+from leaseforge_api.alerts.model import AlertFilter, QuietHours
+from leaseforge_api.alerts.sender import AlertSender
+from leaseforge_api.alerts.store import get_rule, list_rules
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import TIME_ZONE
+from leaseforge_console.forms import FormData, by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+
+ALERTS = f"{HOME}/alerts"
+
+
+@dataclass(frozen=True, slots=True)
+class RuleForm:
+    """The fields of the dialog. `url` is only what the user just typed, never the stored URL."""
+
+    is_new: bool
+    name: str = ""
+    filter: AlertFilter = field(default_factory=AlertFilter)
+    url: str = ""
+    errors: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def quiet_hours(self) -> QuietHours:
+        """The rule's quiet hours, or empty ones in the user's time zone."""
+        return self.filter.quiet_hours or QuietHours("", "", str(TIME_ZONE.get()))
+
+
+@get("/alerts", **permission(Permission.SYSTEM_READ))
+async def list_alerts(ctx: NamedDependency[RequestContext], store: NamedDependency[Store]) -> Response[str]:
+    """Lists all rules with the result of their last message."""
+    return await ctx.render("alerts/index.html", await store.run(list_rules()), PageInfo("Alerts", "alerts"))
+
+
+@get("/alerts/new", **permission(Permission.ALERTS_WRITE))
+async def new_alert(ctx: NamedDependency[RequestContext]) -> Response[str]:
+    """Shows the empty form."""
+    return await _render_form(ctx, RuleForm(is_new=True))
+
+
+@post("/alerts/new", **permission(Permission.ALERTS_WRITE, audit="alert.save"))
+async def create_alert(
+    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender]
+) -> Response[Any]:
+    """Creates a rule."""
+    return await _save(ctx, alert_sender, (await ctx.form()).text("name").strip(), is_new=True)
+
+
+@get("/alerts/rules/{alert:str}/edit", **permission(Permission.ALERTS_WRITE))
+async def edit_alert(
+    ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
+) -> Response[str]:
+    """Shows the form of a rule."""
+    rule = await store.run(get_rule(alert))
+    return await _render_form(ctx, RuleForm(is_new=False, name=rule.name, filter=rule.filter))
+
+
+@post("/alerts/rules/{alert:str}/edit", **permission(Permission.ALERTS_WRITE, audit="alert.save"))
+async def update_alert(
+    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
+) -> Response[Any]:
+    """Changes a rule."""
+    return await _save(ctx, alert_sender, alert, is_new=False)
+
+
+@post("/alerts/rules/{alert:str}/test", **permission(Permission.ALERTS_WRITE, audit="alert.test"))
+async def send_test_alert(
+    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
+) -> Response[Any]:
+    """Sends a test message."""
+    if error := await actions.send_test(ctx.action, alert_sender, alert):
+        return ctx.refuse(ALERTS, f"The test failed: {error}.")
+    return ctx.redirect(ALERTS, f"Sent a test message to {alert}.")
+
+
+@get("/alerts/rules/{alert:str}/delete", **permission(Permission.ALERTS_WRITE))
+async def confirm_delete_alert(
+    ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
+) -> Response[str]:
+    """Asks before deleting."""
+    rule = await store.run(get_rule(alert))
+    return await ctx.render_dialog("alerts/confirm_delete.html", rule.name, PageInfo("Delete alert rule", "alerts"))
+
+
+@post("/alerts/rules/{alert:str}/delete", **permission(Permission.ALERTS_WRITE, audit="alert.delete"))
+async def delete_alert(ctx: NamedDependency[RequestContext], alert: FromPath[str]) -> Response[Any]:
+    """Deletes a rule."""
+    await actions.delete_rule(ctx.action, alert)
+    return ctx.redirect(ALERTS, f"Deleted {alert}.")
+
+
+async def _save(ctx: RequestContext, sender: AlertSender, name: str, *, is_new: bool) -> Response[Any]:
+    form = await ctx.form()
+    url, filter = form.lines("url").strip(), _read_filter(form)
+    try:
+        await actions.save_rule(ctx.action, sender, name, url, filter, is_new=is_new)
+    except BadInput as error:
+        return await _render_form(ctx, RuleForm(is_new, name, filter, url, by_field(error)))
+    return ctx.redirect(ALERTS, f"Saved {name}.")
+
+
+def _read_filter(form: FormData) -> AlertFilter:
+    quiet = QuietHours(form.text("start"), form.text("end"), form.text("timezone"), bool(form.text("except_critical")))
+    return AlertFilter(
+        queues=tuple(form.lines("queues").replace(",", " ").split()),
+        types=tuple(form.lines("types").replace(",", " ").split()),
+        critical_only=bool(form.text("critical_only")),
+        quiet_hours=quiet if quiet.start or quiet.end else None,
+    )
+
+
+async def _render_form(ctx: RequestContext, form: RuleForm) -> Response[str]:
+    status = 422 if form.errors else 200
+    return await ctx.render_dialog("alerts/form.html", form, PageInfo("Alert rule", "alerts"), status=status)
+
+
+routes = [
+    list_alerts,
+    new_alert,
+    create_alert,
+    edit_alert,
+    update_alert,
+    send_test_alert,
+    confirm_delete_alert,
+    delete_alert,
+]

@@ -1,0 +1,1 @@
+"""Storage of alert rules. Their meaning is in `leaseforge_api.alerts`."""

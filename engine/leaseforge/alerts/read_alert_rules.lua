@@ -1,0 +1,8 @@
+-- read_alert_rules: reads all alert rules
+--
+-- KEYS[1] rules hash name -> rule
+-- returns name, rule, name, rule, ...
+-- flags no-writes
+local function read_alert_rules(K, A)
+  return redis.call('HGETALL', K.rules)
+end

@@ -1,0 +1,24 @@
+-- save_alert_rule: creates, changes or deletes an alert rule, if it is still the one that the caller read
+--
+-- KEYS[1] rules hash name -> rule
+-- ARGV[1] name   text
+-- ARGV[2] before text the rule that the caller read; empty to create it
+-- ARGV[3] after  text the new rule; empty to delete it
+-- ARGV[4] limit  int  maximum number of rules
+-- returns answer (ok, conflict: another change came first, refused: limit reached)
+-- flags allow-oom
+local function save_alert_rule(K, A)
+  local name, before, after, limit = A[1], A[2], A[3], tonumber(A[4])
+  local stored = redis.call('HGET', K.rules, name) or ''
+  if stored ~= before then
+    return stored == after and 'ok' or 'conflict'
+  end
+  if after == '' then
+    redis.call('HDEL', K.rules, name)
+  elseif before == '' and redis.call('HLEN', K.rules) >= limit then
+    return 'refused'
+  else
+    redis.call('HSET', K.rules, name, after)
+  end
+  return 'ok'
+end

@@ -1,0 +1,38 @@
+"""The alert rules page."""
+
+from collections.abc import Mapping
+
+import pytest
+
+from tests.console.browsing import Visitor, words
+from tests.support.webhook import serve_webhook
+
+NEW, RULE = "/console/alerts/new", "/console/alerts/rules/ops"
+
+
+@pytest.fixture(scope="module")
+def settings(settings: Mapping[str, str]) -> Mapping[str, str]:
+    return {**settings, "LEASEFORGE_ALERT_PRIVATE_HOSTS": "127.0.0.1"}
+
+
+async def test_admin_creates_edits_tests_and_deletes_a_rule(admin: Visitor, viewer: Visitor) -> None:
+    with serve_webhook() as webhook:
+        await admin.submit(NEW, name="ops", url=webhook.url)
+        assert "hunter2" not in (await admin.get(f"{RULE}/edit")).text
+        edited = await admin.submit(f"{RULE}/edit", queues="mail,bill*", start="22:00", end="07:00", timezone="UTC")
+        assert "All incidents in mail, bill* 22:00 to 07:00 UTC" in words(edited.text)
+        await admin.post(f"{RULE}/test")
+        assert "test" in webhook.events
+    await admin.post(f"{RULE}/test")
+    page = await viewer.text("/console/alerts")
+    assert "Failed: the destination is unreachable" in page
+    assert "Send test" not in page
+    assert "No alert rules" in (await admin.submit(f"{RULE}/delete")).text
+
+
+async def test_taken_name_is_refused_and_the_input_is_kept(admin: Visitor) -> None:
+    await admin.submit(NEW, name="ops", url="json://127.0.0.1:1/a")
+    answer = await admin.submit(NEW, name="ops", url="json://127.0.0.1:1/b")
+    assert answer.status_code == 422
+    assert "taken by another rule" in answer.text
+    assert 'value="json://127.0.0.1:1/b"' in answer.text

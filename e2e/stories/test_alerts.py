@@ -21,4 +21,4 @@ def test_admin_adds_a_webhook_and_follows_the_link_of_its_test(visit: Callable[.
 
     [message] = webhook.accepted
     admin.page.goto(message["link"])
-    expect(admin.heading).to_have_text("Alerts")
+    expect(admin.heading()).to_have_text("Alerts")

@@ -15,7 +15,8 @@ window.SwaggerUIBundle({
   domNode: container,
   deepLinking: true,
   defaultModelsExpandDepth: 0,
-  docExpansion: "list",
+  // Drawing all endpoints at once takes seconds.
+  docExpansion: "none",
   filter: true,
   persistAuthorization: false,
   // The default sends a request to an external validator.

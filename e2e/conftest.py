@@ -21,6 +21,10 @@ FLAGS = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    # Chromium renders its address bar as a web page for each window. This flag replaces Playwright's own list, so the
+    # second line repeats the part of that list which the stories need.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI,InitialWebUI,"
+    "AimEnabled,AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose,HttpsUpgrades,PaintHolding",
 ]
 # How long a story waits for what should appear; a loaded machine is no failure of the product.
 PATIENCE_MS = 20_000

@@ -1,4 +1,4 @@
-"""The console as somebody uses it: what can be seen and pressed, in the words on the screen."""
+"""Steps and elements of the console that several stories use."""
 
 from playwright.sync_api import Locator, Page, expect
 
@@ -25,9 +25,14 @@ class Console:
         self.page.get_by_label("Password").fill(password)
         self.page.get_by_role("button", name="Sign in").click()
 
+    def sign_out(self) -> None:
+        """Signs out from the account menu."""
+        self.account_menu.click()
+        self.page.get_by_role("button", name="Sign out", exact=True).click()
+
     def go_to(self, page: str) -> None:
-        """Through the rail."""
-        self.page.get_by_role("navigation", name="Console").get_by_role("link", name=page).click()
+        """Opens a page from the sidebar."""
+        self.page.get_by_role("navigation", name="Pages").get_by_role("link", name=page).click()
 
     def purge(self, queue: str) -> None:
         """Asks for the purge of a queue on the Queues page."""
@@ -65,8 +70,13 @@ class Console:
         return self.page.locator("h1:not(dialog h1)")
 
     @property
+    def account_menu(self) -> Locator:
+        """The button that opens the account menu."""
+        return self.page.get_by_label("Account: ")
+
+    @property
     def live(self) -> Locator:
-        """The connection status of live updates; its `data-state` is live, late, lost or held."""
+        """The connection status of live updates; its `data-state` is live, paused or lost."""
         return self.page.locator("#live")
 
     @property

@@ -1,4 +1,4 @@
-"""Looks over the browser's shoulder: whatever a page should not do fails the story that saw it."""
+"""Collects browser errors, failed requests, and accessibility and CSP violations. Any of them fails the story."""
 
 import pathlib
 import re
@@ -17,6 +17,9 @@ document.addEventListener("securitypolicyviolation", (e) => {
   window.__violations.push(`${e.violatedDirective}: ${e.blockedURI || e.sourceFile} ${e.sample}`);
 });
 """
+_OVERFLOWING = """[...document.querySelectorAll("html, main .panel")]
+  .filter((box) => box.scrollWidth > box.clientWidth + 1 && getComputedStyle(box).overflowX !== "auto")
+  .map((box) => box.id || box.ariaLabel || box.localName)"""
 
 
 class Watch:
@@ -62,23 +65,26 @@ class Watch:
         self.check_rules()
 
     def check_widths(self) -> None:
-        """Checks accessibility on a wide screen, contrast and sizes also on a narrow one in the dark theme."""
+        """Checks accessibility on a laptop, contrast and sizes on a dark phone, and the layout up to 4k."""
         self.page.evaluate(_AXE)
         self._check_access("light", {"type": "tag", "values": _RULES})
-        self.check_rules()
-        self.page.set_viewport_size({"width": 360, "height": 740})
+        self._check_layout()
+        for width in (3840, 768, 360):
+            self.page.set_viewport_size({"width": width, "height": 740})
+            self._check_layout()
         self._check_access("dark", {"type": "rule", "values": ["color-contrast", "target-size"]})
-        self.check_rules()
         self.page.set_viewport_size({"width": 1280, "height": 900})
 
     def check_rules(self) -> None:
-        """The same without the costly look at accessibility, for a page of a kind that was checked already."""
+        """Checks CSP and layout, and fails on any problem so far."""
         if self._scripted:
-            self.problems += [f"CSP: {found}" for found in self.page.evaluate("window.__violations.splice(0)")]
-            wide = "document.documentElement.scrollWidth > document.documentElement.clientWidth"
-            if self.page.evaluate(wide):
-                self.problems.append(f"{self.page.url} scrolls sideways")
+            self._check_layout()
         assert not self.problems, "\n".join(self.problems)
+
+    def _check_layout(self) -> None:
+        width, boxes, violations = self.page.evaluate(f"[innerWidth, {_OVERFLOWING}, window.__violations.splice(0)]")
+        self.problems += [f"{self.page.url}: {box} overflows at {width} px" for box in boxes]
+        self.problems += [f"CSP: {violation}" for violation in violations]
 
     def _check_access(self, scheme: Literal["light", "dark"], rules: dict[str, Any]) -> None:
         self.page.emulate_media(color_scheme=scheme)
@@ -88,8 +94,8 @@ class Watch:
         found: dict[str, Any] = self.page.evaluate("(options) => axe.run(document, options)", options)
         for violation in found["violations"]:
             for node in violation["nodes"]:
-                told = f"{violation['id']} at {node['target']}: {node['failureSummary']}"
-                self.problems.append(f"axe, {scheme}, {self.page.url}: {told}")
+                detail = f"{violation['id']} at {node['target']}: {node['failureSummary']}"
+                self.problems.append(f"axe, {scheme}, {self.page.url}: {detail}")
 
     def _on_console(self, message: ConsoleMessage) -> None:
         if message.type not in ("error", "warning") or self._may_break:

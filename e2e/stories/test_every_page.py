@@ -10,10 +10,14 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, pause, wait_for_state, worker_id
 from e2e.product import ADMIN, VIEWER, Product
+from leaseforge import Schedule
 from leaseforge.bulk.actions import create_operation, get_operation
 from leaseforge.bulk.model import BulkAction, BulkRequest, BulkState
 from leaseforge.jobs import JobState
+from leaseforge.schedules.actions import run_schedule, save_schedule
 from leaseforge.search.query import JobQuery
+from leaseforge.validation import new_job
+from leaseforge.workers.crashes import record_crash
 from leaseforge.workers.registration import register_worker
 from tests.api.support import worker_report
 from tests.support import eventually_sync
@@ -30,7 +34,7 @@ _INJECTED = "main script, main img, main iframe, main [onerror], main [onload], 
 
 
 def add_data(product: Product, queue: str) -> list[str]:
-    """Adds jobs in all states, a worker and an operation, with hostile texts in every field. Returns all pages."""
+    """Adds jobs in all states, workers, a schedule and an operation, all with hostile texts. Returns all pages."""
     for text in HOSTILE:
         fields = {"payload": {text: [text], "password": text}, "type": text, "tags": (text[:16],)}
         product.store.run(store_unchecked_job(queue="hostile", unique_key=text, **fields))
@@ -49,15 +53,21 @@ def add_data(product: Product, queue: str) -> list[str]:
     product.store.run(create_operation(OPERATION, request))
     eventually_sync(lambda: product.store.run(get_operation(OPERATION)).state is BulkState.READY, within_s=30.0)
     worker = worker_id(product, product.workers[0])
+    job = new_job("echo", {everything: everything}, queue=queue)
+    product.store.run(save_schedule("nightly", job, Schedule("0 3 * * *")))
+    product.store.run(run_schedule("nightly"))
+    product.store.run(register_worker(replace(report, id="crashed", pid=2)))
+    product.store.run(record_crash(report.host, 2, 137, everything))
     return [
-        *(f"/workers/{quote(WORKER, safe='')}", "/workers", f"/workers/{worker}", f"/workers/{worker}/stop"),
-        *("", "/queues", f"/queues/{queue}?state=dead", "/queues/hostile?state=ready", f"/queues/{queue}/settings"),
-        *("/jobs?queue=hostile", "/jobs?queue=hostile&type=none", "/delayed?queue=hostile", "/jobs/new"),
+        *(f"/workers/{quote(WORKER, safe='')}", "/workers", "/workers/crashed", f"/workers/{worker}"),
+        *("", "/queues", "/queues/hostile", f"/queues/{queue}/settings", f"/queues/{queue}/pause"),
+        *("/jobs?q=queue:hostile", "/jobs?q=queue:hostile+type:none", "/jobs/new", "/failed"),
         *(f"/jobs/{dead}", f"/jobs/{done}", f"/jobs/{running}", f"/jobs/{dead}/edit"),
-        *(f"/dead?queue={queue}", f"/dead/jobs?queue={queue}"),
+        *("/schedules", "/schedules/nightly", "/schedules/nightly/edit"),
         *("/operations", f"/operations/{OPERATION}", "/metrics", "/system", "/views", "/audit"),
-        *(f"/find?{urlencode({'q': HOSTILE[0]})}", "/account", "/account/tokens/new"),
-        *("/users", f"/users/{ADMIN[0]}", f"/users/{VIEWER[0]}/delete", "/new-user", "/tokens", "/alerts"),
+        *(f"/search?{urlencode({'q': HOSTILE[0]})}", "/account", "/account/tokens/new"),
+        *("/users", f"/users/{ADMIN[0]}", f"/users/{VIEWER[0]}/delete", "/new-user", "/tokens"),
+        *("/incidents", "/alerts", "/alerts/new"),
     ]
 
 
@@ -68,7 +78,7 @@ def test_every_page_is_accessible_and_fits_the_screen(
     console = visit()
     for path in add_data(product, served_queue):
         console.open(path)
-        expect(console.heading()).to_be_visible()
+        expect(console.page.locator("main h1")).to_be_visible()
         expect(console.page.get_by_role("heading", name="taken over")).to_have_count(0)
         assert console.page.locator(_INJECTED).count() == 0, path
         console.watch.check_widths()
@@ -76,3 +86,4 @@ def test_every_page_is_accessible_and_fits_the_screen(
         console.open("/jobs/not-an-id")
         expect(console.heading()).to_contain_text("No such")
     console.watch.check_widths()
+    visit("/login", login=None).watch.check_widths()

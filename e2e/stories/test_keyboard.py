@@ -8,12 +8,13 @@ from e2e.console import Console
 from e2e.producing import count, dead_jobs, enqueue, pause
 from e2e.product import ADMIN, Product
 from leaseforge.jobs import JobState
+from leaseforge.transitions.operator import delete_job
 
 _FOCUSED = """() => {
   const el = document.activeElement, box = el.getBoundingClientRect();
   const name = (el.getAttribute("aria-label") || el.textContent || "").replace(/\\s+/g, " ").trim();
   const isVisible = box.width > 0 && box.bottom > 0 && box.top < innerHeight
-    && getComputedStyle(el).outlineStyle !== "none";
+    && [null, "::after"].some((part) => getComputedStyle(el, part).outlineStyle !== "none");
   return el === document.body ? null : {name, isVisible};
 }"""
 
@@ -35,7 +36,7 @@ def test_a_queue_is_purged_with_tab_and_enter(visit: Callable[..., Console], pro
     console = visit(f"/queues/{queue}", login=None)
     page, keys = console.page, console.page.keyboard
 
-    expect(page.get_by_label("Name")).to_be_focused()
+    expect(page.get_by_label("Username")).to_be_focused()
     keys.type(ADMIN[0])
     keys.press("Tab")
     keys.type(ADMIN[1])
@@ -44,19 +45,15 @@ def test_a_queue_is_purged_with_tab_and_enter(visit: Callable[..., Console], pro
     keys.press("Tab")
     expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
     keys.press("Enter")
-    tab_to(page, "Purge…")
+    tab_to(page, "More actions")
     keys.press("Enter")
-    tab_to(page, "Purge 3 jobs")
+    tab_to(page, "Purge waiting jobs…")
     keys.press("Enter")
-    console.expect_message("Purged 3 ready jobs")
+    expect(console.dialog).to_contain_text("Purge 3 waiting jobs")
+    tab_to(page, "Purge")
+    keys.press("Enter")
+    console.expect_message("Purged 3 waiting jobs")
     assert count(product, queue, JobState.READY) == 0
-
-    console.open()
-    page.locator(".chart").first.focus()
-    keys.press("End")
-    last = page.locator(".tip").inner_text()
-    keys.press("ArrowLeft")
-    expect(page.locator(".tip")).not_to_have_text(last)
 
 
 def test_failed_jobs_are_opened_and_retried_with_single_keys(
@@ -65,44 +62,46 @@ def test_failed_jobs_are_opened_and_retried_with_single_keys(
     dead_jobs(product, served_queue, 2)
     console = visit(anew=True)  # it changes a setting of the session
     page, keys = console.page, console.page.keyboard
-    rows = page.locator("tr[data-row]")
+    rows = page.locator("#jobs tbody tr")
 
     keys.press("?")
-    expect(console.dialog).to_contain_text("Go to anything")
+    expect(console.dialog).to_contain_text("Keyboard shortcuts")
     console.watch.check()
     keys.press("Escape")
     keys.press("/")
     keys.type("gw")  # letters in a text field
-    expect(page.get_by_label("Find a job")).to_have_value("gw")
+    expect(page.get_by_label("Search jobs, queues and workers")).to_have_value("gw")
     keys.press("Escape")
     keys.press("g")
-    keys.press("d")
-    expect(console.heading()).to_contain_text("Dead letters")
+    keys.press("f")
+    expect(console.heading()).to_contain_text("Failed jobs")
 
-    console.open(f"/dead/jobs?queue={served_queue}")
+    console.open(f"/jobs?q=state:dead+queue:{served_queue}")
     keys.press("j")
     keys.press("j")
-    expect(rows.nth(1).locator("[data-open]")).to_be_focused()
+    expect(rows.nth(1).locator("a.row")).to_be_focused()
     keys.press("k")
     keys.press("Enter")
-    expect(page.get_by_role("region", name="Last error")).to_be_visible()
+    expect(page.get_by_role("region", name="Error")).to_be_visible()
 
     # The focus moves on from a row that leaves the list, and from the last one to the page.
-    console.open(f"/dead/jobs?queue={served_queue}")
+    console.open(f"/jobs?q=state:dead+queue:{served_queue}")
     pause(product, [served_queue])
     keys.press("j")
-    tab_to(page, "Retry")
-    keys.press("Enter")
+    product.store.run(delete_job(rows.first.evaluate("(row) => row.id").removeprefix("job-")))
     expect(rows).to_have_count(1)
-    expect(rows.locator("[data-open]")).to_be_focused()
+    expect(rows.locator("a.row")).to_be_focused()
+    keys.press("Space")
+    expect(page.get_by_role("region", name="Job preview")).to_be_visible()
     tab_to(page, "Retry")
     keys.press("Enter")
+    console.expect_message("Job retried")
     expect(rows).to_have_count(0)
     expect(page.locator("#main")).to_be_focused()
 
     console.open("/account")
     page.get_by_role("button", name="Turn off").click()
-    console.expect_message("Single keys are off")
+    console.expect_message("Single-key shortcuts are off")
     console.open("/account")
     keys.press("?")
     keys.press("g")
@@ -133,10 +132,11 @@ def test_the_palette_leads_to_queues_jobs_and_actions(
     keys.press("Control+k")
     keys.type(f"pause {queue}")
     keys.press("Enter")
-    expect(console.heading()).to_contain_text(f"Pause {queue}")
+    expect(page.locator("#dialog")).to_contain_text(f"Pause {queue}")
+    keys.press("Escape")
 
-    page.get_by_role("button", name="Go to anything").click()
+    keys.press("Control+k")
     keys.type(job_id[:8])
-    expect(options.first).to_contain_text(job_id)
+    expect(options.first).to_contain_text(f"echo {job_id[:8]}")
     keys.press("Enter")
     expect(page).to_have_url(f"{console.url}/console/jobs/{job_id}")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from playwright.sync_api import Route, expect
+from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import enqueue
@@ -12,40 +12,39 @@ _SET_HIDDEN = """(hidden) => {
   Object.defineProperty(document, "hidden", {configurable: true, get: () => hidden});
   document.dispatchEvent(new Event("visibilitychange"));
 }"""
-_NEXT_UPDATE = "new Promise((done) => document.getElementById('live').addEventListener('beat', done, {once: true}))"
 
 
 def test_a_page_follows_a_queue_except_while_updates_are_paused_or_the_tab_is_hidden(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
     enqueue(product, queue)
-    console = visit()
-    page, ready = console.page, console.cell(queue, "Waiting")
+    console, other = visit(f"/queues?q={queue}"), visit(f"/queues?q={queue}")
+    page, waiting = console.page, console.cell(queue, "Waiting")
 
-    # On a slow line the script for live updates arrives after all others.
-    late: list[Route] = []
-    page.route("**/hx-sse.min.js", lambda route: late.append(route))
-    with page.expect_event("requestfinished", lambda request: "chart" in request.url):
-        page.goto(f"{console.url}/console/queues", wait_until="commit")
-    late[0].continue_()
-    expect(console.live).to_have_attribute("data-state", "live")
+    def add_job(total: str) -> None:
+        enqueue(product, queue)
+        expect(other.cell(queue, "Waiting")).to_have_text(total)
+
+    # An update leaves an open menu and the focus alone.
+    menu = console.queue_row(queue).locator("summary")
+    menu.click()
     page.evaluate("window.isSameDocument = true")
-    enqueue(product, queue)
-    expect(ready).to_have_text("2")
+    add_job("2")
+    expect(waiting).to_have_text("2")
+    expect(menu).to_be_focused()
+    expect(page.get_by_role("link", name="Pause…")).to_be_visible()
 
-    page.get_by_role("button", name="Pause updates").click()
-    expect(console.live).to_have_attribute("data-state", "held")
-    enqueue(product, queue)
-    page.evaluate(_NEXT_UPDATE)
-    expect(ready).to_have_text("2")
-    page.get_by_role("button", name="Resume updates").click()
-    expect(ready).to_have_text("3")
+    console.live.click()
+    expect(console.live).to_have_text("Paused")
+    add_job("3")
+    expect(waiting).to_have_text("2")
+    console.live.click()
+    expect(waiting).to_have_text("3")
 
-    page.evaluate(_SET_HIDDEN, True)
-    expect(console.live).not_to_have_attribute("data-state", "live")
-    enqueue(product, queue)
-    expect(ready).to_have_text("3")
+    with page.expect_event("requestfailed"):  # the stream is closed
+        page.evaluate(_SET_HIDDEN, True)
+    add_job("4")
+    expect(waiting).to_have_text("3")
     page.evaluate(_SET_HIDDEN, False)
-    expect(ready).to_have_text("4")
-    expect(console.live).to_have_attribute("data-state", "live")
+    expect(waiting).to_have_text("4")
     assert page.evaluate("window.isSameDocument") is True

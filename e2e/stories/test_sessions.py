@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from playwright.sync_api import expect
+from playwright.sync_api import Route, expect
 
 from e2e.console import Console
 from e2e.producing import count, enqueue
@@ -11,21 +11,31 @@ from leaseforge.jobs import JobState
 from leaseforge_auth.accounts.store import change_account
 
 
+def answer_streams_empty(route: Route) -> None:
+    if route.request.headers.get("accept") == "text/event-stream":
+        route.fulfill(status=204)
+    else:
+        route.continue_()
+
+
 def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], product: Product, queue: str) -> None:
     enqueue(product, queue, count=2)
-    console = visit("/queues", login=OPERATOR)
+    console = visit("/account", login=OPERATOR)
+    # Without its stream, this page does not notice that the session ends.
+    console.page.route("**/console/queues", answer_streams_empty)
+    console.open("/queues")
     live, still = visit("/workers", login=OPERATOR), visit("/account", login=OPERATOR)
     expect(live.live).to_have_attribute("data-state", "live")
     console.purge(queue)
-    console.page.route("**/console/live/**", lambda route: route.abort())  # this page does not notice by itself
+    expect(console.dialog).to_be_visible()
 
-    with console.watch.server_may_be_away(), live.watch.expecting(401), still.watch.expecting(401):
+    with console.watch.expecting(401), live.watch.expecting(401), still.watch.expecting(401):
         product.store.run(change_account(OPERATOR[0], everywhere=True))
         for other in (live, still):
             expect(other.heading()).to_have_text("Sign in to Leaseforge")
-        console.dialog.get_by_role("button", name="Purge 2 jobs").click()
-        expect(console.page.get_by_role("alert")).to_contain_text("What you just sent was not carried out")
-    console.page.unroute("**/console/live/**")
+        console.dialog.get_by_role("button", name="Purge").click()
+        expect(console.page.get_by_role("alert")).to_contain_text("Your last action was not run")
+    console.page.unroute("**/console/queues")
     console.log_in(*OPERATOR)
     expect(console.heading()).to_have_text("Queues")
     assert count(product, queue, JobState.READY) == 2
@@ -33,8 +43,7 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
     expect(still.page).to_have_url(f"{console.url}/console/account")
 
     # After a logout the browser shows nothing from its history.
-    still.page.locator("#user-menu summary").click()
-    still.page.get_by_role("button", name="Sign out").click()
+    still.sign_out()
     expect(still.heading()).to_have_text("Sign in to Leaseforge")
     still.page.go_back()
     expect(still.heading()).to_have_text("Sign in to Leaseforge")

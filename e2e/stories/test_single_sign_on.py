@@ -59,7 +59,7 @@ def test_users_log_in_and_out_at_the_provider(company: Product, visit: Callable[
         expect(console.heading()).to_have_text("You have no role here")
         page.get_by_role("link", name="Use another account").click()
         log_in_at_provider(page, "ada")
-        expect(page.locator("#user-menu summary")).to_contain_text("ada@example.com")
+        expect(console.account_menu).to_have_accessible_name("Account: ada@example.com")
         page.wait_for_load_state()
 
     # Live updates and forms work through the proxy.
@@ -71,8 +71,7 @@ def test_users_log_in_and_out_at_the_provider(company: Product, visit: Callable[
     expect(page).to_have_url(f"{console.url}/console/queues")
 
     with console.watch.server_may_be_away():
-        page.locator("#user-menu summary").click()
-        page.get_by_role("button", name="Sign out").click()
+        console.sign_out()
         page.get_by_role("button", name="Yes, sign me out").click()
         expect(page).to_have_url(f"{console.url}/console/login")
         page.wait_for_load_state()

@@ -57,8 +57,8 @@ def test_a_new_token_is_tried_out_on_the_api_page(visit: Callable[..., Console],
     page.get_by_role("link", name="Done").click()
     page.locator("main").get_by_role("link", name="API reference").click()
     expect(console.heading()).to_have_text("API")
-    # Swagger UI draws all routes before any can be used, which takes long on a busy machine.
-    page.locator("#operations-queues-list_queues .opblock-summary-control").click(timeout=60_000)
+    page.locator("#operations-tag-queues").get_by_role("button").click(timeout=60_000)  # Swagger UI loads slowly
+    page.locator("#operations-queues-list_queues .opblock-summary-control").click()
     page.get_by_role("button", name="Try it out").click()
     status = page.locator(".live-responses-table tbody .response-col_status").first
     # The session of the console does not count for the API.

@@ -5,33 +5,38 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from e2e.console import Console
-from e2e.producing import dead_jobs
+from e2e.producing import dead_jobs, wait_for_state
 from e2e.product import Product
+from leaseforge.jobs import JobState
 
 
-def test_a_failed_job_is_found_retried_and_deleted(
+def test_a_failed_job_is_found_retried_deleted_and_restored(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     [job_id] = dead_jobs(product, served_queue)
     console = visit(scripted=False, width=360, anew=True)
     page = console.page
 
-    page.get_by_role("button", name="Pages").click()
-    console.go_to("Queues")
-    console.queue_row(served_queue).get_by_role("link", name="1 dead").click()
-    page.locator("#groups").get_by_role("link", name="DemoFailure").click()
-    page.locator(f"#job-{job_id} a").first.click()
+    page.get_by_role("button", name="Menu").click()
+    console.go_to("Failed")
+    page.locator("#errors tr").filter(has_text=served_queue).get_by_role("link", name="DemoFailure").click()
+    page.locator(f"#job-{job_id} a.row").click()
     page.get_by_role("button", name="Retry").click()
-    console.expect_message("Put back")
+    console.expect_message("Job retried")
+    assert wait_for_state(product, job_id, JobState.DEAD).replays == 1
     page.reload()
-    expect(page.locator("#attempts tbody tr")).to_have_count(2)
+    expect(page.locator("#history")).to_contain_text("Retried")
+    page.get_by_label("More actions").click()
     page.get_by_role("link", name="Delete…").click()
-    page.get_by_role("button", name="Delete the job").click()
+    page.get_by_role("button", name="Delete").click()
     console.expect_message("Deleted job")
+    page.get_by_role("link", name="Undo").click()
+    page.get_by_role("button", name="Restore").click()
+    console.expect_message("restored")
+    wait_for_state(product, job_id, JobState.DEAD)
 
-    page.locator("#user-menu summary").click()
+    console.account_menu.click()
     page.get_by_role("button", name="Dark").click()
     expect(page.locator("html")).to_have_attribute("data-theme", "dark")
-    page.locator("#user-menu summary").click()
-    page.get_by_role("button", name="Sign out").click()
+    console.sign_out()
     expect(console.heading()).to_have_text("Sign in to Leaseforge")

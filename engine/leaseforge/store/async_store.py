@@ -11,6 +11,7 @@ from redis.exceptions import NoScriptError
 from leaseforge.errors import LeaseforgeError, ScriptFault
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.connections import ASYNCIO, Client, open_client
+from leaseforge.store.kept_connection import KeptConnection
 from leaseforge.store.keys import queue_key
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call
@@ -157,6 +158,7 @@ class Store:
         self._loop = loop
         self._slots = asyncio.Semaphore(self._max_connections)
         self._client = self._open_client(self.address)
+        self._kept = KeptConnection(self._client)
         self._waiting = self._open_client(self.address)
         self._nodes: dict[RedisUrl, Client] = {}
 
@@ -240,7 +242,7 @@ class Store:
             await asyncio.sleep(pause_s)
 
     @asynccontextmanager
-    async def _connection(self, *, extra_s: float = 0.0) -> AsyncIterator[None]:
+    async def _connection(self, *, extra_s: float = 0.0, uses_kept: bool = False) -> AsyncIterator[None]:
         """Waits for a free connection, then limits the time of the call.
 
         After a timeout it closes the idle connections too, because they may be dead as well.
@@ -249,6 +251,8 @@ class Store:
         async with self._slots:
             try:
                 async with asyncio.timeout(self.timeout_s + extra_s):
+                    if not uses_kept:
+                        await self._kept.release()
                     yield
             except TimeoutError:
                 with suppress(*CLIENT_ERRORS):
@@ -260,15 +264,17 @@ class Store:
         if self.address.kind == "cluster":
             await asyncio.gather(*(node.disconnect_free_connections() for node in self._client.get_nodes()))
         else:
+            await self._kept.release()
             await self._client.connection_pool.disconnect(inuse_connections=False)
 
     async def _send(self, call: Call[Any]) -> Any:
         command = call.command()
-        async with self._connection():
+        async with self._connection(uses_kept=True):
+            sender = self._kept if self.address.kind == "single" else self._client
             try:
-                return await self._client.execute_command("EVALSHA", call.script.sha, *command)
+                return await sender.execute_command("EVALSHA", call.script.sha, *command)
             except NoScriptError:
-                return await self._client.execute_command("EVAL", call.script.text, *command)
+                return await sender.execute_command("EVAL", call.script.text, *command)
 
     async def _pipeline(self, calls: Sequence[Call[T]]) -> list[T]:
         try:

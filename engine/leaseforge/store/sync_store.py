@@ -10,6 +10,7 @@ from redis.exceptions import NoScriptError
 from leaseforge.errors import LeaseforgeError, ScriptFault
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client
+from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call
 from leaseforge.store.url import RedisUrl, parse_redis_url
@@ -139,7 +140,8 @@ class SyncStore:
             return self._nodes[address]
 
     def _open(self, address: RedisUrl) -> Client:
-        return open_client(BLOCKING, address, timeout_s=self.timeout_s, connections=self._connections)
+        # One more for the kept connection, which never returns to the pool.
+        return open_client(BLOCKING, address, timeout_s=self.timeout_s, connections=self._connections + 1)
 
     def _call(self, call: Call[T]) -> T:
         result: T
@@ -178,10 +180,12 @@ class SyncStore:
 
     def _send(self, call: Call[Any]) -> Any:
         command = call.command()
+        client = self._client
+        sender = self._kept if self.address.kind == "single" else client
         try:
-            return self._client.evalsha(call.script.sha, *command)
+            return sender.execute_command("EVALSHA", call.script.sha, *command)
         except NoScriptError:
-            return self._client.eval(call.script.text, *command)
+            return sender.execute_command("EVAL", call.script.text, *command)
 
     def _pipeline(self, calls: Sequence[Call[T]]) -> list[T]:
         pipeline = self._client.pipeline(transaction=False)
@@ -202,7 +206,9 @@ class SyncStore:
         if self._opened is None:
             with self._opening:
                 if self._opened is None:
-                    self._opened = self._open(self.address)
+                    client = self._open(self.address)
+                    self._kept = SyncKeptConnection(client)
+                    self._opened = client
         return self._opened
 
     def _reports(self) -> list[dict[str, Any]]:

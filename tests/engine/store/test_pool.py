@@ -1,6 +1,7 @@
 """Many callers on few connections: each hears its own answer, whoever gives up in between."""
 
 import asyncio
+import os
 import random
 import threading
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Any
 
 import anyio.to_thread
 import pytest
+import redis
 
 from leaseforge import limits
 from leaseforge.jobs import ResultCode
@@ -123,6 +125,46 @@ async def test_a_call_succeeds_at_once_after_the_server_restarted(kind: str, tmp
 def connections(line: LiveQueue) -> set[str]:
     """Ids of the server's connections to the test's database."""
     return {client["id"] for client in line.raw.client_list() if client["db"] == line.url.rpartition("/")[2]}
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_process_opens_its_own_connection_and_leaves_the_parents_open(line: LiveQueue) -> None:
+    [job_id] = numbered(line, 1)
+    with connect_sync(line.url, retry_s=0.0) as store:
+        store.run(job_call(line.name, job_id))
+        child = os.fork()
+        if child == 0:
+            opened = 0
+            try:
+                before = connections(line)
+                store.run(job_call(line.name, job_id))
+                opened = len(connections(line) - before)
+            finally:
+                os._exit(opened)
+
+        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 1
+        before = connections(line)
+        assert store.run(job_call(line.name, job_id)) is not None
+        assert connections(line) <= before
+
+
+def test_an_interrupt_before_the_reply_closes_the_connection(line: LiveQueue, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = numbered(line, 2)
+    interrupted: list[Any] = []
+
+    def interrupt(connection: redis.Connection) -> None:
+        interrupted.append(connection)
+        raise KeyboardInterrupt
+
+    with connect_sync(line.url, retry_s=0.0) as store:
+        store.run(job_call(line.name, first))
+        with monkeypatch.context() as patch:
+            patch.setattr(redis.Connection, "read_response", interrupt)
+            with pytest.raises(KeyboardInterrupt):
+                store.run(job_call(line.name, first))
+
+        assert not interrupted[0].is_connected
+        assert store.run(get_job(second)).id == second
 
 
 def test_threads_share_a_store(line: LiveQueue) -> None:

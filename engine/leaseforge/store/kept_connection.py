@@ -1,0 +1,87 @@
+"""Keeps one connection out of redis-py's pool, because taking and returning it costs more than sending a command.
+
+The pool still creates it, checks it before each use and closes it. See docs/decisions/019-redis-connection-pool.md.
+"""
+
+import os
+import threading
+from typing import Any
+
+import hiredis
+from redis.exceptions import ResponseError
+
+from leaseforge.store.call import Arg
+from leaseforge.store.connections import Client
+
+
+class KeptConnection:
+    """Sends commands of an asyncio client for a single server. While it is busy, other callers use the pool."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._connection: Any = None
+        self._is_busy = False
+
+    async def execute_command(self, *command: Arg) -> Any:
+        """Returns the unconverted reply."""
+        if self._is_busy:
+            return await self._client.execute_command(*command)
+        self._is_busy = True
+        try:
+            connection = await self._checked()
+            # Both calls disconnect when they are cancelled, so that no reply is left for the next caller.
+            await connection.send_packed_command([hiredis.pack_command(command)], check_health=False)
+            return await connection.read_response()
+        finally:
+            self._is_busy = False
+
+    async def release(self) -> None:
+        """Returns the connection to the pool, unless it is busy."""
+        if self._connection is not None and not self._is_busy:
+            connection, self._connection = self._connection, None
+            await self._client.connection_pool.release(connection)
+
+    async def _checked(self) -> Any:
+        pool = self._client.connection_pool
+        if self._connection is None:
+            self._connection = await pool.get_connection()
+        else:
+            if self._connection.should_reconnect():
+                await self._connection.disconnect()
+            await pool.ensure_connection(self._connection)
+        return self._connection
+
+
+class SyncKeptConnection:
+    """The same for a blocking client. Safe to share between threads, and to use after a fork."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._connection: Any = None
+        self._busy = threading.Lock()
+
+    def execute_command(self, *command: Arg) -> Any:
+        """Returns the unconverted reply."""
+        if not self._busy.acquire(blocking=False):
+            return self._client.execute_command(*command)
+        try:
+            connection = self._checked()
+            connection.send_packed_command([hiredis.pack_command(command)], check_health=False)
+            return connection.read_response()
+        except BaseException as error:
+            # A signal handler can raise between sending and reading. The reply must not reach the next caller.
+            if self._connection is not None and not isinstance(error, ResponseError):
+                self._connection.disconnect()
+            raise
+        finally:
+            self._busy.release()
+
+    def _checked(self) -> Any:
+        pool = self._client.connection_pool
+        if self._connection is None or self._connection.pid != os.getpid():
+            self._connection = pool.get_connection()
+        else:
+            if self._connection.should_reconnect():
+                self._connection.disconnect()
+            pool.ensure_connection(self._connection)
+        return self._connection

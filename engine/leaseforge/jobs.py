@@ -161,6 +161,8 @@ class Options:
 
     def encode(self) -> str:
         """Returns the options that are set as compact JSON, or '' if none is set."""
+        if self is NO_OPTIONS:
+            return ""
         values = {short: value for short, name in _OPTION_NAMES.items() if (value := getattr(self, name)) is not None}
         return msgspec.json.encode(values).decode() if values else ""
 
@@ -168,13 +170,13 @@ class Options:
     def decode(cls, text: str | bytes | None) -> "Options":
         """Reads the output of `encode`. Returns empty options if it is damaged."""
         if not text:
-            return _NO_OPTIONS
+            return NO_OPTIONS
         try:
             fields = msgspec.json.decode(text, type=dict[str, object])
             values = {_OPTION_NAMES[short]: value for short, value in fields.items() if short in _OPTION_NAMES}
             return msgspec.convert(values, cls)
         except (msgspec.MsgspecError, ValueError):
-            return _NO_OPTIONS
+            return NO_OPTIONS
 
 
 _OPTION_NAMES: Mapping[str, str] = {
@@ -184,7 +186,7 @@ _OPTION_NAMES: Mapping[str, str] = {
     "bc": "backoff_cap_ms",
     "kr": "keep_result_ms",
 }
-_NO_OPTIONS = Options()
+NO_OPTIONS = Options()
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,7 +198,7 @@ class Parent:
     type: str
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen: with so many fields, that makes creating a job several times slower
 class NewJob(Generic[Out]):
     """A job to enqueue. Create it with `Task.job` or `named_job`, which check every field.
 
@@ -215,7 +217,7 @@ class NewJob(Generic[Out]):
     delay_ms: int = 0
     at: datetime | None = None
     idempotency_key: str | None = None
-    options: Options = _NO_OPTIONS
+    options: Options = NO_OPTIONS
     tags: tuple[str, ...] = ()
     traceparent: str | None = None
     created_by: str | None = None

@@ -6,7 +6,6 @@ import inspect
 import math
 import re
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, cast, overload
 
@@ -144,8 +143,10 @@ class Task(Generic[In, Out]):
         if key_limit is None:
             key_limit = self.key_limit
         if key is not None or key_limit is not None:
-            job = check_job(replace(job, key=key, key_limit=key_limit))
-        return replace(job, task=self, search=search_tags(job.payload, self.search))
+            job.key, job.key_limit = key, key_limit
+            check_job(job)
+        job.task, job.search = self, search_tags(job.payload, self.search)
+        return job
 
     def prepare(self) -> None:
         """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.

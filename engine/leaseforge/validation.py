@@ -1,8 +1,8 @@
 """Creates and checks new jobs, queue names and queue limits."""
 
 import math
+import os
 import re
-import uuid
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
@@ -11,7 +11,7 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
-from leaseforge.jobs import Durability, NewJob, Options
+from leaseforge.jobs import NO_OPTIONS, Durability, NewJob, Options
 from leaseforge.observability.trace_context import is_traceparent, is_tracestate
 from leaseforge.payloads import dump_model, encode_json
 from leaseforge.store.keys import SYSTEM
@@ -20,6 +20,8 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 MAX_JSON_DEPTH = 64
 
+_BINARY = bytes | bytearray | memoryview
+_ENCODED = _BINARY | msgspec.Raw
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'[]{}"'))
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
@@ -90,17 +92,18 @@ def new_job(
     Raises BadInput with all invalid fields, or PayloadTooLarge.
     """
     body = encode_payload(payload)
+    options = (max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms)
     job = NewJob(
-        id=str(uuid.uuid4()) if id is None else id,
+        id=_random_id() if id is None else id,
         type=type,
         payload=body,
-        content_type=content_type or (BYTES if isinstance(payload, bytes | bytearray | memoryview) else JSON),
+        content_type=content_type or (BYTES if isinstance(payload, _BINARY) else JSON),
         queue=queue,
         priority=priority,
         delay_ms=delay_ms,
         at=at,
         idempotency_key=idempotency_key,
-        options=Options(max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms),
+        options=NO_OPTIONS if options.count(None) == len(options) else Options(*options),
         tags=tuple(tags) if isinstance(tags, list) else tags,
         traceparent=traceparent,
         created_by=created_by,
@@ -112,6 +115,13 @@ def new_job(
         key_limit=key_limit,
     )
     return check_job(job)
+
+
+def _random_id() -> str:
+    """Returns the same as `str(uuid.uuid4())`, but faster."""
+    digits = os.urandom(16).hex()
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 
 
 def check_job(job: NewJob) -> NewJob:
@@ -145,7 +155,7 @@ def is_job_id(text: object) -> bool:
 
 def encode_payload(payload: Any) -> bytes:
     """Returns bytes unchanged and any other payload as JSON. Raises BadInput."""
-    if isinstance(payload, bytes | bytearray | memoryview | msgspec.Raw):
+    if isinstance(payload, _ENCODED):
         return bytes(payload)
     try:
         body = encode_json(payload)
@@ -208,7 +218,8 @@ def _job_problems(job: NewJob) -> Iterator[FieldProblem]:
         yield FieldProblem("traceparent", "must be a W3C traceparent")
     if job.tracestate is not None and not is_tracestate(job.tracestate):
         yield FieldProblem("tracestate", f"must be a W3C tracestate of at most {limits.MAX_TRACESTATE_BYTES} bytes")
-    yield from _option_problems(job.options)
+    if job.options is not NO_OPTIONS:
+        yield from _option_problems(job.options)
     if not isinstance(job.tags, tuple):
         yield FieldProblem("tags", "must be a list of strings")
         return
@@ -258,6 +269,8 @@ def _integer_problems(field: str, value: object, low: int, high: int) -> Iterato
 
 def _name_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:
     """Checks a text that operators read: invisible characters could make two names look the same."""
+    if isinstance(value, str) and value.isprintable() and 0 < len(value.encode()) <= max_bytes:
+        return
     problems = list(_text_problems(field, value, max_bytes))
     yield from problems
     if not problems and (unprintable := next((c for c in str(value) if not c.isprintable()), None)):

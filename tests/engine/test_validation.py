@@ -212,3 +212,9 @@ def test_options_are_stored_compactly_and_read_back() -> None:
     assert Options.decode(options.encode()) == options
     assert Options().encode() == ""
     assert Options.decode(None) == Options.decode(b"\xff") == Options.decode('{"m":"x"}') == Options()
+
+
+def test_generated_ids_are_distinct_uuids_of_version_4() -> None:
+    ids = {uuid.UUID(new_job("work").id) for _ in range(100)}
+
+    assert [job_id.version for job_id in ids] == [4] * 100

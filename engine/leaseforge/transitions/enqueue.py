@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from hashlib import sha256
 from typing import Any
 
@@ -125,19 +126,23 @@ def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
     A store skips this for queues that it registered in the last 30 seconds, unless `anew`. With `anew` the queue also
     gets the setting of the journal: call it so after the first job of a queue.
     """
-    call: Call[FieldsByType | None] = Call(
-        ENGINE.load("register_queue"),
-        (("queues", system_key("queues")), FIELDS_KEY),
-        (("limit", limits.MAX_QUEUES), ("name", queue)),
-        lambda raw: None if raw == b"refused" else read_fields_by_type(raw),
-        registers="" if anew else queue,
-    )
-    fields = yield from call
+    fields = yield from _register_call(queue, limits.MAX_QUEUES, anew=anew)
     if fields is None:
         raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
     if anew:
         yield from adopt_journal_setting(queue)
     return fields
+
+
+@lru_cache(maxsize=1024)
+def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType | None]:
+    return Call(
+        ENGINE.load("register_queue"),
+        (("queues", system_key("queues")), FIELDS_KEY),
+        (("limit", limit), ("name", queue)),
+        lambda raw: None if raw == b"refused" else read_fields_by_type(raw),
+        registers="" if anew else queue,
+    )
 
 
 def _call(queue: str, jobs: Sequence[PackedJob]) -> Call[EnqueueReply]:

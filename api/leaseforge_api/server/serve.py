@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import importlib.util
 import socket
 from collections.abc import Callable
 from types import FrameType
@@ -80,8 +81,10 @@ def serve(settings: ServerSettings, create_app: AppFactory) -> None:
     """
     configure_logging(settings.http.log_level, format=settings.http.log_format)
     recording = tracing.start_tracing(settings.http.tracing, "leaseforge-server")
+    loops = importlib.import_module("uvloop") if importlib.util.find_spec("uvloop") else asyncio
     try:
-        asyncio.run(run_server(settings, create_app, recording, on_start=_tune_gc))
+        with asyncio.Runner(loop_factory=loops.new_event_loop) as runner:
+            runner.run(run_server(settings, create_app, recording, on_start=_tune_gc))
     finally:
         if recording is not None:
             recording.end()

@@ -34,7 +34,7 @@ from leaseforge_api.events.routes import events_router
 from leaseforge_api.events.stream import TokenValidity
 from leaseforge_api.incidents.routes import incidents_router
 from leaseforge_api.jobs.action_routes import job_actions_router
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.family_routes import job_family_router
 from leaseforge_api.jobs.history_routes import job_history_router
 from leaseforge_api.jobs.list_routes import job_lists_router
@@ -116,7 +116,7 @@ def create_app(
         standing=[feed.topic],
         journal_error=journal_error,
     )
-    coalescing = EnqueueBatcher(connected, is_alone=meters.http.is_alone)
+    coalescing = Enqueuer(connected, is_alone=meters.http.is_alone)
     job_reader = JobReader(connected, settings)
     alert_sender = AlertSender(settings)
     if settings.journal.pg_dsn:

@@ -27,7 +27,7 @@ from leaseforge_api.grpc.queue_pb2 import DESCRIPTOR
 from leaseforge_api.grpc.queue_pb2_grpc import add_QueueServiceServicer_to_server
 from leaseforge_api.grpc.service import QueueService
 from leaseforge_api.grpc.settings import GatewaySettings
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.server.serve import GRACE_S, CannotServe
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens
@@ -97,8 +97,8 @@ async def running_gateway(settings: GatewaySettings, store: Store) -> AsyncItera
         ApiTokens(store, is_alone=meters.is_alone),
         requires_token=settings.requires_token,
     )
-    batcher = EnqueueBatcher(store, is_alone=meters.is_alone)
-    service, checks = QueueService(store, batcher, access, meters), HealthService(meters)
+    enqueuer = Enqueuer(store, is_alone=meters.is_alone)
+    service, checks = QueueService(store, enqueuer, access, meters), HealthService(meters)
     server = grpc.aio.server(interceptors=[CallInterceptor(access, meters)], options=[*OPTIONS, _connection_limit()])
     add_QueueServiceServicer_to_server(service, server)
     server.add_generic_rpc_handlers((checks.handlers(),))
@@ -111,7 +111,7 @@ async def running_gateway(settings: GatewaySettings, store: Store) -> AsyncItera
         metrics_token=settings.metrics_token,
     )
     with probes as metrics:
-        async with batcher.running(), asyncio.TaskGroup() as loops:
+        async with enqueuer.running(), asyncio.TaskGroup() as loops:
             await _check_redis(store, meters)
             watching = loops.create_task(_watch_redis(store, meters))
             await server.start()

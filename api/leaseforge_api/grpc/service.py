@@ -22,7 +22,7 @@ from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer
 from leaseforge_api.grpc.requests import job_from
 from leaseforge_api.grpc.task_buffer import TaskBuffer
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import readable
 from leaseforge_api.jobs.schemas import is_foreign, may_read_payload
@@ -47,9 +47,9 @@ _OUTCOMES = {
 class QueueService(QueueServiceServicer):
     """Enqueues jobs and shows them. CallInterceptor authenticates the calls and converts exceptions."""
 
-    def __init__(self, store: Store, batcher: EnqueueBatcher, access: Access, meters: GatewayMeters) -> None:
+    def __init__(self, store: Store, enqueuer: Enqueuer, access: Access, meters: GatewayMeters) -> None:
         self._store = store
-        self._batcher = batcher
+        self._enqueuer = enqueuer
         self._access = access
         self._meters = meters
         self._stopping = asyncio.Event()
@@ -65,7 +65,7 @@ class QueueService(QueueServiceServicer):
     async def EnqueueTask(self, request: messages.EnqueueTaskRequest, context: Any) -> messages.EnqueueTaskResponse:
         """Stores one job, together with those of other calls."""
         job = await run_sized(len(request.payload), job_from, request, CALLER.get())
-        accepted = await self._batcher.enqueue(job)
+        accepted = await self._enqueuer.enqueue(job)
         self._meters.enqueued(ResultCode.CREATED if accepted.is_new else ResultCode.DUPLICATE)
         return messages.EnqueueTaskResponse(task_id=accepted.id, status=QUEUED, timestamp=int(time.time()))
 

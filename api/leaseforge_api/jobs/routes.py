@@ -15,7 +15,7 @@ from leaseforge.observability.trace_context import TraceContext, read_headers
 from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import (
     BulkAnswer,
@@ -42,7 +42,7 @@ log = structlog.get_logger()
 async def enqueue(
     data: JSONBody[JobRequest],
     request: Request[Identity, Any, Any],
-    coalescing: NamedDependency[EnqueueBatcher],
+    coalescing: NamedDependency[Enqueuer],
     idempotency_key: IdempotencyKey = None,
 ) -> Response[JobShown]:
     """Enqueues a job. A repeated request with the same key gets status 200 and the existing job."""

@@ -20,7 +20,7 @@ from leaseforge.store.call import Batch, Plan
 from leaseforge.validation import is_job_id
 from leaseforge_api.actions.jobs import retry_job
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
 from leaseforge_api.jobs.routes import readable, trace_of
@@ -62,7 +62,7 @@ def answer_error(request: Request[Any, Any, Any], error: Exception) -> Response[
 async def enqueue(
     data: JSONBody[TaskForgeEnqueue],
     request: Request[Identity, Any, Any],
-    coalescing: NamedDependency[EnqueueBatcher],
+    coalescing: NamedDependency[Enqueuer],
     identity: NamedDependency[Identity],
     idempotency_key: IdempotencyKey = None,
 ) -> Response[str]:

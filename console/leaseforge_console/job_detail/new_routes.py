@@ -15,7 +15,7 @@ from leaseforge.search.find import find_jobs
 from leaseforge.search.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge.workers.task_info import payload_schema_call
-from leaseforge_api.jobs.enqueue_batcher import EnqueueBatcher
+from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -46,9 +46,7 @@ async def show_form(
 
 
 @post("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
-async def create_job(
-    ctx: NamedDependency[RequestContext], coalescing: NamedDependency[EnqueueBatcher]
-) -> Response[Any]:
+async def create_job(ctx: NamedDependency[RequestContext], coalescing: NamedDependency[Enqueuer]) -> Response[Any]:
     """Creates the job once per form. With `step`, it only changes the payload editor."""
     form = await ctx.form()
     texts = {name: form.text(name).strip() for name in views.TEXTS}

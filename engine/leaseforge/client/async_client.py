@@ -2,15 +2,18 @@
 
 # ruff: noqa: ASYNC109 - `timeout` parameters match those of `Client`
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
+from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
-from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.jobs import ENDED, Durability, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.observability import tracing
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
@@ -23,9 +26,10 @@ from leaseforge.search.family import Family
 from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
-from leaseforge.tasks import Task
+from leaseforge.tasks import Task, build_job
 from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import pause_queue, resume_queue
+from leaseforge.validation import check_job
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -35,6 +39,7 @@ class AsyncClient:
     """Enqueues and manages jobs. Use a client in one event loop at a time, and close it before the loop ends.
 
     Methods take a job as its `JobRef` or its id. They raise JobNotFound or QueueNotFound for an unknown job or queue.
+    Concurrent `enqueue` calls for one queue share a round trip, and fail together if Redis stays unavailable.
     """
 
     def __init__(self, url: str | None = None, *, timeout: Seconds = 5) -> None:
@@ -44,10 +49,23 @@ class AsyncClient:
         set more than 5, give jobs an `idempotency_key`: a late retry could store a job again that has finished.
         """
         self.store = connect(find_redis_url() if url is None else url, **plans.store_timeouts(timeout))
+        self._batching: tuple[asyncio.AbstractEventLoop, EnqueueBatcher] | None = None
+
+    def _batcher(self) -> EnqueueBatcher:
+        """Each event loop gets a new batcher, because an ended loop may have left a batch unfinished."""
+        loop = asyncio.get_running_loop()
+        if self._batching is None or self._batching[0] is not loop:
+            self._batching = loop, EnqueueBatcher(self.store)
+        return self._batching[1]
 
     async def aclose(self) -> None:
-        """Closes the connections."""
-        await self.store.aclose()
+        """Waits for the jobs that `enqueue` is batching, then closes the connections."""
+        batcher = self._batcher()
+        try:
+            await batcher.drain()
+        finally:
+            await batcher.abort()
+            await self.store.aclose()
 
     async def __aenter__(self) -> Self:
         return self
@@ -77,7 +95,15 @@ class AsyncClient:
         Raises BadInput, IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may have
         been stored: repeat the call with the same `id` or `idempotency_key`.
         """
-        return await self.run(plans.enqueue(task, payload, options))
+        job = build_job(task, payload, options)
+        if job.durability is not Durability.LOCAL:
+            return await self.run(plans.enqueue(job, None, {}))
+        if job is task:  # `build_job` checks only the jobs that it creates
+            check_job(job)
+        with tracing.trace_enqueue([job]) as span:
+            enqueued, _ = await self._batcher().enqueue(span.jobs[0])
+            span.stored([enqueued])
+        return plans.job_ref(job, enqueued)
 
     async def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Enqueues jobs made with `task.job(...)` and returns them in the same order.

@@ -70,14 +70,14 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
     """Builds and stores one job."""
     job = build_job(task, payload, options)
-    return _reference(job, (yield from enqueue_job(job)))
+    return job_ref(job, (yield from enqueue_job(job)))
 
 
 def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:
     """Stores many jobs, then raises IdempotencyConflict for the first refused one."""
     jobs = list(_check_new_jobs(jobs))
     replies = yield from enqueue_jobs(jobs)
-    return [_reference(job, reply) for job, reply in zip(jobs, replies, strict=True)]
+    return [job_ref(job, reply) for job, reply in zip(jobs, replies, strict=True)]
 
 
 def batch(
@@ -89,7 +89,7 @@ def batch(
         outer_id, outer_queue = yield from _find_batch(member_of)
         then = replace(then, batch=outer_id, batch_queue=outer_queue)
     stored = yield from producer.create_batch(_check_new_jobs(jobs), then, within_ms=to_ms(within, "within") or 0)
-    return _reference(then, stored)
+    return job_ref(then, stored)
 
 
 def add_to_batch(batch: JobRef | str, jobs: Iterable[NewJob], idempotency_key: str | None) -> Plan[None]:
@@ -115,7 +115,8 @@ def _check_new_jobs(jobs: Iterable[NewJob[Out]], field: str = "jobs") -> Iterato
         yield job
 
 
-def _reference(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
+def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
+    """Returns the reference to a stored job. Raises IdempotencyConflict if the job was refused."""
     if reply.answer is ResultCode.REFUSED:
         raise IdempotencyConflict(job.idempotency_key or "", reply.id)
     return JobRef(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)

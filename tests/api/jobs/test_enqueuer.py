@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.errors import IdempotencyConflict, ScriptFault, StoreFull, StoreUnavailable
 from leaseforge.jobs import JobState, NewJob
 from leaseforge.queries.jobs import get_job, list_jobs
@@ -18,8 +19,8 @@ from leaseforge.store.keys import queue_key
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.validation import new_job
 from leaseforge_api.errors import TooBusy
-from leaseforge_api.jobs import enqueue_batcher as module
-from leaseforge_api.jobs.enqueue_batcher import Accepted, EnqueueBatcher
+from leaseforge_api.jobs import enqueuer as module
+from leaseforge_api.jobs.enqueuer import Accepted, Enqueuer
 from tests.api.conftest import Client
 from tests.support import eventually, free_port
 
@@ -61,8 +62,8 @@ either_way = pytest.mark.parametrize("is_alone", [False, True], ids=["first in c
 
 
 @pytest.fixture
-async def coalescing(watched: WatchedStore, is_alone: bool) -> AsyncIterator[EnqueueBatcher]:
-    made = EnqueueBatcher(watched, is_alone=lambda: is_alone)
+async def coalescing(watched: WatchedStore, is_alone: bool) -> AsyncIterator[Enqueuer]:
+    made = Enqueuer(watched, is_alone=lambda: is_alone)
     async with made.running():
         yield made
         watched.gate.set()
@@ -72,7 +73,7 @@ def jobs(count: int, **fields: Any) -> list[NewJob]:
     return [new_job("echo", number, **fields) for number in range(count)]
 
 
-async def outcomes(coalescing: EnqueueBatcher, asked: list[NewJob]) -> list[Accepted | BaseException]:
+async def outcomes(coalescing: Enqueuer, asked: list[NewJob]) -> list[Accepted | BaseException]:
     return await asyncio.gather(*(coalescing.enqueue(job) for job in asked), return_exceptions=True)
 
 
@@ -84,7 +85,7 @@ async def under_way(watched: WatchedStore, calls: int) -> None:
     await eventually(lambda: len(watched.sent) == calls)
 
 
-async def handed_in(coalescing: EnqueueBatcher, asked: list[NewJob]) -> "list[asyncio.Task[Accepted]]":
+async def handed_in(coalescing: Enqueuer, asked: list[NewJob]) -> "list[asyncio.Task[Accepted]]":
     """Callers that wait for their answers."""
     tasks = [asyncio.create_task(coalescing.enqueue(job)) for job in asked]
     await asyncio.sleep(0)
@@ -92,7 +93,7 @@ async def handed_in(coalescing: EnqueueBatcher, asked: list[NewJob]) -> "list[as
 
 
 @either_way
-async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: EnqueueBatcher, store: Store) -> None:
+async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: Enqueuer, store: Store) -> None:
     kinds = [
         new_job("echo", {"a": 1}, priority=3, tags=["x"], max_attempts=2, backoff_base_ms=20, timeout_ms=1500),
         new_job("echo", b"\xff", delay_ms=60_000, created_by="ada", unique_key="k"),
@@ -108,7 +109,7 @@ async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: Enqu
 
 @pytest.mark.parametrize("is_alone", [True])
 async def test_a_job_alone_is_on_its_way_before_anything_else_runs_and_no_task_is_made_for_it(
-    coalescing: EnqueueBatcher, watched: WatchedStore
+    coalescing: Enqueuer, watched: WatchedStore
 ) -> None:
     await coalescing.enqueue(new_job("echo"))  # the queue is known from here on
     watched.gate.clear()
@@ -124,7 +125,7 @@ async def test_a_job_alone_is_on_its_way_before_anything_else_runs_and_no_task_i
 
 @either_way
 async def test_what_arrives_while_a_call_is_under_way_leaves_together_in_order(
-    coalescing: EnqueueBatcher, watched: WatchedStore, store: Store
+    coalescing: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
     first, *rest = jobs(40)
@@ -140,20 +141,20 @@ async def test_what_arrives_while_a_call_is_under_way_leaves_together_in_order(
     assert [job.id for job in page.items] == [job.id for job in [first, *rest]]
 
 
-async def test_each_queue_has_a_line_of_its_own(coalescing: EnqueueBatcher, watched: WatchedStore) -> None:
+async def test_each_queue_has_a_line_of_its_own(coalescing: Enqueuer, watched: WatchedStore) -> None:
     accepted = await outcomes(coalescing, jobs(5, queue="mail") + jobs(7, queue="reports"))
 
     assert all(isinstance(one, Accepted) for one in accepted)
     assert sorted(sizes(watched)) == [5, 7]
 
 
-async def test_a_call_carries_at_most_two_hundred_jobs(coalescing: EnqueueBatcher, watched: WatchedStore) -> None:
+async def test_a_call_carries_at_most_two_hundred_jobs(coalescing: Enqueuer, watched: WatchedStore) -> None:
     await outcomes(coalescing, jobs(450))
 
     assert sizes(watched) == [200, 200, 50]
 
 
-async def test_a_call_carries_at_most_four_mebibytes(coalescing: EnqueueBatcher, watched: WatchedStore) -> None:
+async def test_a_call_carries_at_most_four_mebibytes(coalescing: Enqueuer, watched: WatchedStore) -> None:
     large = [new_job("echo", b"x" * 1024 * 1024) for _ in range(5)]
 
     await outcomes(coalescing, large)
@@ -161,9 +162,7 @@ async def test_a_call_carries_at_most_four_mebibytes(coalescing: EnqueueBatcher,
     assert sizes(watched) == [4, 1]
 
 
-async def test_a_refused_job_takes_no_other_along(
-    coalescing: EnqueueBatcher, watched: WatchedStore, store: Store
-) -> None:
+async def test_a_refused_job_takes_no_other_along(coalescing: Enqueuer, watched: WatchedStore, store: Store) -> None:
     await store.run(enqueue_job(new_job("echo", "first", idempotency_key="k")))
     asked = [*jobs(3), new_job("echo", "other", idempotency_key="k"), *jobs(2)]
 
@@ -175,7 +174,7 @@ async def test_a_refused_job_takes_no_other_along(
 
 
 async def test_repeats_inside_one_call_are_answered_with_the_first_job(
-    coalescing: EnqueueBatcher, watched: WatchedStore
+    coalescing: Enqueuer, watched: WatchedStore
 ) -> None:
     results = await outcomes(coalescing, [new_job("echo", 1, idempotency_key="k") for _ in range(4)])
 
@@ -186,7 +185,7 @@ async def test_repeats_inside_one_call_are_answered_with_the_first_job(
     assert len({one.job.id for one in accepted if one.job is not None}) == 1
 
 
-async def test_a_job_the_script_breaks_on_fails_alone(coalescing: EnqueueBatcher, redis_client: Any) -> None:
+async def test_a_job_the_script_breaks_on_fails_alone(coalescing: Enqueuer, redis_client: Any) -> None:
     spoilt = new_job("echo", 1, unique_key="k")
     asked = [*jobs(3), spoilt, *jobs(3)]
     first = new_job("echo", 1, unique_key="k")
@@ -203,7 +202,7 @@ async def test_a_job_the_script_breaks_on_fails_alone(coalescing: EnqueueBatcher
 
 @pytest.mark.parametrize("error", [StoreFull("full"), StoreUnavailable("away"), ZeroDivisionError("a defect")])
 async def test_what_fails_the_whole_call_reaches_all_and_the_next_call_is_not_affected(
-    error: Exception, coalescing: EnqueueBatcher, watched: WatchedStore
+    error: Exception, coalescing: Enqueuer, watched: WatchedStore
 ) -> None:
     watched.error = error
 
@@ -218,7 +217,7 @@ async def test_what_fails_the_whole_call_reaches_all_and_the_next_call_is_not_af
 async def test_what_failed_is_forgotten_with_all_that_was_sent_and_waits_for_no_collector(is_alone: bool) -> None:
     """Collections are rare in a server, and while Redis is away each failed call may hold megabytes."""
     async with connect(f"redis://127.0.0.1:{free_port()}", retry_s=0.05) as away:
-        made = EnqueueBatcher(away, is_alone=lambda: is_alone)
+        made = Enqueuer(away, is_alone=lambda: is_alone)
         async with made.running():
             gc.collect()
             gc.disable()
@@ -232,7 +231,7 @@ async def test_what_failed_is_forgotten_with_all_that_was_sent_and_waits_for_no_
 
 @either_way
 async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
-    coalescing: EnqueueBatcher, watched: WatchedStore
+    coalescing: Enqueuer, watched: WatchedStore
 ) -> None:
     watched.gate.clear()
     watched.error = StoreUnavailable("away")
@@ -252,7 +251,7 @@ async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
 
 
 async def test_too_many_queues_is_told_to_all_of_the_queue(
-    coalescing: EnqueueBatcher, monkeypatch: pytest.MonkeyPatch
+    coalescing: Enqueuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("leaseforge.limits.MAX_QUEUES", 1)
     await coalescing.enqueue(new_job("echo"))
@@ -263,7 +262,7 @@ async def test_too_many_queues_is_told_to_all_of_the_queue(
 
 
 async def test_more_than_may_wait_is_refused_and_there_is_room_again_later(
-    coalescing: EnqueueBatcher, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
+    coalescing: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "MAX_WAITING", 4)
     watched.gate.clear()
@@ -280,7 +279,7 @@ async def test_more_than_may_wait_is_refused_and_there_is_room_again_later(
 
 
 async def test_more_bytes_than_may_wait_are_refused(
-    coalescing: EnqueueBatcher, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
+    coalescing: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "MAX_WAITING_BYTES", 1000)
 
@@ -292,7 +291,7 @@ async def test_more_bytes_than_may_wait_are_refused(
 
 
 async def test_who_leaves_while_waiting_is_not_stored_and_harms_nobody(
-    coalescing: EnqueueBatcher, watched: WatchedStore, store: Store
+    coalescing: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
     on_its_way, impatient, patient = jobs(3)
@@ -313,7 +312,7 @@ async def test_who_leaves_while_waiting_is_not_stored_and_harms_nobody(
 
 @pytest.mark.parametrize("is_alone", [True])
 async def test_one_alone_that_leaves_or_fails_takes_nobody_along(
-    coalescing: EnqueueBatcher, watched: WatchedStore, store: Store
+    coalescing: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     for error in (None, ScriptFault("spoilt"), ZeroDivisionError("a defect")):
         before = len(watched.sent)
@@ -339,7 +338,7 @@ async def test_one_alone_that_leaves_or_fails_takes_nobody_along(
 async def test_leaving_waits_for_all_that_were_taken_in_and_takes_in_no_more(
     watched: WatchedStore, is_alone: bool
 ) -> None:
-    stopping = EnqueueBatcher(watched, is_alone=lambda: is_alone)
+    stopping = Enqueuer(watched, is_alone=lambda: is_alone)
     watched.gate.clear()
     async with stopping.running():
         waiting = await handed_in(stopping, jobs(1))
@@ -353,7 +352,7 @@ async def test_leaving_waits_for_all_that_were_taken_in_and_takes_in_no_more(
 
 
 async def test_a_cancelled_server_lets_nobody_wait_for_ever(watched: WatchedStore) -> None:
-    stopping = EnqueueBatcher(watched, is_alone=lambda: False)
+    stopping = Enqueuer(watched, is_alone=lambda: False)
     watched.gate.clear()
     waiting: list[asyncio.Task[Accepted]] = []
 
@@ -374,7 +373,7 @@ async def test_a_cancelled_server_lets_nobody_wait_for_ever(watched: WatchedStor
 
 
 async def test_who_waits_behind_one_alone_is_told_when_the_server_is_cancelled(watched: WatchedStore) -> None:
-    stopping = EnqueueBatcher(watched, is_alone=lambda: True)
+    stopping = Enqueuer(watched, is_alone=lambda: True)
     watched.gate.clear()
     server = asyncio.create_task(_until_cancelled(stopping))
     await asyncio.sleep(0)
@@ -391,7 +390,7 @@ async def test_who_waits_behind_one_alone_is_told_when_the_server_is_cancelled(w
     assert (await alone).is_new
 
 
-async def _until_cancelled(coalescing: EnqueueBatcher) -> None:
+async def _until_cancelled(coalescing: Enqueuer) -> None:
     async with coalescing.running():
         await asyncio.Event().wait()
 

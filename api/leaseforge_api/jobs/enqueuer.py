@@ -1,0 +1,96 @@
+"""Enqueues the job of one request, for the HTTP server and the gRPC gateway."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+
+import structlog
+
+from leaseforge.client.enqueue_batcher import EnqueueBatcher
+from leaseforge.errors import IdempotencyConflict
+from leaseforge.jobs import Durability, Job, NewJob, ResultCode
+from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
+from leaseforge.observability import log_events, tracing
+from leaseforge.queries.jobs import job_call
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import job_as_created
+from leaseforge_api.errors import TooBusy
+
+MAX_WAITING = 4_000
+MAX_WAITING_BYTES = 64 * 1024 * 1024
+"""Limits of the jobs that wait in this process, over all queues. More are refused with TooBusy."""
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """The job that a request created, or the existing one with the same key.
+
+    `job` is a new job as it was created, or the current state of an existing one. None if that was deleted.
+    """
+
+    id: str
+    queue: str
+    is_new: bool
+    job: Job | None
+
+
+class Enqueuer:
+    """Stores and logs jobs, and refuses them while the server is overloaded or stopping.
+
+    `is_alone` tells whether this process handles only one request now. Then its job is sent at once. Otherwise jobs
+    that arrive in the same turn of the event loop are sent together.
+    """
+
+    def __init__(self, store: Store, *, is_alone: Callable[[], bool]) -> None:
+        self._store = store
+        self._is_alone = is_alone
+        self._is_open = False
+        self._batcher = EnqueueBatcher(store)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Accepts jobs inside the block. Leaving it waits until all accepted jobs are stored."""
+        self._is_open = True
+        try:
+            yield
+            self._is_open = False
+            await self._batcher.drain()
+        finally:
+            self._is_open = False
+            await self._batcher.abort()
+
+    async def enqueue(self, job: NewJob) -> Accepted:
+        """Stores one validated job and logs it. With `Durability.JOURNAL`, returns when Postgres has it, too.
+
+        Raises IdempotencyConflict, TooManyQueues, StoreFull, StoreUnavailable (the job may have been stored, repeating
+        is safe), and TooBusy if too many jobs wait here.
+        """
+        is_journaled = job.durability is Durability.JOURNAL
+        if is_journaled:
+            await self._store.run(check_journal_is_on())
+        with tracing.trace_enqueue([job]) as call:
+            [job] = call.jobs
+            self._check_capacity(job)
+            enqueued, as_of_ms = await self._batcher.enqueue(job, expects_more=not self._is_alone())
+            call.stored([enqueued])
+        if enqueued.answer is ResultCode.REFUSED:
+            raise IdempotencyConflict(job.idempotency_key or "", enqueued.id)
+        is_new = enqueued.answer is ResultCode.CREATED
+        log.info(log_events.JOB_ENQUEUED, job_id=enqueued.id, queue=enqueued.queue, created=is_new, user=job.created_by)
+        if is_journaled:
+            await self._store.run(wait_for_postgres([job.queue]))
+        if is_new:
+            if enqueued.search:
+                job = replace(job, search=enqueued.search)
+            return Accepted(enqueued.id, enqueued.queue, True, job_as_created(job, as_of_ms))
+        first = await self._store.run(job_call(enqueued.queue, enqueued.id))
+        return Accepted(enqueued.id, enqueued.queue, False, first)
+
+    def _check_capacity(self, job: NewJob) -> None:
+        if not self._is_open:
+            raise TooBusy("this server is shutting down: send the request to another one")
+        batcher = self._batcher
+        if batcher.waiting_jobs >= MAX_WAITING or batcher.waiting_bytes + len(job.payload) > MAX_WAITING_BYTES:
+            raise TooBusy("too many jobs are waiting to be stored: try again in a moment")

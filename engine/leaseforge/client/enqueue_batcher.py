@@ -1,0 +1,180 @@
+"""Batches the jobs of concurrent callers into one call to Redis.
+
+There is no timer. Each queue has one call in flight; jobs that arrive meanwhile go into the next one. A single request
+goes to Redis at once. Under load, batches grow and Redis gets fewer calls.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Sequence
+from contextvars import Context
+from dataclasses import dataclass
+
+from leaseforge.errors import ScriptFault, StoreUnavailable
+from leaseforge.jobs import Enqueued, NewJob
+from leaseforge.store.async_store import Store
+from leaseforge.transitions.enqueue import EnqueueReply, store_jobs
+
+MAX_JOBS = 200
+MAX_BYTES = 4 * 1024 * 1024
+"""Limits of one batch. Redis serves no other client while it stores one."""
+
+_STOPPED = "the program was stopped before Redis had answered"
+
+
+@dataclass(slots=True)
+class _Request:
+    job: NewJob
+    answer: "asyncio.Future[tuple[Enqueued, int]]"
+
+
+class EnqueueBatcher:
+    """Stores jobs in batches, in one event loop. Jobs of one queue keep their order.
+
+    A cancelled request leaves the line, but a job that is already being sent may be stored.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self.waiting_jobs = 0
+        self.waiting_bytes = 0
+        self._store = store
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._lines: dict[str, deque[_Request]] = {}
+        self._emptied = asyncio.Event()
+
+    async def drain(self) -> None:
+        """Waits until every request has its answer."""
+        while self._lines:
+            self._emptied.clear()
+            await self._emptied.wait()
+
+    async def abort(self) -> None:
+        """Fails all requests that wait for a batch with StoreUnavailable."""
+        for line in self._lines.values():
+            _refuse(self._take_all(line), StoreUnavailable(_STOPPED))
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def enqueue(self, job: NewJob, *, expects_more: bool = False) -> tuple[Enqueued, int]:
+        """Stores one validated job, and returns its result and the Redis time in ms. Ignores `job.durability`.
+
+        With `expects_more`, the first job of a batch waits for others until the next turn of the event loop.
+        """
+        line = self._lines.get(job.queue)
+        if line is None and not expects_more:
+            return await self._store_alone(job)
+        request = _Request(job, asyncio.get_running_loop().create_future())
+        self.waiting_jobs += 1
+        self.waiting_bytes += len(job.payload)
+        if line is None:
+            self._lines[job.queue] = deque([request])
+            self._serve_later(job.queue)
+        else:
+            line.append(request)
+        try:
+            return await request.answer
+        finally:
+            # Breaks a reference cycle: the future's error has a traceback, and this frame is part of it.
+            del request
+
+    async def _store_alone(self, job: NewJob) -> tuple[Enqueued, int]:
+        """Sends this job without a batch. Jobs that arrive meanwhile form the next batch."""
+        line: deque[_Request] = deque()
+        self._lines[job.queue] = line
+        try:
+            stored = await self._store.run(store_jobs(job.queue, [job]))
+        except StoreUnavailable as error:
+            _refuse(self._take_all(line), error)  # their calls would fail as well
+            raise
+        finally:
+            if line:
+                self._serve_later(job.queue)
+            else:
+                self._end_line(job.queue, line)
+        [enqueued] = stored.jobs
+        return enqueued, stored.as_of_ms
+
+    def _serve_later(self, queue: str) -> None:
+        """Sends the next batch in the next turn of the event loop, so that other requests can join it."""
+        line = self._lines[queue]
+        # An empty context: log fields of one request do not belong to the others in the batch.
+        task = asyncio.create_task(self._serve(queue, line), context=Context())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        # A task that is cancelled before it starts does not run its `finally`.
+        task.add_done_callback(lambda _: self._end_line(queue, line))
+
+    async def _serve(self, queue: str, line: deque[_Request]) -> None:
+        """Sends batches until no request waits for this queue."""
+        requests: Sequence[_Request] = ()
+        try:
+            while requests := self._next(line):
+                await self._store_together(queue, requests)
+        finally:
+            # Only a cancelled task leaves requests here. They must not wait forever.
+            _refuse(requests, StoreUnavailable(_STOPPED))
+            self._end_line(queue, line)
+
+    def _end_line(self, queue: str, line: deque[_Request]) -> None:
+        if line:
+            _refuse(self._take_all(line), StoreUnavailable(_STOPPED))
+        if self._lines.get(queue) is line:
+            del self._lines[queue]
+            self._emptied.set()
+
+    def _next(self, line: deque[_Request]) -> list[_Request]:
+        """Removes the next batch from the line, without cancelled requests."""
+        requests: list[_Request] = []
+        size = 0
+        while line and len(requests) < MAX_JOBS:
+            length = len(line[0].job.payload)
+            if requests and size + length > MAX_BYTES:
+                break
+            request = line.popleft()
+            self.waiting_jobs -= 1
+            self.waiting_bytes -= length
+            if not request.answer.done():
+                requests.append(request)
+                size += length
+        return requests
+
+    def _take_all(self, line: deque[_Request]) -> list[_Request]:
+        """Removes all requests from the line."""
+        requests: list[_Request] = []
+        while line:
+            requests += self._next(line)
+        return requests
+
+    async def _store_together(self, queue: str, requests: Sequence[_Request]) -> None:
+        """Sends one call for all. If the script fails, sends each job separately, so that only the bad one fails."""
+        try:
+            stored = await self._store.run(store_jobs(queue, [request.job for request in requests]))
+        except ScriptFault as error:
+            if len(requests) == 1:
+                _refuse(requests, error)
+                return
+            for request in requests:
+                await self._store_together(queue, [request])
+        except StoreUnavailable as error:
+            # Redis did not respond for as long as a request may wait. Without this, each following batch would wait as
+            # long again.
+            _refuse([*requests, *self._take_all(self._lines[queue])], error)
+        except Exception as error:
+            _refuse(requests, error)
+        else:
+            _resolve(requests, stored)
+        finally:
+            del requests  # as above
+
+
+def _resolve(requests: Sequence[_Request], stored: EnqueueReply) -> None:
+    for request, enqueued in zip(requests, stored.jobs, strict=True):
+        if not request.answer.done():
+            request.answer.set_result((enqueued, stored.as_of_ms))
+
+
+def _refuse(requests: Sequence[_Request], error: Exception) -> None:
+    for request in requests:
+        if not request.answer.done():
+            request.answer.set_exception(error)

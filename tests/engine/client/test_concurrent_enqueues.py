@@ -1,0 +1,46 @@
+"""Concurrent enqueues of an AsyncClient share calls. tests/api/jobs/test_enqueuer.py has the rules of batching."""
+
+import asyncio
+from dataclasses import replace
+from unittest.mock import patch
+
+from leaseforge import AsyncClient, JobRef, named_job
+from leaseforge.errors import BadInput, IdempotencyConflict
+from leaseforge.transitions.enqueue import store_jobs
+from tests.support.live_queue import LiveQueue
+
+
+async def test_callers_share_a_call_and_each_gets_its_own_result(line: LiveQueue) -> None:
+    jobs = [
+        named_job("work", 1, idempotency_key="k"),
+        named_job("work", 2, idempotency_key="k"),
+        replace(named_job("work"), type=""),
+        named_job("work"),
+    ]
+    async with AsyncClient(line.url) as client:
+        with patch("leaseforge.client.enqueue_batcher.store_jobs", wraps=store_jobs) as stored:
+            results = await asyncio.gather(*(client.enqueue(job) for job in jobs), return_exceptions=True)
+
+    assert [len(call.args[1]) for call in stored.call_args_list] == [1, 2]
+    assert [type(result) for result in results] == [JobRef, IdempotencyConflict, BadInput, JobRef]
+    assert results[3] == JobRef(jobs[3].id, "default", True)
+
+
+async def test_closing_waits_for_started_enqueues(line: LiveQueue) -> None:
+    async with AsyncClient(line.url) as client:
+        callers = [asyncio.create_task(client.enqueue("work")) for _ in range(5)]
+        await asyncio.sleep(0)
+
+    assert all(caller.result().created for caller in callers)
+
+
+async def test_the_client_works_after_all_tasks_were_cancelled(line: LiveQueue) -> None:
+    async with asyncio.timeout(30), AsyncClient(line.url) as client:
+        others = asyncio.all_tasks()
+        callers = [asyncio.create_task(client.enqueue("work")) for _ in range(3)]
+        await client.enqueue("work")  # the task for the next batch now exists, but has not started
+        for task in asyncio.all_tasks() - others:
+            task.cancel()
+        await asyncio.wait(callers)
+
+        assert (await client.enqueue("work")).created

@@ -99,9 +99,9 @@ def configure_logging(level: str, *, format: str = "auto") -> None:
         add_job_fields,
         add_trace_ids,
         structlog.processors.add_log_level,
-        structlog.processors.TimeStamper(fmt="%H:%M:%S" if is_text else "iso", utc=not is_text),
         structlog.processors.format_exc_info,
         redact,
+        structlog.processors.TimeStamper(fmt="%H:%M:%S" if is_text else "iso", utc=not is_text),
         *_rendering(is_text),
     ]
     structlog.configure(

@@ -40,6 +40,7 @@ _CONTENT = frozenset({"payload", "payloads", "result", "body"})
 """Fields with the content of jobs and requests, which are never logged."""
 _PLAIN = (int, float, bool, type(None))
 _DEEPEST = 6
+_SHORT_FIELD = 100
 
 _MAX_READ = 64 * 1024
 """Characters of a text that `redact_and_cut` reads."""
@@ -101,8 +102,15 @@ _FRAME = re.compile(r'^[ |]*+File "[^"\n]*+", line \d++[^\n]*+\n(?P<source>[^\n]
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Masks the secrets in a log line. A structlog processor."""
     for name, value in event.items():
-        event[name] = _redacted(name, value, 0)
+        is_short = type(value) is str and len(name) + len(value) <= _SHORT_FIELD
+        event[name] = _redacted_short_field(name, value) if is_short else _redacted(name, value, 0)
     return event
+
+
+@lru_cache(256)
+def _redacted_short_field(name: str, text: str) -> Any:
+    """Cached, because most fields repeat from line to line: event, level, route, queue."""
+    return _redacted(name, text, 0)
 
 
 def redacted_text(text: str) -> str:

@@ -3,6 +3,7 @@
 Commands that the Redis user may not run are left out and named in the report.
 """
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -125,7 +126,8 @@ async def read_report(address: str, ask: Ask) -> ServerReport:
         persistence=_persistence(info, fsync) if "aof_enabled" in info else None,
         latency_ms=took * 1000,
         clock_ahead_ms=_clock_ahead_ms(clock, before + took / 2),
-        slow=None if slow is None else slow_calls(slow),
+        # Naming the first slow script loads all Lua files, which would block the event loop.
+        slow=None if slow is None else await asyncio.to_thread(slow_calls, slow),
         refused=tuple(refused),
     )
 

@@ -22,10 +22,10 @@ export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-fast test-newest check e2e screenshots bench matrix proto build images clean browser oidc-provider compose kubernetes programs
+.PHONY: help run test test-fast test-newest check e2e screenshots bench bench-peers matrix proto build images clean browser oidc-provider compose kubernetes programs
 
 help: ## list the commands
-	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{printf "%-16s %s\n", $$1, $$2}'
+	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{printf "%-18s %s\n", $$1, $$2}'
 
 run: .venv/.installed-run ## start everything: Redis-compatible server, API and console, a worker, a small demo load
 	@exec $(BIN)/leaseforge dev
@@ -53,6 +53,9 @@ screenshots: .venv/.installed-dev browser ## take the pictures in docs/screensho
 
 bench: .venv/.installed-dev ## measure this machine; results land in bench/results
 	$(BIN)/python -m bench
+
+bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, Dramatiq and Huey (needs Node.js; ARGS=--help)
+	$(BIN)/python -m bench.peers $(ARGS)
 
 matrix: .venv/.installed-dev $(NEEDED) ## the long run: all tests on Debian's redis-server, then the soak tests on both servers
 	@.ci/ensure redis
@@ -100,6 +103,13 @@ programs:
 kubernetes: .venv/.installed-dev
 	@.ci/ensure kubectl || [ -z "$$CI" ]
 	@.ci/ensure crd-models
+
+.venv/peers/.installed: bench/peers/requirements.txt bench/peers/package.json | .venv/.installed-dev
+	$(BIN)/python -m venv $(@D)
+	$(@D)/bin/pip install --quiet --requirement bench/peers/requirements.txt
+	cp bench/peers/package.json $(@D)
+	npm install --silent --prefix $(@D)
+	@touch $@
 
 .venv/.installed-run: requirements.lock pyproject.toml
 	@.ci/install requirements.lock

@@ -1,6 +1,7 @@
 """Starts worker processes and bare loops for one run."""
 
 import json
+import os
 import signal
 import tempfile
 import time
@@ -18,6 +19,7 @@ from leaseforge.workers.queries import list_workers
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT, start_worker
 from tests.support.processes import Process, ProcessGroup, StartProcess
 
+_SOURCES = ("engine", "auth", "api", "console", "worker", "cli")
 _SETTLE_DELAY_S = 0.3
 _EXIT_TIMEOUT_S = 60.0
 
@@ -60,6 +62,11 @@ class Children:
         for process in self.processes:
             if status := process.wait(within_s=_EXIT_TIMEOUT_S):
                 raise WorkloadFailed(f"a process ended with status {status}: {process.output()[-600:]}")
+
+
+def checkout_environment(checkout: Path | None) -> dict[str, str]:
+    """Returns the variables that make a process use the code of another checkout."""
+    return {"PYTHONPATH": os.pathsep.join(str(checkout / part) for part in _SOURCES)} if checkout else {}
 
 
 @contextmanager

@@ -32,14 +32,13 @@ _JOBS_A_CLIENT = 20
 def main(others: tuple[str, ...], clients: tuple[int, ...], slices: int, bulk: int, log_level: str) -> None:
     """Print jobs per second and CPU time per job for each server."""
     folders = {"this": None} | {name: Path(folder).resolve() for name, _, folder in (o.partition("=") for o in others)}
-    click.echo(
-        f"{'':22}{'jobs/s: median':>15}{'upper fifth':>13}{'server us: median':>19}{'lower fifth':>13}{'redis us':>10}"
-    )
+    click.echo("| clients | server | jobs/s: median | upper fifth | server us: median | lower fifth | Redis us |")
+    click.echo("|---" * 7 + "|")
     with bench_server() as bench, _servers(bench, folders, log_level) as servers:
         for count in clients:
             runs = asyncio.run(_run(bench, servers, OverHttp(count, bulk), slices))
             for name, figures in runs.items():
-                click.echo(f"{count:>3} clients, {name:10}{_row(figures)}")
+                click.echo(f"| {count} | {name} | {_row(figures)} |")
 
 
 @contextmanager
@@ -79,7 +78,7 @@ def _row(figures: Sequence[Figures]) -> str:
     used = [run["python_us"] for run in figures]
     redis = [run["redis_us"] for run in figures]
     upper, lower = quantiles(rates, n=5)[-1], quantiles(used, n=5)[0]
-    return f"{median(rates):>15,.0f}{upper:>13,.0f}{median(used):>19,.0f}{lower:>13,.0f}{median(redis):>10,.0f}"
+    return " | ".join(f"{value:,.0f}" for value in (median(rates), upper, median(used), lower, median(redis)))
 
 
 if __name__ == "__main__":

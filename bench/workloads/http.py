@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from bench.harness.measuring import Figures, Measurement, Meter, Workload
-from bench.harness.processes import process_group
+from bench.harness.processes import checkout_environment, process_group
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from bench.workloads.enqueues import EnqueueConcurrently, EnqueueInBulk, EnqueueOneByOne
 from bench.workloads.filling import PAYLOAD, check_enqueued
@@ -18,7 +17,6 @@ from tests.support.leaseforge_processes import ServerProcess, start_api_server
 
 PER_REQUEST = 100
 """Jobs per bulk request."""
-_SOURCES = ("engine", "auth", "api", "console", "worker", "cli")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +37,7 @@ class RunningServer:
 @contextmanager
 def serving(bench: Bench, *, checkout: Path | None = None, log_level: str = "warning") -> Iterator[RunningServer]:
     """Starts a server process, with the code of another checkout if given."""
-    env = {"PYTHONPATH": os.pathsep.join(str(checkout / part) for part in _SOURCES)} if checkout else {}
+    env = checkout_environment(checkout)
     with process_group(bench) as start:
         server = start_api_server(start, bench.url, cwd=checkout, env=env, LOG_LEVEL=log_level)
         yield RunningServer(server, server.login())

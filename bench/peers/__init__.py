@@ -1,0 +1,1 @@
+"""Compares Leaseforge with other job queues on one Redis server."""

@@ -1,0 +1,1 @@
+"""One program for each job queue. `protocol.py` describes what they read and print."""

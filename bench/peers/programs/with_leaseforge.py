@@ -1,0 +1,68 @@
+"""Leaseforge with default settings, on asyncio's own event loop."""
+
+import asyncio
+import logging
+import sys
+from itertools import islice
+
+import structlog
+
+from bench.peers.programs import protocol
+from bench.peers.programs.protocol import Command, Payload
+from leaseforge import AsyncClient, Client, Context, task
+from leaseforge.limits import MAX_BULK
+from leaseforge.registry import Registry
+from leaseforge.validation import new_job
+from leaseforge_worker.program import program_settings
+from leaseforge_worker.worker import BaseWorker
+
+URL = sys.argv[1]
+
+
+@task(name="succeed")
+async def _succeed(_ctx: Context, payload: Payload) -> None:
+    protocol.succeed(payload)
+
+
+@task(name="fail", max_attempts=2, retry_delay=0.001, max_retry_delay=0.001)
+async def _fail(_ctx: Context, payload: Payload) -> None:
+    protocol.fail(payload)
+
+
+def _enqueue(command: Command) -> None:
+    if command.name == "concurrently":
+        asyncio.run(_enqueue_concurrently(command))
+        return
+    with Client(URL) as client:
+        if command.name == "in_bulk":
+            delay_ms = int(command.delay * 1000)
+            jobs = (new_job(command.task, payload, queue="bench", delay_ms=delay_ms) for payload in command.payloads())
+            while chunk := list(islice(jobs, MAX_BULK)):
+                client.enqueue_many(chunk)
+        else:
+            for payload in command.payloads():
+                client.enqueue(command.task, payload, queue="bench")
+
+
+async def _enqueue_concurrently(command: Command) -> None:
+    payloads = command.payloads()
+
+    async def call(client: AsyncClient) -> None:
+        for payload in payloads:
+            await client.enqueue(command.task, payload, queue="bench")
+
+    async with AsyncClient(URL) as client:
+        await asyncio.gather(*(call(client) for _ in range(command.concurrency)))
+
+
+def _work(command: Command) -> None:
+    settings = program_settings(
+        redis_url=URL, queues="bench", concurrency=command.concurrency, batch_size=command.batch, metrics_address="off"
+    )
+    asyncio.run(BaseWorker(settings, Registry([_succeed, _fail])).run())
+
+
+structlog.configure(
+    wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL), cache_logger_on_first_use=True
+)
+protocol.serve(_enqueue, _work)

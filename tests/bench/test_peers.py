@@ -1,0 +1,27 @@
+"""The comparison with other job queues. Only Leaseforge runs here, because the others are not installed."""
+
+import re
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from bench.harness.server import WorkloadFailed
+from bench.peers.__main__ import main
+from bench.peers.workloads import check_runs
+
+
+def test_comparison_prints_a_row_for_each_selected_workload(tmp_path: Path) -> None:
+    options = ["--peers=", "--rounds=1", "--scale=0.005", "--only=enqueue", "--only=fail", f"--environment={tmp_path}"]
+
+    result = CliRunner().invoke(main, options, catch_exceptions=False)
+
+    assert result.exit_code == 0, result.output
+    rows = re.findall(r"^\| (.+) \| [\d,]+ \+ [\d,]+ \|$", result.stdout, re.MULTILINE)
+    assert rows == ["enqueue, one by one", "enqueue, 64 callers", "enqueue, in bulk", "fail, retry, fail"]
+
+
+@pytest.mark.parametrize(("numbers", "message"), [([0, 2], "job 1 ran 0 times"), ([0, 1, 1], "job 1 ran 2 times")])
+def test_lost_or_repeated_job_fails_the_workload(numbers: list[int], message: str) -> None:
+    with pytest.raises(WorkloadFailed, match=message):
+        check_runs(numbers, jobs=3, attempts=1)

@@ -27,6 +27,21 @@ def test_nested_batches_wait_for_the_members_that_tasks_add(redis_url: str) -> N
         assert [client.result(batch, timeout=0) for batch in (inner, outer)] == [Members(completed=3)] * 2
 
 
+def test_a_stopping_worker_reports_its_members(redis_url: str) -> None:
+    @task(queue="pages")
+    async def fetch(ctx: Context) -> None:
+        pass
+
+    with Client(redis_url) as client:
+        member = fetch.job()
+        batch = client.batch([member], then=fetch.job(queue="links"))
+
+        with Worker([fetch], redis_url=redis_url, queues="pages"):
+            client.result(member.id, timeout=30)
+
+        assert client.job(batch).members == Members(completed=1)
+
+
 def test_only_a_member_can_add_members() -> None:
     assert [job.batch for job in run_task(crawl, 1, batch="site").follow_ups] == ["site"]
     with pytest.raises(BadInput, match="not a member of a batch"):

@@ -44,9 +44,11 @@ async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None],
     if not has_finished:
         given_back = await _stop_running(jobs)
     await _wait_until(lambda: not jobs.unsettled, deadline - time.monotonic())
-    # No other worker may serve this queue for a long time, so its follow-ups are forwarded now.
-    await _wait_until(lambda: not forwarder.is_busy, deadline - time.monotonic())
+    # No other worker may serve these queues for a long time, so their follow-ups and batch reports are sent now.
+    for queue in jobs.claim_loops:
+        forwarder.forward_soon(queue)
     await _return_wake_tokens(jobs, waits, deadline - time.monotonic())
+    await _wait_until(lambda: not forwarder.is_busy, deadline - time.monotonic())
     took_s = round(time.monotonic() - started, 3)
     log.info(log_events.WORKER_DRAINED, took_s=took_s, given_back=given_back, unsettled=jobs.unsettled)
 

@@ -69,7 +69,7 @@ class FollowUpForwarder:
         return self._busy or bool(self._requested)
 
     def forward_soon(self, queue: str) -> None:
-        """A job of this queue has completed with follow-ups for other queues. Forwards them at once."""
+        """Sends the follow-ups and batch reports of this queue at once."""
         self._requested[queue] = None
         self._loop.request_round()
 

@@ -1,5 +1,6 @@
 """The list of jobs. Its only filter is `q`, a text in the search language."""
 
+from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get
@@ -25,6 +26,7 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 
 INFO = PageInfo("Jobs", "jobs")
+_MAX_EMPTY_PAGES = 10
 
 
 async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
@@ -36,6 +38,12 @@ async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: s
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):
         total = (await store.run(count_jobs(query))).total
+    # A rare type can be far down a long queue. If the counts show that it is there, skip the empty pages.
+    for _ in range(_MAX_EMPTY_PAGES):
+        if found.items or not found.next or not total:
+            break
+        later = await store.run(find_jobs(query, cursor=found.next, limit=PAGE_SIZE))
+        found = replace(later, searched=found.searched + later.searched)
     claimed_ahead = 0
     if query.states == (JobState.RUNNING,) and not _is_search(query):
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))

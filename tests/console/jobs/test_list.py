@@ -104,6 +104,15 @@ async def test_pages_are_small_and_hold_each_job_once(operator: Visitor, store: 
     assert listed(first) + listed(await next_page(operator, first)) == [job.id for job in jobs]
 
 
+async def test_a_rare_type_far_down_a_queue_is_on_the_first_page(
+    viewer: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "MAX_SEARCHED", 50)
+    jobs = await store.run(enqueue_jobs([*(new_job("echo") for _ in range(170)), new_job("rare")]))
+
+    assert listed((await viewer.get("/console/jobs?q=type:rare")).text) == [jobs[-1].id]
+
+
 async def test_a_long_search_stops_and_continues(
     viewer: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,6 +1,7 @@
 """Says before a deletion whether it can be undone, and offers Undo after it."""
 
 from typing import Any
+from urllib.parse import quote_plus
 
 from litestar import Response
 
@@ -27,9 +28,14 @@ async def deletion_notice(store: Store) -> str:
     return CANNOT_UNDO if await is_deletion_final(store) else CAN_UNDO
 
 
+def undo_query(operation_id: str) -> str:
+    """The query for the jobs deleted by an operation or a purge."""
+    return f"state:deleted operation:{operation_id}"
+
+
 def undo_path(operation_id: str) -> str:
     """The page that restores the jobs deleted by an operation or a purge."""
-    return f"/operations/new?action=restore&q=state:deleted+operation:{operation_id}"
+    return f"/operations/new?action=restore&q={quote_plus(undo_query(operation_id), safe=':')}"
 
 
 async def redirect_after_delete(ctx: RequestContext, path: str, job: Job) -> Response[Any]:

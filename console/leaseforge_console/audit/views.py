@@ -13,7 +13,7 @@ from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
 from leaseforge_console.audit.sentences import Sentence, describe, is_bulk_result
 from leaseforge_console.filters import TIME_ZONE, day, duration, exact, local
-from leaseforge_console.undo import undo_path
+from leaseforge_console.undo import undo_query
 
 PAGE_SIZE = 50
 KINDS = {
@@ -86,7 +86,7 @@ class AuditQuery:
 
 @dataclass(frozen=True, slots=True)
 class AuditRow:
-    """One action. `undo_path` restores the jobs that it deleted."""
+    """One action. `undo_query` finds the jobs that it deleted."""
 
     entry: Entry
     sequence: int
@@ -94,7 +94,7 @@ class AuditRow:
     day: str
     sentence: Sentence
     icon: str
-    undo_path: str
+    undo_query: str
 
     def facts(self) -> list[tuple[str, str]]:
         """The details, as label and text."""
@@ -159,5 +159,5 @@ def _row(row: Row, entry: Entry, now: datetime) -> AuditRow:
     if entry.result is Result.OK and now - at < timedelta(days=1):
         is_deletion = is_bulk_result(entry) and entry.detail.get("action") == "delete"
         operation = entry.target if is_deletion else entry.detail.get("undo", "").removeprefix("operation:")
-        undo = undo_path(operation) if operation else ""
+        undo = undo_query(operation) if operation else ""
     return AuditRow(entry, row.sequence, at, heading, replace(sentence, end=truncate(sentence.end, 600)), icon, undo)

@@ -76,7 +76,7 @@ def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
         "Queue": ", ".join(query.values("queue")) or "All queues",
         "Matching": " ".join(str(term) for term in query.terms if term.sign or term.name not in shown),
         "Selected": plural(len(query.values("id")), "job") if query.values("id") else "",
-        "New queue": change.to_queue,
+        "Move to": change.to_queue,
         "New priority": "" if change.priority is None else str(change.priority),
         "New time": exact(change.at) if change.at else "",
     }

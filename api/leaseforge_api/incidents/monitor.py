@@ -10,8 +10,7 @@ from dataclasses import replace
 from leaseforge.errors import WrongKeyType
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.journal.lag import read_journal_lag
-from leaseforge.limits import MAX_PAGE
-from leaseforge.queries.error_groups import list_error_groups
+from leaseforge.queries.error_groups import read_largest_groups
 from leaseforge.queries.queues import read_each
 from leaseforge.schedules.calls import names_call, read_call
 from leaseforge.schedules.model import ScheduleInfo
@@ -83,13 +82,8 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
 
 
 def _read_error_groups() -> Plan[list[ErrorGroup]]:
-    groups: dict[tuple[str, str], ErrorGroup] = {}
-    for offset in range(0, MAX_ERROR_GROUPS, MAX_PAGE):
-        page = yield from list_error_groups(seen_within=rules.ERROR_WINDOW, offset=offset)
-        groups |= {(group.queue, group.key): group for group in page.items}
-        if offset + MAX_PAGE >= page.total:
-            break
-    return list(groups.values())
+    page = yield from read_largest_groups(None, seconds=rules.ERROR_WINDOW.total_seconds(), limit=MAX_ERROR_GROUPS)
+    return list(page.items)
 
 
 def _count_waiting_types(queues: Sequence[str]) -> Plan[dict[str, Counter[str]]]:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import partial
+from functools import lru_cache, partial
 from urllib.parse import quote, urlencode
 
 from leaseforge.errors import BadInput
@@ -170,7 +170,7 @@ def _check_crashes(signals: Signals) -> Iterator[Incident]:
         count = len(set(ids))
         yield Incident(
             "job_crashes",
-            f"{job_type} crashed two workers",
+            f"{job_type} crashed at least two workers",
             "Its next attempt may crash another worker. Cancel the job to prevent this.",
             Action("Open job", f"/jobs/{ids[0]}", Permission.JOBS_READ),
             queue=queue,
@@ -225,7 +225,8 @@ def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iter
             yield backlog("paused_with_jobs", f"{name} is still paused", "Its jobs wait until it resumes.", open_queue)
     elif workers := snapshot.workers_of(name):
         types = signals.waiting_types.get(name, {})
-        unknown = [job_type for job_type in types if not any(job_type in worker.types for worker in workers)]
+        known = {job_type for declared in {worker.types for worker in workers} for job_type in declared}
+        unknown = [job_type for job_type in types if job_type not in known]
         for job_type in unknown[:MAX_UNKNOWN_TYPES]:
             yield _unknown_type(name, job_type, types[job_type], "waiting")
         rate = signals.rates.get(name)
@@ -246,10 +247,10 @@ def _check_workers(snapshot: Snapshot) -> Iterator[Incident]:
             yield Incident(
                 "worker_lost",
                 f"Lost contact with {worker.host}:{worker.pid}",
-                "Its jobs restart automatically.",
+                "Its jobs restart when another worker serves their queue.",
                 Action("Open worker", f"/workers/{quote(worker.id, safe='')}", Permission.WORKERS_READ),
                 worker=worker.id,
-                count=worker.running_count,
+                count=worker.running_count or None,  # it may have claimed jobs after its last report
                 unit=_jobs(worker.running_count, "interrupted"),
                 since=worker.last_seen_at,
             )
@@ -285,6 +286,7 @@ def _check_schedules(signals: Signals) -> Iterator[Incident]:
             )
 
 
+@lru_cache(maxsize=1024)  # the rules run for every page
 def _search_path(page: str, **terms: str) -> str:
     try:
         return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"

@@ -31,13 +31,19 @@ DEFAULT_JOBS = {"engine": 1_000_000, "search": 1_000_000, "api": 1_000_000, "con
 @click.command()
 @click.argument("what", type=click.Choice(list(DEFAULT_JOBS)))
 @click.option("--jobs", type=click.IntRange(500, 10_000_000), help="[default: 1000000, retry: 100000]")
-@click.option("--queues", type=click.IntRange(1, 1000), default=20, show_default=True)
-@click.option("--workers", type=click.IntRange(1, 10_000), default=20, show_default=True)
+@click.option("--queues", type=click.IntRange(1, 1000), help="[default: 20, console: 200]")
+@click.option("--workers", type=click.IntRange(1, 10_000), help="[default: 20, console: 500]")
 @click.option("--only", multiple=True, metavar="TEXT", help="Only addresses with this text; repeatable.")
 @click.option("--server", type=click.Choice([BUNDLED, *ON_PATH]), help="Redis server program.")
 @click.option("--results", type=click.Path(file_okay=False, path_type=Path), default=RESULTS, show_default=True)
 def main(
-    what: str, jobs: int | None, queues: int, workers: int, only: tuple[str, ...], server: str | None, results: Path
+    what: str,
+    jobs: int | None,
+    queues: int | None,
+    workers: int | None,
+    only: tuple[str, ...],
+    server: str | None,
+    results: Path,
 ) -> None:
     """Fill a Redis server with many jobs and measure it. Takes some minutes and 1 to 2 GiB of memory.
 
@@ -45,6 +51,8 @@ def main(
     retry under load. search: typical searches and their counts.
     """
     jobs = jobs or DEFAULT_JOBS[what]
+    queues = queues or (200 if what == "console" else 20)
+    workers = workers or (500 if what == "console" else 20)
     with bench_server(server) as bench:
         click.echo(f"{bench.name}, {jobs:,} jobs, load {os.getloadavg()[0]:.1f} before")
         if what == "engine":
@@ -65,7 +73,7 @@ def _measure_server(bench: Bench, what: str, jobs: int, population: Population, 
         serve = partial(start_api_server, start, bench.url)
         if what == "retry":
             return BulkRetry(bench, start, serve, jobs).run()
-        return measure(serve(), API if what == "api" else CONSOLE, population, only=only)
+        return measure(bench, serve(), API if what == "api" else CONSOLE, population, only=only)
 
 
 def _save(folder: Path, name: str, facts: dict[str, Any], rows: Sequence[Any]) -> Path:

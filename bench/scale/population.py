@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from leaseforge.search.fields import publish_search_fields
 from leaseforge.store.keys import queue_key
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.transitions.enqueue import enqueue_jobs
@@ -143,6 +144,7 @@ def fill_queue(raw: Any, queue: str, state: str, count: int, *, number: int = 0,
 
 def populate(store: SyncStore, raw: Any, population: Population) -> None:
     """Fills an empty server."""
+    store.run(publish_search_fields({"type-0": ["order", "customer"]}))
     for number, queue in enumerate(population.names()):
         _run_jobs(store, queue, population.running)
         store.run(configure_queue(queue, {"keep": 10_000_000, "dead_keep": 10_000_000}))

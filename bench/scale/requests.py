@@ -11,32 +11,42 @@ from urllib.parse import urlencode
 
 import httpx
 
-from bench.harness.measuring import percentile
+from bench.harness.measuring import Meter, percentile
+from bench.harness.server import Bench
 from bench.scale.population import Population, job_id
 from tests.support.leaseforge_processes import ADMIN, PASSWORD, ServerProcess
 
-REPEATS = 40
+REPEATS = 25
 LIMIT = 100
 _CSRF = re.compile(r'name="_csrf" value="([0-9a-f]+)"')
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One address. `first` are the times of the first page and `all` those of all pages, in ms: p50, p95, max."""
+    """One address. `first` are the times of the first page and `all` those of all pages, in ms: p50, p95, max.
+
+    `all` is measured before `first`, so it includes filling caches. `server_ms` and `redis_ms` are the mean CPU time of
+    a request, with the server's background work.
+    """
 
     path: str
     pages: int
     items: int
     kib: float
+    server_ms: float
+    redis_ms: float
     first: Sequence[float]
     all: Sequence[float]
 
     def __str__(self) -> str:
-        times = "".join(f"{ms:8.1f}" for ms in (*self.first, *self.all))
+        times = "".join(f"{ms:8.1f}" for ms in (self.server_ms, self.redis_ms, *self.first, *self.all))
         return f"{self.path[:64]:64}{self.pages:6}{self.items:8}{self.kib:8.1f}{times}"
 
 
-HEADING = f"{'p50, p95, max in ms':64}{'pages':>6}{'items':>8}{'KiB':>8}{'first page':>24}{'all pages':>24}"
+HEADING = (
+    f"{'p50, p95, max in ms':64}{'pages':>6}{'items':>8}{'KiB':>8}{'server':>8}{'Redis':>8}"
+    f"{'first page':>24}{'all pages':>24}"
+)
 
 
 def api_client(server: ServerProcess) -> httpx.Client:
@@ -114,27 +124,12 @@ def console_paths(_client: httpx.Client, population: Population) -> Iterator[str
     """Returns each page whose content grows with the installation."""
     number = population.queues // 2
     queue, job = population.names()[number], job_id(7, queue=number)
+    searches = ("state:failed", "type:rare", "tag:tenant-7", "4711", "error:moon", f"queue:{queue}")
     paths = (
-        *("", "/queues", f"/queues?q={queue[:-1]}", f"/queues/{queue}"),
-        *(f"/jobs?q=queue:{queue}+state:{state}" for state in ("ready", "completed")),
-        *(f"/queues/{queue}/purge", f"/queues/{queue}/settings"),
-        *("/jobs", "/jobs?q=state:ready", "/jobs?q=state:completed", "/jobs?q=type:type-7", "/jobs?q=tag:tenant-7"),
-        *("/jobs?q=error:moon", f"/jobs?q=queue:{queue}", f"/jobs/{job}", "/jobs/new"),
-        *(
-            "/failed",
-            f"/failed?q=queue:{queue}",
-            "/jobs?q=state:dead",
-            f"/jobs?q=state:dead+queue:{queue}",
-            "/jobs?q=state:dead+type:rare",
-        ),
-        *(
-            "/jobs?q=state:scheduled",
-            "/jobs?q=state:scheduled+type:rare",
-            "/operations",
-            "/operations/new?action=retry&q=state:dead",
-        ),
-        *("/workers", f"/workers/host-{population.workers // 2:03}", f"/workers?queue={queue}", "/metrics", "/system"),
-        *(f"/search?q={queue[:-1]}", "/schedules", "/audit", "/users", "/tokens", "/account"),
+        *("", "/queues", f"/queues/{queue}", "/jobs", f"/jobs/{job}", "/failed", f"/failed?q=queue:{queue}"),
+        *("/workers", f"/workers/host-{population.workers // 2:03}", "/metrics", "/system", "/incidents"),
+        *("/schedules", "/operations", "/audit", "/users", "/tokens", "/jobs/new", f"/search?q={queue[:-1]}"),
+        *(f"/jobs?q={search}" for search in searches),
     )
     return (f"/console{path}" for path in paths)
 
@@ -152,6 +147,7 @@ CONSOLE = Target(console_client, console_paths)
 
 
 def measure(
+    bench: Bench,
     server: ServerProcess,
     target: Target,
     population: Population,
@@ -167,15 +163,16 @@ def measure(
         for path in target.paths(client, population):
             if only and not any(text in path for text in only):
                 continue
-            if (status := client.get(path).status_code) != 200:
-                print(f"{path}: {status}", flush=True)
+            try:
+                rows.append(_measure(client, path, pages, repeats, Meter(bench, [server.process.pid])))
+            except httpx.HTTPError as error:
+                print(f"{path}: {error}", flush=True)
                 continue
-            rows.append(_measure(client, path, pages, repeats))
             print(rows[-1], flush=True)
     return rows
 
 
-def _measure(client: httpx.Client, path: str, pages: int, repeats: int) -> Row:
+def _measure(client: httpx.Client, path: str, pages: int, repeats: int, meter: Meter) -> Row:
     times: list[float] = []
     items, cursor = 0, ""
     while len(times) < pages:
@@ -188,15 +185,16 @@ def _measure(client: httpx.Client, path: str, pages: int, repeats: int) -> Row:
         cursor = f"&cursor={page['next']}"
     first = [_get(client, path) for _ in range(repeats)]
     kib = len(first[0][1].content) / 1024
-    return Row(path, len(times), items, kib, _spread([ms for ms, _ in first]), _spread(times))
+    used = meter.stop(len(times) + repeats)
+    server_ms, redis_ms = used["python_us"] / 1000, used["redis_us"] / 1000
+    return Row(path, len(times), items, kib, server_ms, redis_ms, _spread([ms for ms, _ in first]), _spread(times))
 
 
 def _get(client: httpx.Client, path: str) -> tuple[float, httpx.Response]:
     started = time.perf_counter()
     answer = client.get(path)
     ms = (time.perf_counter() - started) * 1000
-    assert answer.status_code == 200, f"{path}: {answer.status_code} {answer.text[:300]}"
-    return ms, answer
+    return ms, answer.raise_for_status()
 
 
 def _spread(times: Sequence[float]) -> list[float]:

@@ -7,7 +7,6 @@ from typing import Any
 from bench.harness.measuring import Meter
 from bench.harness.server import Bench
 from leaseforge.search.counts import count_jobs
-from leaseforge.search.fields import publish_search_fields
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import parse_query
 from leaseforge.store.call import PIPELINE_CALLS, Batch, Plan
@@ -44,7 +43,6 @@ class Row:
 
 def measure_searches(bench: Bench, store: SyncStore) -> list[Row]:
     """Runs each query seven times on a server that `populate` has filled."""
-    store.run(publish_search_fields({"type-0": ["order", "customer"]}))
     print(f"{'':36}{'jobs':>8}{'Redis ms':>10}{'Python ms':>10}{'total ms':>10}{'trips':>7}")
     rows = []
     for query in map(parse_query, QUERIES):

@@ -109,6 +109,7 @@ async def test_without_redis_pages_say_so_and_offer_another_try(
     assert page.status_code == 503
     assert "Redis is not available" in words(page.text)
     assert "Try again" in words(page.text)
+    assert "/reconnect.js" in page.text
     assert (fragment.status_code, fragment.headers["hx-retarget"]) == (503, "#toasts")
     assert (stream.status_code, stream.text) == (503, "")
 

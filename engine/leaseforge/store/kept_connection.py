@@ -10,7 +10,6 @@ from typing import Any
 import hiredis
 from redis.exceptions import ResponseError
 
-from leaseforge.store.call import Arg
 from leaseforge.store.connections import Client
 
 
@@ -22,7 +21,7 @@ class KeptConnection:
         self._connection: Any = None
         self._is_busy = False
 
-    async def execute_command(self, *command: Arg) -> Any:
+    async def execute_command(self, *command: Any) -> Any:
         """Returns the unconverted reply."""
         if self._is_busy:
             return await self._client.execute_command(*command)
@@ -60,7 +59,7 @@ class SyncKeptConnection:
         self._connection: Any = None
         self._busy = threading.Lock()
 
-    def execute_command(self, *command: Arg) -> Any:
+    def execute_command(self, *command: Any) -> Any:
         """Returns the unconverted reply."""
         if not self._busy.acquire(blocking=False):
             return self._client.execute_command(*command)

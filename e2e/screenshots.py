@@ -43,7 +43,7 @@ def take_tour(console: Console, failed_job: str) -> None:
     save(page, "jobs")
 
     console.open(f"/jobs/{failed_job}")
-    save(page, "job")
+    save(page, "job", height=740)
 
     console.open("/failed")
     page.locator("#errors tr").filter(has_text="KeyError").get_by_role("checkbox").check()
@@ -53,8 +53,8 @@ def take_tour(console: Console, failed_job: str) -> None:
     save(page, "schedules", height=640)
 
     console.open()
-    page.locator(".incident").filter(has_text="invoices").wait_for()
-    save(page, "overview")
+    page.locator(".incident").filter(has_text="invoices").locator(".menu").wait_for()
+    save(page, "overview", height=872)
 
     console.open("/queues")
     save(page, "queues", height=540)

@@ -13,7 +13,7 @@ from leaseforge import AsyncClient, Client, Context, task
 from leaseforge.limits import MAX_BULK
 from leaseforge.registry import Registry
 from leaseforge.validation import new_job
-from leaseforge_worker.program import program_settings
+from leaseforge_worker.settings import program_settings
 from leaseforge_worker.worker import BaseWorker
 
 URL = sys.argv[1]

@@ -7,6 +7,7 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
+from leaseforge import limits
 from leaseforge.errors import BadInput, QueueNotFound
 from leaseforge.jobs import JobState
 from leaseforge.search.counts import count_jobs
@@ -38,9 +39,10 @@ async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: s
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):
         total = (await store.run(count_jobs(query))).total
-    # A rare type can be far down a long queue. If the counts show that it is there, skip the empty pages.
+    # A rare type can be far down a long queue. If the counts show that it is within reach, skip the empty pages.
+    is_within_reach = bool(total) and found.candidates <= _MAX_EMPTY_PAGES * limits.MAX_SEARCHED
     for _ in range(_MAX_EMPTY_PAGES):
-        if found.items or not found.next or not total:
+        if found.items or not found.next or not is_within_reach:
             break
         later = await store.run(find_jobs(query, cursor=found.next, limit=PAGE_SIZE))
         found = replace(later, searched=found.searched + later.searched)

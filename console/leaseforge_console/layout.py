@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from leaseforge.jobs import JobState
+from leaseforge.workers.model import WorkerState
 from leaseforge_api.incidents.model import Incident
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
@@ -92,6 +93,7 @@ def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tupl
 
 
 def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
+    lost = sum(worker.state is WorkerState.LOST for worker in snapshot.workers)
     kinds = [incident.kind for incident in snapshot.unmuted_incidents]
     new = snapshot.new_failures
     return {
@@ -99,7 +101,7 @@ def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
         "schedules": Count(kinds.count("schedule_late"), "late", is_bad=True),
         "system": Count(kinds.count("memory_high"), "nearly full", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
-        "workers": Count(kinds.count("worker_lost"), "crashed", is_bad=True),
+        "workers": Count(lost if "worker_lost" in kinds else 0, "crashed", is_bad=True),
     }
 
 

@@ -54,7 +54,7 @@ class Incident:
     @property
     def key(self) -> str:
         """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
-        return ":".join(part for part in (self.kind, self.queue, self.worker, self.subject) if part)
+        return ":".join(part for part in (self.kind, self.queue, self.subject) if part)
 
 
 @dataclass(frozen=True, slots=True)

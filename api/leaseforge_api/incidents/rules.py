@@ -242,18 +242,24 @@ def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iter
 
 
 def _check_workers(snapshot: Snapshot) -> Iterator[Incident]:
-    for worker in snapshot.workers:
-        if worker.state is WorkerState.LOST:
-            yield Incident(
-                "worker_lost",
-                f"Lost contact with {worker.host}:{worker.pid}",
-                "Its jobs restart when another worker serves their queue.",
-                Action("Open worker", f"/workers/{quote(worker.id, safe='')}", Permission.WORKERS_READ),
-                worker=worker.id,
-                count=worker.running_count or None,  # it may have claimed jobs after its last report
-                unit=_jobs(worker.running_count, "interrupted"),
-                since=worker.last_seen_at,
-            )
+    """All lost workers share one incident, because each restart in a crash loop has a new worker id."""
+    if not (lost := [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]):
+        return
+    first, count = min(lost, key=lambda worker: worker.last_seen_at), sum(worker.running_count for worker in lost)
+    incident = partial(
+        Incident,
+        "worker_lost",
+        count=count or None,  # a worker may have claimed jobs after its last report
+        unit=_jobs(count, "interrupted"),
+        since=first.last_seen_at,
+    )
+    if len(lost) > 1:
+        cause = "Their jobs restart when another worker serves their queue."
+        yield incident(f"Lost contact with {len(lost):,} workers", cause, SEE_WORKERS)
+    else:
+        action = Action("Open worker", f"/workers/{quote(first.id, safe='')}", Permission.WORKERS_READ)
+        title = f"Lost contact with {first.host}:{first.pid}"
+        yield incident(title, "Its jobs restart when another worker serves their queue.", action, worker=first.id)
 
 
 def _check_leases(signals: Signals) -> Iterator[Incident]:

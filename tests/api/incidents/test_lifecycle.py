@@ -9,18 +9,22 @@ import redis
 
 from leaseforge import Schedule
 from leaseforge.schedules.actions import delete_schedule, save_schedule
+from leaseforge.statistics.history import Point
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.operator import promote_job, requeue_job
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
+from leaseforge.workers.model import WorkerState
 from leaseforge_api.background.incident_evaluator import IncidentEvaluator
 from leaseforge_api.incidents import rules
-from leaseforge_api.incidents.model import Incident, IncidentRecord
+from leaseforge_api.incidents.model import Incident, IncidentRecord, Signals
 from leaseforge_api.incidents.store import change_incident, list_incidents, list_open, sync_incidents
 from tests.api.conftest import Client
 from tests.api.support import claim_job, claim_next, evaluate_incidents, kill_job, report_worker, settle
+from tests.console.sample import ago, snapshot, worker
+from tests.support.server_reports import HEALTHY, MEMORY
 
 INCIDENT = Incident("no_worker", "No worker", "Start one.", rules.SEE_WORKERS, queue="mail", count=5, error="private")
 
@@ -88,6 +92,32 @@ async def test_staged_faults_open_and_close(
 
     kinds = ("no_worker", "queue_behind", "schedule_late", "type_failing", "unknown_type")
     assert sorted(await history(store)) == [f"{kind} {step}" for kind in kinds for step in ("closed", "opened")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "faulty"),
+    [
+        ("memory_high", Signals(servers=[replace(HEALTHY, memory=replace(MEMORY, limit=125))])),
+        ("eviction", Signals(servers=[replace(HEALTHY, memory=replace(MEMORY, policy="allkeys-lru"))])),
+        ("keys_evicted", Signals(servers=[replace(HEALTHY, memory=replace(MEMORY, evicted=4))])),
+        ("leases_lost", Signals(throughput=[Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)])),
+    ],
+)
+async def test_faulty_signal_opens_an_incident_until_it_is_healthy(store: Store, kind: str, faulty: Signals) -> None:
+    healthy = Signals(servers=[HEALTHY], throughput=[Point(ago(9), 5, 5, 0, 0, 0, recovered=0, fenced=0)])
+
+    for after_s, signals, expected in ((0, faulty, [kind]), (10, healthy, [kind]), (310, healthy, [])):
+        await sync(store, after_s, *rules.find_incidents(snapshot(), signals))
+        assert [record.incident.kind for record in await store.run(list_open())] == expected
+
+
+async def test_crash_loop_opens_and_closes_one_incident(store: Store) -> None:
+    lost = [worker(id=f"w{pid}", pid=pid, state=WorkerState.LOST) for pid in range(3)]
+
+    for after_s, workers in ((0, lost[:1]), (10, lost), (20, lost[2:]), (30, [worker()]), (330, [worker()])):
+        await sync(store, after_s, *rules.find_incidents(snapshot(*workers), Signals()))
+
+    assert await history(store) == ["worker_lost opened", "worker_lost closed"]
 
 
 async def test_second_crash_opens_an_incident_until_the_job_completes(store: Store) -> None:

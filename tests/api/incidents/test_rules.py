@@ -30,7 +30,7 @@ def keys(*parts: Any, **signals: Any) -> str:
         ([queue(ready=1, oldest_s=60)], {}, "no_worker:default"),
         ([SLOW, worker("*")], {}, ""),
         ([SLOW, worker("mail", state=WorkerState.QUIET)], {}, "no_worker:mail"),
-        ([SLOW, worker("mail", state=WorkerState.LOST, id="w")], {}, "no_worker:mail worker_lost:w"),
+        ([SLOW, worker("mail", state=WorkerState.LOST, id="w")], {}, "no_worker:mail worker_lost"),
         ([replace(SLOW, paused=True)], {}, ""),
         ([queue(ready=1, oldest_s=3600, paused=True)], {}, "paused_with_jobs:default"),
         ([replace(SLOW, error="wrong type")], {}, "queue_damaged:mail"),

@@ -130,7 +130,8 @@ def _matches(name: str, patterns: Sequence[str]) -> bool:
 
 
 def _describe(record: IncidentRecord) -> Message:
-    """Leaves out the error message, because it may contain job data."""
+    """Leaves out the error messages of jobs and of Postgres, because they may contain job data."""
     incident = record.incident
-    text = incident.cause if incident.count is None else f"{incident.cause} {incident.count:,} {incident.unit}."
+    cause = "Changes do not reach Postgres." if incident.kind == "journal_failing" else incident.cause
+    text = cause if incident.count is None else f"{cause} {incident.count:,} {incident.unit}."
     return Message("opened", record.id, incident.title, text, incident.action.path, incident.is_critical)

@@ -46,6 +46,8 @@ SERVICES = _FIXED_HOST | {
 """By the start of the URL. Other Apprise schemes can act on the server's machine."""
 OPTIONS = ("to", "cc", "bcc", "from", "user", "pass", "smtp", "mode", "channel", "thread", "region", "priority", "pa")
 """Other Apprise options can read local files, follow redirects or hide failures."""
+_WITH_MENTIONS = ("Discord", "Google Chat", "Mattermost", "Microsoft Teams", "Telegram")
+"""A job type such as `@everyone` must not notify a whole chat. Apprise escapes for Slack."""
 
 
 class DestinationError(LeaseforgeError):
@@ -97,6 +99,8 @@ class AlertSender:
 
         levels = {"opened": "failure" if message.is_critical else "warning", "closed": "success", "test": "info"}
         title, body = f"[{self._environment}] {message.title}", f"{message.text}\n{link}"
+        if rule.service in _WITH_MENTIONS:
+            title, body = (re.sub("[@<]", "\\g<0>\N{ZERO WIDTH SPACE}", text) for text in (title, body))
         with Apprise(plugin).notify(body, title, levels[message.event], body_format="text") as result:
             if result:
                 return

@@ -17,11 +17,12 @@ from leaseforge_api.alerts.model import AlertFilter, AlertRule, QuietHours, find
 from leaseforge_api.alerts.sender import AlertSender, DestinationError
 from leaseforge_api.alerts.store import change_rule, get_rule
 from leaseforge_api.background.alert_dispatcher import dispatch_alerts
-from leaseforge_api.incidents.model import Incident, IncidentRecord
-from leaseforge_api.incidents.rules import SEE_WORKERS
+from leaseforge_api.incidents.model import Incident, IncidentRecord, Signals
+from leaseforge_api.incidents.rules import SEE_WORKERS, find_incidents
 from leaseforge_api.incidents.store import CLOSE_AFTER, sync_incidents
 from leaseforge_api.settings import ServerSettings
 from tests.api.conftest import SECRET
+from tests.console.sample import snapshot
 from tests.support.webhook import Webhook, serve_webhook
 
 NOW = datetime(2026, 7, 1, 21, tzinfo=UTC)
@@ -132,6 +133,23 @@ async def test_pagerduty_incident_is_triggered_and_resolved(store: Store, monkey
     await dispatch_alerts(store, SENDER, "a", LATER)
     sent = [json.loads(call.kwargs["data"]) for call in post.call_args_list]
     assert [(e["event_action"], e["dedup_key"]) for e in sent] == [("trigger", record.id), ("resolve", record.id)]
+
+
+async def test_job_type_cannot_mention_a_whole_chat(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    post = Mock(return_value=Mock(status_code=200))
+    monkeypatch.setattr("requests.post", post)
+    await add_rule(store, "mmosts://chat.internal/token")
+    await store.run(sync_incidents([replace(WARNING, title="@all <!channel> failed")], NOW))
+    await dispatch_alerts(store, SENDER, "a", NOW)
+    assert "@\u200ball <\u200b!channel> failed" in json.loads(post.call_args.kwargs["data"])["text"]
+
+
+def test_error_of_postgres_is_not_sent() -> None:
+    [incident] = find_incidents(snapshot(), Signals(journal_error="Failing row contains (ada@example.com)"))
+    [message] = find_due_messages(
+        AlertRule("ops", "Slack", b"", AlertFilter()), [IncidentRecord("1", incident, NOW)], NOW
+    )
+    assert "ada@" not in str(message)
 
 
 async def test_urls_follow_a_rotation_of_the_secret(store: Store, webhook: Webhook) -> None:

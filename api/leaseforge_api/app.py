@@ -208,6 +208,7 @@ def create_app(
             "job_reader": _always(job_reader),
             "bulk_wakeup": _always(bulk_wakeup),
             "scrapes": _always(Scrapes(connected, meters)),
+            "history_lock": _always(asyncio.Lock()),  # parallel reads of metrics would starve other requests
             "alert_sender": _always(alert_sender),
             "accounts": _always(services.accounts),
             "sessions": _always(services.sessions),

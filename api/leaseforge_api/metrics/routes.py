@@ -1,5 +1,6 @@
 """Routes for throughput and for statistics of job types."""
 
+import asyncio
 import time
 from datetime import datetime
 from typing import Annotated
@@ -89,6 +90,7 @@ async def types(
 
 @get("/history", summary="Show run and wait times", **permission(Permission.METRICS_READ))
 async def history(
+    history_lock: NamedDependency[asyncio.Lock],
     store: NamedDependency[Store],
     seconds: Period = DAY_S,
     ago: Annotated[int, QueryParameter(ge=0, le=MAX_HISTORY_S, description="Seconds since the period ended.")] = 0,
@@ -98,13 +100,15 @@ async def history(
     """Counts and percentiles over time: by 5 min for up to 6 hours, by hour for 8 days, then by UTC day."""
     if queue is not None:
         await store.run(get_queue(queue))
-    period = await store.run(get_history(queue, seconds=seconds, ago_s=ago))
+    async with history_lock:
+        period = await store.run(get_history(queue, seconds=seconds, ago_s=ago, job_type=job_type))
     timeline = period.timeline(job_type)
     return HistoryShown(instant(period.start), period.step_s, timeline.total, list(timeline.points))
 
 
 @get("/trends", summary="Compare job types with last week", **permission(Permission.METRICS_READ))
 async def trends(
+    history_lock: NamedDependency[asyncio.Lock],
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
     seconds: Period = DAY_S,
@@ -116,7 +120,8 @@ async def trends(
     """Each job type now and in an earlier period, the greatest slowdown first."""
     if queue is not None:
         await store.run(get_queue(queue))
-    found = await store.run(compare_types(queue, seconds=seconds, ago_s=ago))
+    async with history_lock:
+        found = await store.run(compare_types(queue, seconds=seconds, ago_s=ago))
     items = [TrendShown(trend.type, trend.now, trend.before, trend.change) for trend in page.part_of(found)]
     return page.listed(items, len(found))
 

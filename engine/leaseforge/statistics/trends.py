@@ -31,7 +31,8 @@ MIN_ATTEMPTS = 20
 
 _STEPS = (BucketSize.FIVE_MINUTES, BucketSize.HOUR, BucketSize.DAY)
 _MAX_FINE_S = 6 * 3600
-_BUCKETS_PER_BATCH = 6
+_BUCKETS_PER_BATCH = 2
+"""Summarising a batch blocks the event loop, so batches are small."""
 _LATE_S = 120
 """A bucket can still grow for this long after its end, until the queue's roll-up reaches it."""
 
@@ -105,8 +106,13 @@ class TypeTrend:
         return self.now.run_p95_ms / self.before.run_p95_ms - 1
 
 
-def get_history(queue: str | None = None, *, seconds: int = DAY_S, ago_s: int = 0) -> Plan[History]:
-    """Reads the `seconds` that ended `ago_s` ago, in whole buckets, for one queue or all queues."""
+def get_history(
+    queue: str | None = None, *, seconds: int = DAY_S, ago_s: int = 0, job_type: str | None = None
+) -> Plan[History]:
+    """Reads the `seconds` that ended `ago_s` ago, in whole buckets, for one queue or all queues.
+
+    With `job_type`, other types are left out, which is faster.
+    """
     source = SYSTEM if queue is None else check_queue_name(queue)
     steps = _STEPS if seconds <= _MAX_FINE_S else _STEPS[1:]
     step = next((step for step in steps if seconds + ago_s <= step * KEPT_BUCKETS[step]), BucketSize.DAY)
@@ -117,7 +123,8 @@ def get_history(queue: str | None = None, *, seconds: int = DAY_S, ago_s: int = 
     points: list[dict[str, Summary]] = []
     for offset in range(0, len(buckets), _BUCKETS_PER_BATCH):
         calls = [type_statistics_call(source, step, each, 1) for each in buckets[offset : offset + _BUCKETS_PER_BATCH]]
-        for _, fields in (yield from Batch(calls)):
+        for _, all_fields in (yield from Batch(calls)):
+            fields = _select_type(all_fields, job_type) if job_type else all_fields
             sums.update(fields)
             points.append(_summarise_types(fields))
     timelines = {
@@ -165,12 +172,19 @@ def record_history(*, missed_s: int = 60) -> Plan[None]:
                 yield from store_types_call(step, bucket, sums)
 
 
+def _type_of(field: str) -> str:
+    return field.split(":", 2 if field.startswith(("run:", "wait:")) else 1)[-1]
+
+
+def _select_type(fields: Mapping[str, int], job_type: str) -> dict[str, int]:
+    return {field: value for field, value in fields.items() if field.endswith(job_type) and _type_of(field) == job_type}
+
+
 def _summarise_types(fields: Mapping[str, int]) -> dict[str, Summary]:
     """Summaries by type. The name "" stands for all types together."""
     together: dict[str, int] = defaultdict(int)
     for field, value in fields.items():
-        name = field.split(":", 2 if field.startswith(("run:", "wait:")) else 1)[-1]
-        together[field.removesuffix(name)] += value
+        together[field.removesuffix(_type_of(field))] += value
     return {each.type: _summarise(each) for each in read_type_fields({**fields, **together})}
 
 

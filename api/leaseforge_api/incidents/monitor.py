@@ -11,7 +11,7 @@ from leaseforge.errors import WrongKeyType
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.journal.lag import read_journal_lag
 from leaseforge.queries.error_groups import read_largest_groups
-from leaseforge.queries.queues import read_each
+from leaseforge.queries.queues import list_queue_names, read_each
 from leaseforge.schedules.calls import names_call, read_call
 from leaseforge.schedules.model import ScheduleInfo
 from leaseforge.search.counts import counters_call
@@ -74,7 +74,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
         usual_wait_s={name: await store.run(_read_usual_wait(name)) for name in slow[:MAX_WAIT_HISTORIES]},
-        schedules=await store.run(_read_next_schedules([queue.name for queue in snapshot.queues])),
+        schedules=await store.run(_read_next_schedules()),
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),
@@ -105,8 +105,9 @@ def _read_usual_wait(queue: str) -> Plan[float]:
     return (quantile(histogram, 0.5) or 0) / 1000
 
 
-def _read_next_schedules(queues: Sequence[str]) -> Plan[list[ScheduleInfo]]:
+def _read_next_schedules() -> Plan[list[ScheduleInfo]]:
     """Reads the first due schedule of each queue, and further ones only if that is late."""
+    queues = yield from list_queue_names()  # the snapshot lacks queues that never had a job
     first = yield from _read_schedules(queues, 1)
     return (yield from _read_schedules([info.queue for info in first if info.late_by], MAX_LATE_SCHEDULES))
 

@@ -45,7 +45,8 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
         )
 
     before = await read(views.COMPARISONS[query.compare][1]) if query.compared_with else None
-    return MetricsData(await read(0), before, await store.run(list_releases()))
+    releases = await store.run(list_releases())
+    return MetricsData(await read(0), before, releases)
 
 
 _DEPENDENCIES = {"metrics_query": Provide(_read_query)}

@@ -1,8 +1,6 @@
-"""Payloads and results as text one can safely look at: pretty, cut, with secret-looking values masked.
+"""Formats payloads and results for display: indented, truncated and with secrets masked.
 
-The bytes come from producers, so nothing about them is trusted: not their type, size, depth, or that they are text.
-Numbers are shown digit for digit as they were sent. Only what is shown is taken apart, so a payload of a megabyte
-costs little more than a small one.
+The content is untrusted. Numbers keep their digits. Only the displayed part is decoded, so large payloads are cheap.
 """
 
 import json
@@ -23,15 +21,15 @@ MAX_CHARS = 24_000
 MAX_DEPTH = 24
 _MAX_STRING = 2_000
 _MAX_SCALAR = 200
-_INLINE = 72
-_MOST_INLINE = 6
-_CUT = "cut: this is the beginning"
+_MAX_INLINE_CHARS = 72
+_MAX_INLINE_MEMBERS = 6
+_TRUNCATED = "truncated"
 _UNSAFE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"
     "\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u2028-\u202e\u2060-\u206f\u2800\u3164\ufeff\uffa0"
     "\ufff0-\ufffb\U00013430-\U0001343f\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e0fff]"
 )
-"""Controls, and characters that hide or reorder others: shown as escapes, so that what is read is what was sent."""
+"""Control characters, and characters that hide or reorder text. They are displayed as escapes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,30 +42,30 @@ class Shown:
     note: str | None
 
 
-class _Full(Exception):
-    """The text is as long as it may get."""
+class _OutputFull(Exception):
+    """The output has reached its size limit."""
 
 
 # A live page shows the same job every two seconds.
 @lru_cache(maxsize=16)
 def show(content: bytes, content_type: str) -> Shown:
     """Pretty-prints JSON, shows other text as it is, and the head of anything else in hex."""
-    return _shown(content, content_type, reveal=False)
+    return _format(content, content_type, reveal=False)
 
 
 def reveal(content: bytes, content_type: str) -> Shown:
-    """The same with nothing masked: for those who may see everything, and whose looking is audited. Kept nowhere."""
-    return _shown(content, content_type, reveal=True)
+    """Like `show`, but unmasked and not cached. The caller checks the permission and writes the audit entry."""
+    return _format(content, content_type, reveal=True)
 
 
-def _shown(content: bytes, content_type: str, *, reveal: bool) -> Shown:
+def _format(content: bytes, content_type: str, *, reveal: bool) -> Shown:
     if is_json(content_type):
         printer = _Printer(reveal=reveal)
         try:
             complete = printer.print(msgspec.json.decode(content, type=msgspec.Raw))
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            return _show_text(content, "not valid JSON, or nested too deep: shown as it is", reveal=reveal)
-        return Shown("\n".join(printer.lines), len(content), printer.masked, None if complete else _CUT)
+            return _show_text(content, "not valid JSON, or nested too deeply: shown as text", reveal=reveal)
+        return Shown("\n".join(printer.lines), len(content), printer.masked, None if complete else _TRUNCATED)
     return _show_text(content, None, reveal=reveal)
 
 
@@ -77,12 +75,12 @@ def visible(text: str) -> str:
 
 
 def _escape(found: re.Match[str]) -> str:
-    """As JSON has it, where one character beyond the first 65,536 is two."""
+    """Returns the JSON escape. A character above U+FFFF becomes a surrogate pair."""
     return json.dumps(found[0])[1:-1] if found[0] > "\uffff" else f"\\u{ord(found[0]):04x}"
 
 
-def masked_words(text: str) -> tuple[str, int]:
-    """A text that is no JSON with what looks secret masked, and how many times it was."""
+def mask_text(text: str) -> tuple[str, int]:
+    """Masks secrets in plain text. Returns the text and the number of masked values."""
     masked = redacted_text(text)
     return masked, max(masked.count(redaction.MASK) - text.count(redaction.MASK), int(masked != text))
 
@@ -95,11 +93,11 @@ def _show_text(content: bytes, note: str | None, *, reveal: bool) -> Shown:
         return _show_bytes(content)
     if "\x00" in text:
         return _show_bytes(content)
-    text, masked = (text, 0) if reveal else masked_words(text)
+    text, masked = (text, 0) if reveal else mask_text(text)
     lines = text.splitlines() or [""]
     cut = "\n".join(lines[:MAX_LINES])[:MAX_CHARS]
     if len(lines) > MAX_LINES or len(text) > MAX_CHARS or len(head) < len(content):
-        note = f"{note}; {_CUT}" if note else _CUT
+        note = f"{note}; {_TRUNCATED}" if note else _TRUNCATED
     return Shown(visible(cut), len(content), masked, note)
 
 
@@ -123,17 +121,17 @@ class _Printer:
         self._chars = 0
 
     def print(self, value: msgspec.Raw) -> bool:
-        """Whether all of the value, which is known to be JSON, fitted."""
+        """Writes valid JSON. Returns False if it was truncated."""
         try:
             self._write(value, "", "", 0)
-        except _Full:
+        except _OutputFull:
             self.lines.append("…")
             return False
         return True
 
     def _line(self, text: str) -> None:
         if len(self.lines) >= MAX_LINES or self._chars + len(text) > MAX_CHARS:
-            raise _Full
+            raise _OutputFull
         self.lines.append(text)
         self._chars += len(text) + 1
 
@@ -143,9 +141,9 @@ class _Printer:
         if not members:
             self._line(f"{pad}{lead}{_scalar(value)}{end}")
             return
-        opening, closing = ("{", "}") if _is(value, b"{") else ("[", "]")
+        opening, closing = ("{", "}") if _starts_with(value, b"{") else ("[", "]")
         inline = _inline(members, opening, closing, self._hides) if depth else None
-        if inline is not None and len(pad) + len(lead) + len(inline) <= _INLINE:
+        if inline is not None and len(pad) + len(lead) + len(inline) <= _MAX_INLINE_CHARS:
             self._line(f"{pad}{lead}{inline}{end}")
         elif depth >= MAX_DEPTH:
             self._line(f"{pad}{lead}{opening}…{closing}{end}")
@@ -166,7 +164,7 @@ class _Printer:
 
 
 def is_hidden(name: str, head: str) -> bool:
-    """Whether a value under this name is masked; `head` are the first two characters of it, which tell its kind."""
+    """Returns whether to mask a value. `head` is its first two characters, which determine its JSON type."""
     if head[:1] in "{[":
         return is_secret(name, [head])
     if head[:1] == '"':
@@ -177,21 +175,21 @@ def is_hidden(name: str, head: str) -> bool:
 _Members = dict[str, msgspec.Raw] | list[msgspec.Raw]
 
 
-def _is(value: msgspec.Raw, start: bytes) -> bool:
+def _starts_with(value: msgspec.Raw, start: bytes) -> bool:
     return bytes(memoryview(value)[:1]) == start
 
 
 def _members(value: msgspec.Raw) -> _Members | None:
-    """What an object or array holds, itself not taken apart; None for a scalar."""
-    if _is(value, b"{"):
+    """Returns the undecoded members of an object or array, or None for a scalar."""
+    if _starts_with(value, b"{"):
         return msgspec.json.decode(value, type=dict[str, msgspec.Raw])
-    if _is(value, b"["):
+    if _starts_with(value, b"["):
         return msgspec.json.decode(value, type=list[msgspec.Raw])
     return None
 
 
 def _named(members: _Members) -> Iterator[tuple[str | None, msgspec.Raw]]:
-    """Name and value of each member; an array's have no name."""
+    """Yields the name and value of each member. In arrays the name is None."""
     if isinstance(members, dict):
         yield from members.items()
     else:
@@ -200,20 +198,20 @@ def _named(members: _Members) -> Iterator[tuple[str | None, msgspec.Raw]]:
 
 
 def _inline(members: _Members, opening: str, closing: str, hides: Callable[[str, msgspec.Raw], bool]) -> str | None:
-    """A short flat object or array on one line, None if it is neither or holds something to mask."""
-    if len(members) > _MOST_INLINE:
+    """Formats a container on one line. Returns None if it is long, nested or has secrets."""
+    if len(members) > _MAX_INLINE_MEMBERS:
         return None
     parts = []
     for key, inner in _named(members):
-        if len(memoryview(inner)) > _INLINE or _members(inner) or (key is not None and hides(key, inner)):
+        if len(memoryview(inner)) > _MAX_INLINE_CHARS or _members(inner) or (key is not None and hides(key, inner)):
             return None
         parts.append(_scalar(inner) if key is None else f"{_text(key)}: {_scalar(inner)}")
     return f"{opening}{', '.join(parts)}{closing}"
 
 
 def _scalar(value: msgspec.Raw) -> str:
-    """A string as JSON, an empty container, or a number or word exactly as it was written."""
-    if _is(value, b'"'):
+    """Formats a scalar or an empty container."""
+    if _starts_with(value, b'"'):
         return _text(msgspec.json.decode(value, type=str))
     text = bytes(memoryview(value)).decode()
     return text if len(text) <= _MAX_SCALAR else f"{text[:_MAX_SCALAR]}…"

@@ -1,4 +1,4 @@
-"""What the console needs to know of the installation it is part of."""
+"""The settings of the console."""
 
 from dataclasses import dataclass
 

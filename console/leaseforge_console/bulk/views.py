@@ -1,4 +1,4 @@
-"""What the pages and dialogs of bulk operations show."""
+"""View models for the pages and dialogs of bulk operations."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -9,13 +9,13 @@ from leaseforge_console.job_detail.diff import Changes, changes
 from leaseforge_console.job_detail.json_text import (
     Fault,
     compact,
-    fault_in,
+    find_json_error,
     pretty,
     restored,
     with_markers,
     without_new_secrets,
 )
-from leaseforge_console.payloads import masked_words, visible
+from leaseforge_console.payloads import mask_text, visible
 
 MAX_BYTES = 256 * 1024
 """Browsers handle larger text fields badly."""
@@ -46,9 +46,9 @@ def apply_edit(job: Job, text: str, revision: str) -> bytes | Fault | None:
         return JOB_CHANGED
     if len(text.encode(errors="replace")) > MAX_BYTES:
         return Fault(f"At most {size(MAX_BYTES)} can be sent from here")
-    if fault := fault_in(text):
+    if fault := find_json_error(text):
         return fault
-    marked, secrets = ("", ()) if fault_in(_text(job)) else with_markers(_text(job))
+    marked, secrets = ("", ()) if find_json_error(_text(job)) else with_markers(_text(job))
     unmasked, fault = restored(text, secrets)
     if fault:
         return fault
@@ -58,7 +58,7 @@ def apply_edit(job: Job, text: str, revision: str) -> bytes | Fault | None:
 def compare(job: Job, text: str) -> Changes:
     """Compares the stored payload with the edited one, both masked."""
     stored = _text(job)
-    old = masked_words(visible(stored))[0] if fault_in(stored) else pretty(with_markers(stored)[0])
+    old = mask_text(visible(stored))[0] if find_json_error(stored) else pretty(with_markers(stored)[0])
     return changes(old, pretty(without_new_secrets(text)))
 
 
@@ -83,10 +83,10 @@ def _text(job: Job) -> str:
 def _initial_text(job: Job) -> tuple[str, str]:
     """Returns the text for the editor and a hint."""
     text = _text(job)
-    fault = fault_in(text)
+    fault = find_json_error(text)
     if fault is None:
         marked, secrets = with_markers(text)
         return pretty(marked), "Masked values stay unchanged unless you replace them." if secrets else ""
-    if masked_words(text)[1] or visible(text) != text:
+    if mask_text(text)[1] or visible(text) != text:
         return "", "The payload is not valid JSON and cannot be shown safely. Enter a new one."
     return text, f"The payload is not valid JSON. {fault}"

@@ -1,7 +1,6 @@
-"""JSON as text: where it is wrong, how it reads line by line, and which of its values are secret.
+"""Validates, formats and masks JSON text in linear time. Numbers keep their digits.
 
-Nothing is turned into numbers and back, so digits stay as they were written. The work is linear in the text's length,
-however deep it is nested. All but `fault_in` take text in which that found no fault.
+Check the text with `find_json_error` first: the other functions need valid JSON.
 """
 
 import re
@@ -20,11 +19,13 @@ NEW_MASK = f'"{MASK} new"'
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _BYTE = re.compile(r"^(?:JSON is malformed: )?(?P<why>.*?) \(byte (?P<byte>\d+)\)$")
 _MARKER = re.compile(rf'"{MASK} (\d{{1,6}})"')
-_HALVES = (r"u[dD][89abAB][0-9a-fA-F]{2}", r"u[dD][c-fC-F][0-9a-fA-F]{2}")
-_ESCAPE = re.compile(rf"\\(?:{_HALVES[0]}\\{_HALVES[1]}|(?P<half>{_HALVES[0]}|{_HALVES[1]})|.)", re.DOTALL)
-_HALF = "is half of a character, and its other half is missing"
-_AROUND = 40
-_PLAINLY = {"expected '\"'": "a name in double quotes is expected"}
+_SURROGATES = (r"u[dD][89abAB][0-9a-fA-F]{2}", r"u[dD][c-fC-F][0-9a-fA-F]{2}")
+_ESCAPE = re.compile(
+    rf"\\(?:{_SURROGATES[0]}\\{_SURROGATES[1]}|(?P<half>{_SURROGATES[0]}|{_SURROGATES[1]})|.)", re.DOTALL
+)
+_LONE_SURROGATE = "is half of a character, and its other half is missing"
+_EXCERPT_CHARS = 40
+_CLEARER_MESSAGES = {"expected '\"'": "a name in double quotes is expected"}
 _ESCAPED_MASK = "".join(f"\\u{ord(character):04x}" for character in MASK)
 
 
@@ -45,7 +46,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A piece of well-formed JSON. `name` is that of the member a value belongs to, '' in arrays and at the top."""
+    """A JSON token. `name` is the key of its object member, or empty."""
 
     kind: Literal["open", "close", "name", "value", "mark"]
     text: str
@@ -54,46 +55,46 @@ class Token:
     name: str = ""
 
 
-def fault_in(text: str) -> Fault | None:
+def find_json_error(text: str) -> Fault | None:
     """Returns the first JSON error, or None."""
     try:
         content = text.encode()
     except UnicodeEncodeError as error:
-        return fault_at(text, error.start, f"\\u{ord(text[error.start]):04x} {_HALF}")
+        return _error_at(text, error.start, f"\\u{ord(text[error.start]):04x} {_LONE_SURROGATE}")
     too_deep = f"Nested deeper than {MAX_JSON_DEPTH} levels"
     try:
         msgspec.json.decode(content, type=msgspec.Raw)
     except RecursionError:
-        return fault_at(text, 0, too_deep)
+        return _error_at(text, 0, too_deep)
     except msgspec.DecodeError as error:
         found = _BYTE.match(str(error))
-        place = len(content[: int(found["byte"])].decode(errors="ignore")) if found else len(text.rstrip())
-        # The decoder has other words for half a character, as cutting a text within an emoji leaves it.
-        if half := next((escape for escape in _ESCAPE.finditer(text, 0, place) if escape["half"]), None):
-            return fault_at(text, half.start(), f"{half[0]} {_HALF}")
+        offset = len(content[: int(found["byte"])].decode(errors="ignore")) if found else len(text.rstrip())
+        # The decoder's message for a lone surrogate is unclear. Truncating an emoji produces one.
+        if half := next((escape for escape in _ESCAPE.finditer(text, 0, offset) if escape["half"]), None):
+            return _error_at(text, half.start(), f"{half[0]} {_LONE_SURROGATE}")
         if found is None:
-            return fault_at(text, place, "The JSON ends too early" if text.strip() else "Nothing was typed")
-        why = _PLAINLY.get(found["why"], found["why"])
-        return fault_at(text, place, f"{why[:1].upper()}{why[1:]}")
-    return fault_at(text, 0, too_deep) if is_too_deep(content) else None
+            return _error_at(text, offset, "The JSON ends too early" if text.strip() else "The payload is empty")
+        why = _CLEARER_MESSAGES.get(found["why"], found["why"])
+        return _error_at(text, offset, f"{why[:1].upper()}{why[1:]}")
+    return _error_at(text, 0, too_deep) if is_too_deep(content) else None
 
 
-def fault_at(text: str, place: int, why: str) -> Fault:
-    """A fault at a place of the text, with the line it is in."""
-    begin = text.rfind("\n", 0, place) + 1
-    end = text.find("\n", place)
+def _error_at(text: str, offset: int, why: str) -> Fault:
+    """Builds the error for an offset in the text, with an excerpt of its line."""
+    begin = text.rfind("\n", 0, offset) + 1
+    end = text.find("\n", offset)
     line = text[begin : end if end >= 0 else len(text)]
-    column = place - begin
-    start = max(column - _AROUND, 0)
+    column = offset - begin
+    start = max(column - _EXCERPT_CHARS, 0)
     # Both lines are escaped alike, or the arrow would point elsewhere.
-    before, after = visible(line[start:column]), visible(line[column : column + _AROUND])
+    before, after = visible(line[start:column]), visible(line[column : column + _EXCERPT_CHARS])
     lead = "…" if start else ""
     excerpt = f"{lead}{before}{after}\n{' ' * len(lead + before)}^"
-    return Fault(why, text.count("\n", 0, place) + 1, column + 1, excerpt)
+    return Fault(why, text.count("\n", 0, offset) + 1, column + 1, excerpt)
 
 
 def tokens(text: str) -> Iterator[Token]:
-    """The pieces of the text in order; `mark` are commas and colons."""
+    """Yields the tokens in order. Commas and colons have the kind `mark`."""
     in_object: list[bool] = []
     name = ""
     wants_name = False
@@ -119,7 +120,7 @@ def tokens(text: str) -> Iterator[Token]:
 
 
 def compact(text: str) -> str:
-    """The same JSON without the space between its pieces."""
+    """Removes the whitespace between tokens."""
     return "".join(token.text for token in tokens(text))
 
 
@@ -142,24 +143,24 @@ def pretty(text: str) -> str:
 
 
 def without_secrets(text: str, mask: Callable[[int, str], str]) -> str:
-    """The text with each secret value, the outermost, replaced by `mask(number from 1, value as written)`."""
+    """Replaces each outermost secret with `mask(number, raw value)`. Numbers start at 1."""
     parts: list[str] = []
-    place = 0
+    offset = 0
     for number, (start, end) in enumerate(_secrets(text), 1):
-        parts += (text[place:start], mask(number, text[start:end]))
-        place = end
-    return "".join((*parts, text[place:]))
+        parts += (text[offset:start], mask(number, text[start:end]))
+        offset = end
+    return "".join((*parts, text[offset:]))
 
 
 def with_markers(text: str) -> tuple[str, tuple[str, ...]]:
-    """The text with a numbered marker in the place of each secret value, and those values by number."""
+    """Replaces secrets with numbered markers. Returns the text and the secrets."""
     values: list[str] = []
 
     def mark(number: int, value: str) -> str:
         values.append(value)
         return f'"{MASK} {number}"'
 
-    # A text of the payload's own must never be taken for a marker.
+    # Escape the mask in the payload, so that it cannot be read as a marker.
     return without_secrets(text.replace(MASK, _ESCAPED_MASK), mark), tuple(values)
 
 
@@ -169,12 +170,12 @@ def without_new_secrets(text: str) -> str:
 
 
 def restored(text: str, values: tuple[str, ...]) -> tuple[str, Fault | None]:
-    """An edited text with the values in the place of their markers; or what is wrong with a marker.
+    """Replaces markers with their secrets. Returns the text, or the error of an invalid marker.
 
-    A value may only stand where it is masked again: under another name it would be there for all to read.
+    A marker must stay under a secret key. Otherwise an edit could reveal its value.
     """
     parts: list[str] = []
-    place = 0
+    offset = 0
     hidden: list[bool] = []
     for token in tokens(text):
         if token.kind == "open":
@@ -185,17 +186,17 @@ def restored(text: str, values: tuple[str, ...]) -> tuple[str, Fault | None]:
             found = _MARKER.fullmatch(token.text)
             number = int(found[1]) if found else 0
             if not 1 <= number <= len(values):
-                return "", fault_at(text, token.start, "This stands for no masked value: type the value you mean")
+                return "", _error_at(text, token.start, "This is not a known masked value: enter the real value")
             value = values[number - 1]
             if not (hidden and hidden[-1]) and not is_hidden(token.name, value[:2]):
-                return "", fault_at(text, token.start, "A masked value cannot move to where it would not be masked")
-            parts += (text[place : token.start], value)
-            place = token.end
-    return "".join((*parts, text[place:])), None
+                return "", _error_at(text, token.start, "A masked value cannot move to where it would not be masked")
+            parts += (text[offset : token.start], value)
+            offset = token.end
+    return "".join((*parts, text[offset:])), None
 
 
 def _secrets(text: str) -> Iterator[tuple[int, int]]:
-    """Where the outermost secret values begin and end."""
+    """Yields the start and end offsets of the outermost secrets."""
     depth = 0
     begin = -1
     for token in tokens(text):

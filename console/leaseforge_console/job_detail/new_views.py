@@ -13,7 +13,7 @@ from leaseforge.validation import JSON, is_job_id, new_job
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import TIME_ZONE, size
 from leaseforge_console.job_detail.edit_views import MAX_BYTES
-from leaseforge_console.job_detail.json_text import Fault, fault_in, pretty, restored, without_secrets
+from leaseforge_console.job_detail.json_text import Fault, find_json_error, pretty, restored, without_secrets
 from leaseforge_console.job_detail.payload_form import PayloadForm
 from leaseforge_console.payloads import MASK
 
@@ -98,7 +98,7 @@ def example_payload(job: Job) -> str:
     if job.payload is None or not is_json(job.content_type) or len(job.payload) > MAX_BYTES:
         return ""
     text = job.payload.decode(errors="replace")
-    return "" if fault_in(text) else pretty(without_secrets(text, lambda *_: f'"{MASK}"'))
+    return "" if find_json_error(text) else pretty(without_secrets(text, lambda *_: f'"{MASK}"'))
 
 
 def build_form(
@@ -170,7 +170,7 @@ def check_payload(payload: str) -> Fault | None:
     """Returns the error in an entered payload, if any."""
     if len(payload.encode(errors="replace")) > MAX_BYTES:
         return Fault(f"At most {size(MAX_BYTES)} can be submitted from here; POST /api/jobs takes 1 MiB")
-    return fault_in(payload) or restored(payload, ())[1]
+    return find_json_error(payload) or restored(payload, ())[1]
 
 
 def _tags(text: str) -> Iterable[str]:

@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from leaseforge_console.job_detail.json_text import fault_in, pretty
+from leaseforge_console.job_detail.json_text import find_json_error, pretty
 from leaseforge_console.payloads import visible
 
 MAX_FIELDS = 40
@@ -114,7 +114,7 @@ def payload_of(form: PayloadForm, texts: Mapping[str, str]) -> tuple[str, dict[s
 
 def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
     """Returns the field values, or None if the payload does not fit the fields."""
-    if fault_in(payload) is not None:
+    if find_json_error(payload) is not None:
         return None
     try:
         members = msgspec.json.decode(payload, type=dict[str, msgspec.Raw])
@@ -179,7 +179,7 @@ def _encode(field: Field, text: str) -> tuple[str, str]:
         case "choice":
             return text, "" if text in field.choices else "must be a listed option"
         case "json":
-            fault = fault_in(text)
+            fault = find_json_error(text)
             return text, f"is not valid JSON: {fault}" if fault else ""
 
 

@@ -1,4 +1,4 @@
-"""What the page of one job shows."""
+"""View models for the job page."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -27,7 +27,7 @@ Span = tuple[str, float, float]
 
 @dataclass(frozen=True, slots=True)
 class JobData:
-    """What is read for the page. All users share it, so the template checks who may see `contents`."""
+    """The data of the page. All users share it, so the template checks who may see `contents`."""
 
     job: Job
     contents: dict[str, payloads.Shown]

@@ -4,7 +4,7 @@ import pytest
 
 from leaseforge_console.job_detail.json_text import (
     compact,
-    fault_in,
+    find_json_error,
     pretty,
     restored,
     with_markers,
@@ -88,7 +88,7 @@ def test_new_secrets_are_not_shown_in_a_change() -> None:
     ],
 )
 def test_a_fault_has_its_place(text: str, line: int, column: int) -> None:
-    fault = fault_in(text)
+    fault = find_json_error(text)
 
     assert fault is not None
     assert (fault.line, fault.column) == (line, column)
@@ -108,22 +108,22 @@ def test_a_fault_has_its_place(text: str, line: int, column: int) -> None:
     ],
 )
 def test_half_a_character_is_told_as_such_and_where_it_stands(text: str, half: str, column: int) -> None:
-    fault = fault_in(text)
+    fault = find_json_error(text)
 
     assert str(fault) == f"{half} is half of a character, and its other half is missing: line 1, column {column}."
 
 
 @pytest.mark.parametrize("text", [r'{"a": "\ud83d\uDE00"}', r'{"a": "\\ud83d"}', '{"a": "\U0001f600"}'])
 def test_a_whole_pair_and_what_only_looks_like_half_of_one_are_taken(text: str) -> None:
-    assert fault_in(text) is None
+    assert find_json_error(text) is None
 
 
 def test_a_text_that_ends_too_early_is_told_so_though_it_holds_escapes() -> None:
-    assert str(fault_in(r'{"a": "\ud83d\ude00')).startswith("The JSON ends too early")
+    assert str(find_json_error(r'{"a": "\ud83d\ude00')).startswith("The JSON ends too early")
 
 
 def test_the_arrow_of_an_excerpt_stands_under_the_fault_also_behind_escapes() -> None:
-    fault = fault_in('{"a": "\u202e\u202e", b}')
+    fault = find_json_error('{"a": "\u202e\u202e", b}')
 
     assert fault is not None
     line, arrow = fault.excerpt.split("\n")

@@ -135,8 +135,8 @@ async def test_all_that_is_wrong_is_said_at_once_and_what_was_typed_stays(operat
     ("fields", "told"),
     [
         ({"delay": "5", "at": "2030-05-01T08:15"}, "Cannot be combined with a delay"),
-        ({"payload": ""}, "Nothing was typed"),
-        ({"payload": '{"password": "••••••"}'}, "stands for no masked value"),
+        ({"payload": ""}, "The payload is empty"),
+        ({"payload": '{"password": "••••••"}'}, "not a known masked value"),
         ({"payload": '"' + "x" * 300_000 + '"'}, "At most 256.0 KiB"),
         ({"queue": "sys"}, "'sys' is reserved."),
         ({"type": "<script>\u0007"}, "Must have printable characters only, not U+0007."),

@@ -1,8 +1,10 @@
 """An installation with one of everything, and a visitor who finds the way to each page and form by its links."""
 
+import dataclasses
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from html.parser import HTMLParser
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
@@ -15,12 +17,18 @@ from leaseforge.observability.trace_context import is_tracestate
 from leaseforge.schedules.actions import save_schedule
 from leaseforge.schedules.timing import Schedule
 from leaseforge.store.async_store import Store
+from leaseforge.store.leader import elect_leader
 from leaseforge.transitions.operator import pause_queue
 from leaseforge.transitions.worker import Outcome, exchange_call, log_call, progress_call
 from leaseforge.validation import new_job
 from leaseforge.workers.crashes import record_crash
 from leaseforge.workers.model import WorkerState
 from leaseforge.workers.registration import register_worker
+from leaseforge_api.alerts.model import AlertFilter, AlertRule
+from leaseforge_api.alerts.store import change_rule
+from leaseforge_api.incidents.model import Incident
+from leaseforge_api.incidents.rules import SEE_WORKERS
+from leaseforge_api.incidents.store import change_incident, sync_incidents
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import change_account, create_account
 from tests.api.support import NUMBERS, RUN_ID, settle, worker_report
@@ -54,7 +62,8 @@ class Texts:
 
 
 async def furnish(store: Store, texts: Texts = Texts()) -> None:
-    """Creates jobs in every state, a paused queue, schedules, users, and workers, one of them crashed."""
+    """Creates jobs in every state, a paused queue, schedules, users, incidents, and workers, one of them crashed."""
+    await _add_incidents_and_alert_rule(store, texts)
 
     async def add(queue: str, number: int = 0, **fields: Any) -> None:
         job = store_unchecked_job(
@@ -112,6 +121,16 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
     for name in ("dora", "dan"):
         await store.run(create_account(name, password_hash="x", roles=[Role.VIEWER], origin="api"))
     await store.run(change_account("dan", disabled=True))
+
+
+async def _add_incidents_and_alert_rule(store: Store, texts: Texts) -> None:
+    # Without the leader's role, the server changes neither of them during a test.
+    for loop in ("incidents", "alerts"):
+        await store.run(elect_leader(loop, holder="tests", ttl_ms=3_600_000))
+    found = [Incident("no_worker", texts.type, texts.host, SEE_WORKERS, queue=queue, count=2) for queue in ("a", "b")]
+    muted, _ = await store.run(sync_incidents(found, datetime.now(UTC)))
+    await store.run(change_incident(muted.id, lambda record: dataclasses.replace(record, muted_until_count=9)))
+    await store.run(change_rule("on-call", lambda _: AlertRule("on-call", "Slack", b"", AlertFilter())))
 
 
 @dataclass

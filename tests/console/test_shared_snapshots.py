@@ -23,6 +23,7 @@ from tests.console.conftest import PASSWORD, PASSWORD_HASH, SECRET
 from tests.support import Process, eventually, free_port
 
 LEASEFORGE = Path(sys.executable).with_name("leaseforge")
+READS_PER_SNAPSHOT = 4
 
 
 class Gate:
@@ -61,7 +62,7 @@ def gate(store: Store, monkeypatch: pytest.MonkeyPatch) -> Gate:
 async def test_what_is_asked_for_while_another_reads_shares_the_next_reading(store: Store, gate: Gate) -> None:
     gate.shut()
     first = asyncio.create_task(read_snapshot(store))
-    await eventually(lambda: gate.held == 3)
+    await eventually(lambda: gate.held == READS_PER_SNAPSHOT)
     later = [asyncio.create_task(read_snapshot(store)) for _ in range(50)]
     await asyncio.sleep(0)
     gate.open()
@@ -77,7 +78,7 @@ async def test_who_asks_after_an_action_is_never_given_a_reading_from_before_it(
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     gate.shut()
     before = asyncio.create_task(read_snapshot(store))
-    await eventually(lambda: gate.held == 3)
+    await eventually(lambda: gate.held == READS_PER_SNAPSHOT)
     gate.open()  # what is held goes on in the loop's next turn, behind what follows here
     pausing = asyncio.create_task(gate._run(pause_queue("mail")))
     gate.shut()
@@ -95,7 +96,7 @@ async def test_a_reader_who_leaves_takes_nothing_from_the_others(store: Store, g
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     gate.shut()
     gone, patient = (asyncio.create_task(read_snapshot(store)) for _ in range(2))
-    await eventually(lambda: gate.held == 3)
+    await eventually(lambda: gate.held == READS_PER_SNAPSHOT)
 
     gone.cancel()
     gate.open()

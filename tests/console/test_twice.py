@@ -28,7 +28,10 @@ from tests.console.furnished import Form, furnish, read, walk
 from tests.support import eventually
 
 POSTS = {route.template: route for route in ROUTES if route.is_console and route.method == "POST"}
-WITHOUT = {"/console/login": "each sign-in creates a session"}
+WITHOUT = {
+    "/console/login": "each sign-in creates a session",
+    "/console/alerts/rules/{alert}/test": "each test sends a message",
+}
 """Routes that are not tried, with the reason."""
 CHANGE_NOTHING = {
     "/console/theme": "a cookie",
@@ -52,6 +55,9 @@ CHOSEN: Mapping[str, dict[str, str]] = {
     "/console/account/tokens/new": {"role": "viewer"},
     "/console/new-user": {"roles": "viewer"},
     "/console/users/{username}/roles": {"roles": "operator"},
+    "/console/alerts/new": {"url": "pover://user@token"},
+    "/console/alerts/rules/{alert}/edit": {"queues": "ready"},
+    "/console/incidents/{incident_id}/mute": {"length": "doubled"},
     "/console/time-zone": {"time_zone": "Europe/Berlin"},
     "/console/new-schedule": {"cron": "0 4 29 2 *"},
     "/console/schedules/{schedule}/edit": {"cron": "0 5 29 2 *"},

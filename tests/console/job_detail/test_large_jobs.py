@@ -13,7 +13,7 @@ from tests.support.event_loop import record_threads
     [
         ("/console/jobs/{id}", "leaseforge_console.payloads.show"),
         ("/console/jobs/{id}/payload", "leaseforge_console.job_detail.routes.as_file"),
-        ("/console/export/jobs.csv?payloads=true", "leaseforge_console.exporting.shown"),
+        ("/console/export/jobs.csv?payloads=true", "leaseforge_console.jobs.export_file.shown"),
     ],
 )
 async def test_a_large_payload_is_masked_in_a_thread(

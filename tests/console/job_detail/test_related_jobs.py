@@ -26,10 +26,11 @@ async def test_a_tag_on_the_queue_page_leads_to_its_jobs(operator: Visitor, stor
     tagged, other = new_job("mail", tags=("customer:Acme EU",)), new_job("mail")
     await store.run(enqueue_jobs([tagged, other]))
 
-    page = (await operator.get("/console/queues/default")).text
+    page = (await operator.get("/console/queues/default?by=Tag")).text
     [link] = re.findall(r'href="([^"]+)">customer:Acme EU<', page)
     listed = (await operator.get(html.unescape(link))).text
 
-    assert "tag customer:Acme EU 1 50%" in words(page)
+    assert "customer:Acme EU 1 " in words(page)
+    assert '<rect width="50.0%"' in page
     assert tagged.id in listed
     assert other.id not in listed

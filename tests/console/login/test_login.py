@@ -161,7 +161,7 @@ async def test_dialogs_of_an_ended_session_lead_to_the_page_they_belong_to(opera
     await operator.get("/console/queues?offset=50")
     operator.client.cookies.set("leaseforge", "x" * 43, domain="127.0.0.1")
 
-    for path in ("/console/queues/mail/purge", "/console/palette?q=x"):
+    for path in ("/console/queues/mail/purge", "/console/search/options?q=x"):
         answer = await operator.get(path, htmx=True)
         assert (answer.status_code, answer.text) == (401, "")
         assert answer.headers["hx-redirect"] == "/console/login?next=/console/queues%3Foffset%3D50"

@@ -94,7 +94,7 @@ def stored(redis_url: str) -> dict[str, Any]:
             if name.endswith(":meta"):  # of a queue's record only what people set: the rest counts time
                 pipeline.hmget(name, "paused", *(setting.name for setting in SETTINGS))
             elif ":bulk:" in name:  # what people do with an operation: how far it is it writes by itself
-                pipeline.hmget(name, "run", "run_by", "ended_by")
+                pipeline.hmget(name, "state", "run", "run_by", "ended_by")
             elif ":command:" in name:  # the word that stands: told again what it was told, a worker does nothing else
                 pipeline.getrange(name, 16, -1)
             else:

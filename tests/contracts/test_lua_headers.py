@@ -183,6 +183,36 @@ def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None
     assert functions(script.text).keys() & calls.keys() == {"inner", "passed", "main"}
 
 
+def library_that_defers(folder: Path, name: str) -> ScriptLibrary:
+    calls = {"shared": "1", "inner": "TABLE", "rare": "inner(shared())", "main": "A[1] and rare() or pcall(shared)"}
+    (folder / "main.lua").write_text(
+        f"-- defers {name}\nlocal TABLE = {{ 1,\n  2 }}\n"
+        + "".join(f"local function {function}(K, A)\n  return {code}\nend\n" for function, code in calls.items())
+    )
+    return ScriptLibrary(folder, base=ENGINE)
+
+
+def test_a_deferred_function_is_created_later_with_all_that_only_it_uses(tmp_path: Path) -> None:
+    first, later = library_that_defers(tmp_path, "rare").load("main").text.split("deferred = function()\n")
+
+    assert "deferred().rare()" in functions(first)["main"]
+    assert list(functions(later)) == ["inner", "rare"]
+    assert later.startswith("local TABLE = { 1,\n  2 }\n")
+
+
+@pytest.mark.parametrize("name", ["missing", "shared"])
+def test_only_a_function_that_is_called_by_name_can_be_deferred(tmp_path: Path, name: str) -> None:
+    with pytest.raises(ValueError, match=f"cannot defer {name}"):
+        library_that_defers(tmp_path, name).load("main")
+
+
+def test_a_script_that_defers_defines_each_name_once() -> None:
+    for script in (ENGINE.load(name) for name in ENGINE.names() if header(ENGINE, name).defers):
+        names = re.findall(r"^local (?:function )?(\w+)", script.text, re.MULTILINE)
+
+        assert len(names) == len(set(names)), script.name
+
+
 def test_a_key_has_one_type_whichever_header_names_it() -> None:
     kinds: dict[str, set[str]] = {}
     for name in ENGINE.names():

@@ -3,7 +3,9 @@
 A file `verb.lua` defines `local function verb(K, A)`. `K` holds the keys by name, `A` the arguments in order. Its
 header comment lists them, and tests compare it with the code. The loader puts the prelude and the files named by
 `uses` in front of the function and calls it at the end. A script can therefore call the functions of other scripts.
-Functions that it does not call are left out.
+
+Redis creates every function and table of a script again at each call. So the loader leaves out those that the script
+does not use. A header can also name functions that few calls need, after `defers`: they are created at first use.
 """
 
 import hashlib
@@ -17,7 +19,9 @@ _KEY = re.compile(r"^-- KEYS\[(\d+)\] +(\w+) +(\w+) +(\S.*)$", re.MULTILINE)
 _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
-_FUNCTION = re.compile(r"^(local function \w+\(.*?^end\n)", re.MULTILINE | re.DOTALL)
+_DEFERS = re.compile(r"^-- defers (.+)$", re.MULTILINE)
+_DEFINITION = re.compile(r"^(local function \w+\((?s:.*?)^end\n|local \w+ = \{.*\n(?:[ }].*\n)*)", re.MULTILINE)
+_DEFINED_NAME = re.compile(r"local (?:function (\w+)|(\w+) = \{)")
 _NAME = re.compile(r"(?<![\w'])\w+")
 
 _FLUSHES = {
@@ -43,6 +47,7 @@ class Header:
     repeated: tuple[str, ...]
     uses: tuple[str, ...]
     flags: str
+    defers: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +79,7 @@ def parse_header(text: str) -> Header:
         repeated=tuple(part.split()[0] for _, is_repeated, names in args if is_repeated for part in names.split("|")),
         uses=tuple(part.strip() for part in uses[1].split(",")) if uses else (),
         flags=flags[1].strip() if flags else "",
+        defers=tuple(name.strip() for line in _DEFERS.findall(text) for name in line.split(",")),
     )
 
 
@@ -130,30 +136,56 @@ class ScriptLibrary:
         names = self.files_of(name)
         table = ", ".join(f"{key} = KEYS[{number}]" for number, key in enumerate(header.keys, 1))
         lines = [
-            f"#!lua flags={header.flags}" if header.flags else "#!lua",
             *(_strip_comments(self.source(file)) for file in ("prelude", *names)),
             f"local K = {{ {table} }}",
             f"local reply = {name}(K, ARGV)",
         ]
         if "index" in names:
-            called = set(re.findall(r"(?<!function )\b(\w+)\(", _strip_unused_functions("\n".join(lines))))
+            called = set(re.findall(r"(?<!function )\b(\w+)\(", _strip_unused("\n".join(lines))))
             lines += [flush for flush, collectors in _FLUSHES.items() if called.intersection(collectors)]
         if "flush(K)" in lines and "counts" not in header.keys:
             raise ValueError(f"{name} counts, so its header must name the key counts")
-        text = _strip_unused_functions("\n".join([*lines, "return reply\n"]))
+        code = _strip_unused("\n".join([*lines, "return reply\n"]))
+        shebang = f"#!lua flags={header.flags}\n" if header.flags else "#!lua\n"
+        text = shebang + (_defer(code, header.defers) if header.defers else code)
         return Script(name, text, hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), header)
 
 
-def _strip_unused_functions(code: str) -> str:
-    """Removes functions that no later code names, because Redis creates each function again at every call."""
-    kept: list[str] = []
+def _split_by_use(code: str, without: tuple[str, ...] = ()) -> tuple[str, str]:
+    """Returns the code that runs if the functions in `without` are never called, and all other definitions."""
+    used: list[str] = []
+    unused: list[str] = []
     named: set[str] = set()
-    for piece in reversed(_FUNCTION.split(code)):
-        function = re.match(r"local function (\w+)", piece)
-        if function is None or function[1] in named:
-            kept.append(piece)
-            named.update(_NAME.findall(piece))
-    return "".join(reversed(kept))
+    for piece in reversed(_DEFINITION.split(code)):
+        defined = _DEFINED_NAME.match(piece)
+        if defined is None or (defined[1] or defined[2]) in named:
+            used.append(piece)
+            named.update(name for name in _NAME.findall(piece) if name not in without)
+        else:
+            unused.append(piece)
+    return "".join(reversed(used)), "".join(reversed(unused))
+
+
+def _strip_unused(code: str) -> str:
+    used, _ = _split_by_use(code)
+    return used
+
+
+def _defer(code: str, names: tuple[str, ...]) -> str:
+    """Moves the named functions, and all that only they use, into a function `deferred` that creates them once."""
+    common, rare = _split_by_use(code, without=names)
+    common = re.sub(rf"(?<![\w.])({'|'.join(names)})\(", r"deferred().\1(", common)
+    for name in names:
+        if f"local function {name}(" not in rare or re.search(rf"(?<![\w.']){name}\b", common):
+            raise ValueError(f"cannot defer {name}: it must be a function that the script only calls by name")
+    definitions, separator, ending = common.rpartition("local reply = ")
+    return f"""local deferred
+{definitions}deferred = function()
+{rare}local functions = {{ {", ".join(f"{name} = {name}" for name in names)} }}
+deferred = function() return functions end
+return functions
+end
+{separator}{ending}"""
 
 
 def _strip_comments(source: str) -> str:

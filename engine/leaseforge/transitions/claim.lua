@@ -135,7 +135,7 @@ local function claim(K, A)
   end
 
   local limit = math.min(want, allowed)
-  local entries = limit > 0 and redis.call('ZRANGE', K.ready, 0, limit - 1) or {}
+  local entries = limit > 0 and redis.call('ZRANGE', K.ready, '0', text(limit - 1)) or {}
   local taken, extras, ids, keys, payload_keys, leaving, corrupt, bytes = {}, {}, {}, {}, {}, {}, {}, 0
   local used_slots, held_keys
   for position, entry in ipairs(entries) do
@@ -152,7 +152,7 @@ local function claim(K, A)
       leaving[#leaving + 1] = entry
       count('dropped')
     else
-      local size = tonumber(job[SIZE]) or 16384
+      local size = job[SIZE] and tonumber(job[SIZE]) or 16384
       if bytes + size > CLAIM_BYTES and #taken > 0 then
         break
       end

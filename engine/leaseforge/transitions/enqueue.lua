@@ -17,6 +17,7 @@
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- returns 1 if the queue had never had a job, then per job: answer (created, duplicate, refused), id; last the time in ms; or only journal_full
 -- uses queue
+-- defers unique_holder, take_unique, delete_jobs, count_member, take_turn
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from' }
@@ -43,6 +44,31 @@ local are_follow_ups = false
 local function is_journal_full()
   local _, when_full, limit = journal_setting()
   return when_full == 'refuse' and redis.call('XLEN', PREFIX .. 'changes') >= limit
+end
+
+-- Appends the fields that few jobs have to `fields`, and takes the job's unique key and its place in a batch.
+local function add_extra(fields, id, extra)
+  local function set(name, value)
+    fields[#fields + 1] = name
+    fields[#fields + 1] = value
+  end
+  index_job(id, extra, NOW_TEXT)
+  if extra.unique or extra.key or extra.batch_queue then
+    set('holds', '1')
+  end
+  if extra.batch_queue then
+    count_member(extra.batch_queue .. '/' .. extra.batch, nil, 'open')
+  end
+  for i = 1, #OPTIONAL do
+    if extra[OPTIONAL[i]] then
+      set(OPTIONAL[i], extra[OPTIONAL[i]])
+    end
+  end
+  if extra.unique then
+    set('unique_key', extra.unique)
+    set('unique_ttl', text(extra.unique_ttl))
+    take_unique(id, extra.unique, text(extra.unique_ttl))
+  end
 end
 
 local function enqueue(K, A)
@@ -106,7 +132,7 @@ local function enqueue(K, A)
   end
   local meta = read_meta()
   replies[1] = meta.seq and 0 or 1
-  local seq = redis.call('HINCRBY', K.meta, 'seq', to_ready) - to_ready
+  local seq = redis.call('HINCRBY', K.meta, 'seq', text(to_ready)) - to_ready
   local entries = {}
   for _, job in ipairs(fresh) do
     local i, extra = job.at, job.extra
@@ -117,52 +143,30 @@ local function enqueue(K, A)
       delete_jobs({ id })
     end
     changed(id)
-    local fields = { 'type', A[i + 1], 'created_at', NOW_TEXT, 'rev', '1' }
-    local function set(name, value)
-      fields[#fields + 1] = name
-      fields[#fields + 1] = value
-    end
-    if priority ~= '0' then
-      set('priority', priority)
-    end
     count_state(A[i + 1], nil, job.due and 'scheduled' or 'ready')
-    if extra ~= NO_FIELDS then
-      index_job(id, extra, NOW_TEXT)
-      if extra.unique or extra.key or extra.batch_queue then
-        set('holds', '1')
-      end
-      if extra.batch_queue then
-        count_member(extra.batch_queue .. '/' .. extra.batch, nil, 'open')
-      end
-      for _, name in ipairs(OPTIONAL) do
-        if extra[name] then
-          set(name, extra[name])
-        end
-      end
-    end
-    if extra.unique then
-      set('unique_key', extra.unique)
-      set('unique_ttl', text(extra.unique_ttl))
-      take_unique(id, extra.unique, text(extra.unique_ttl))
+    local fields = {}
+    if priority ~= '0' then
+      fields = { 'priority', priority }
     end
     -- Stored for large payloads only. A claim uses it to limit its reply before it reads any payload.
     if #payload > 16384 then
-      set('size', #payload)
+      fields = { 'size', text(#payload), unpack(fields) }
+    end
+    if extra ~= NO_FIELDS then
+      add_extra(fields, id, extra)
     end
     if job.due then
-      set('state', 'scheduled')
-      set('scheduled_at', text(job.due))
+      redis.call('HSET', key, 'state', 'scheduled', 'type', A[i + 1], 'rev', '1', 'created_at', NOW_TEXT,
+        'scheduled_at', text(job.due), unpack(fields))
       redis.call('ZADD', K.scheduled, text(job.due), id)
     else
       seq = seq + 1
       local place = (extra.key or meta.turns_from) and take_turn(K, meta, id, seq, priority, extra.key) or seq
-      set('state', 'ready')
-      set('seq', text(place))
-      set('ready_at', NOW_TEXT)
+      redis.call('HSET', key, 'state', 'ready', 'type', A[i + 1], 'rev', '1', 'created_at', NOW_TEXT,
+        'seq', text(place), 'ready_at', NOW_TEXT, unpack(fields))
       entries[#entries + 1] = ready_score(priority)
       entries[#entries + 1] = ready_member(place, id)
     end
-    redis.call('HSET', key, unpack(fields))
     redis.call('SET', key .. ':in', payload)
     if extra.idem then
       redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. ' ' .. id, 'PX', 86400000)
@@ -172,8 +176,8 @@ local function enqueue(K, A)
     redis.call('ZADD', K.ready, unpack(entries))
   end
   count('enqueued', #fresh)
-  if to_ready > 0 then
-    wake_if_claimable(K)
+  if to_ready > 0 and not wakes_later and allowance(K, 1) > 0 then
+    wake(K)
   end
   return replies
 end

@@ -27,6 +27,9 @@
 -- returns {1, settle's reply}, {1, promoted}, {1, claim's reply}; {0, error text} for a part that failed; traced transitions, if any
 -- flags allow-oom
 -- uses queue, crash_budget, enqueue, settle, promote, claim
+-- defers end_otherwise, unpack_follow_ups, check_enqueue, enqueue, refuse_follow_up, batch_of_outgoing, count_member
+-- defers release_holds, promote_due, adopt, quarantine, make_place_for_type
+-- defers return_held_jobs, key_limit_of, take_slot, hold_job, count_held
 
 local function part(transition, K, A)
   local is_ok, reply = pcall(transition, K, A)

@@ -17,19 +17,8 @@
 -- returns number of jobs promoted
 -- flags allow-oom
 -- uses queue
-local function promote(K, A)
-  check_sets(K)
-  local limit = tonumber(A[1])
-  local due = {}
-  for _, state in ipairs({ 'scheduled', 'retrying' }) do
-    local found = redis.call('ZRANGE', K[state], '-inf', text(NOW), 'BYSCORE', 'LIMIT', 0, limit, 'WITHSCORES')
-    for i = 1, #found, 2 do
-      due[#due + 1] = { id = found[i], at = tonumber(found[i + 1]), state = state }
-    end
-  end
-  if #due == 0 then
-    return 0
-  end
+
+local function promote_due(K, due, limit)
   table.sort(due, function(a, b)
     return a.at < b.at or (a.at == b.at and a.id < b.id)
   end)
@@ -57,7 +46,7 @@ local function promote(K, A)
       or take_turn(K, read_meta(), job.id, seq + i, job.values[2], job.values[8])
     entries[#entries + 1] = ready_score(job.values[2])
     entries[#entries + 1] = ready_member(place, job.id)
-    redis.call('HSET', record_key(job.id), 'state', 'ready', 'seq', text(place), 'ready_at', text(NOW),
+    redis.call('HSET', record_key(job.id), 'state', 'ready', 'seq', text(place), 'ready_at', NOW_TEXT,
       'rev', text(int_or_zero(job.values[3]) + 1))
     if job.values[7] then
       redis.call('HDEL', record_key(job.id), 'waits')
@@ -79,4 +68,16 @@ local function promote(K, A)
     wake_if_claimable(K)
   end
   return #moving
+end
+
+local function promote(K, A)
+  check_sets(K)
+  local due = {}
+  for _, state in ipairs({ 'scheduled', 'retrying' }) do
+    local found = redis.call('ZRANGE', K[state], '-inf', NOW_TEXT, 'BYSCORE', 'LIMIT', '0', A[1], 'WITHSCORES')
+    for i = 1, #found, 2 do
+      due[#due + 1] = { id = found[i], at = tonumber(found[i + 1]), state = state }
+    end
+  end
+  return #due > 0 and promote_due(K, due, tonumber(A[1])) or 0
 end

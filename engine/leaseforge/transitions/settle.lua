@@ -63,15 +63,15 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
   elseif outcome == 'fail' and (detail.permanent or ((detail.max or 0) > 0 and failures >= detail.max)) then
     state = 'dead'
     set('reason', detail.permanent or 'attempts_exhausted')
-    set('finished_at', text(NOW))
+    set('finished_at', NOW_TEXT)
     set('fp', join_group(K, id, group))
-    redis.call('ZADD', K.dead, NOW, id)
+    redis.call('ZADD', K.dead, NOW_TEXT, id)
     count('dead')
     count_type(K, 'dead', values[10])
   elseif outcome == 'cancelled' or values[9] == '1' then
     state = 'cancelled'
-    set('finished_at', text(NOW))
-    redis.call('ZADD', K.cancelled, NOW, id)
+    set('finished_at', NOW_TEXT)
+    redis.call('ZADD', K.cancelled, NOW_TEXT, id)
     count('cancelled')
   elseif outcome == 'fail' or outcome == 'snooze' then
     state = 'retrying'
@@ -82,7 +82,7 @@ local function settle_unsuccessful(K, id, token, outcome, detail, set)
   else
     -- release: with its old sequence the job returns to its old place.
     state = 'ready'
-    set('ready_at', text(NOW))
+    set('ready_at', NOW_TEXT)
     set('releases', text(int_or_zero(values[8]) + 1))
     redis.call('ZADD', K.ready, ready_score(values[6]), ready_member(values[7], id))
     count('released')
@@ -152,8 +152,8 @@ end
 local function settle(K, A)
   check_sets(K)
   local replies, seen = {}, {}
-  -- One entry per accepted attempt: its positions in A and in `replies`, its record's key, fields and error details.
-  local places, slots, keys, records, details = {}, {}, {}, {}, {}
+  -- One entry per accepted attempt: its position in A, its record's fields and its error details.
+  local places, records, details = {}, {}, {}
   local follow_ups, parents, outgoing = {}, {}, {}
   for i = 1, #A, 6 do
     local id, token = A[i], A[i + 1]
@@ -170,7 +170,7 @@ local function settle(K, A)
       seen[id] = token
       replies[n] = 'completed'
       local m = #places + 1
-      places[m], slots[m], keys[m], records[m] = i, n, record_key(id), values
+      places[m], records[m] = i, values
       if A[i + 4] ~= '' then
         details[m] = cmsgpack.unpack(A[i + 4])
       end
@@ -192,7 +192,7 @@ local function settle(K, A)
 
   local leaving, completed, types = {}, {}, {}
   for m, at in ipairs(places) do
-    local id, token, key, values = A[at], A[at + 1], keys[m], records[m]
+    local id, token, key, values = A[at], A[at + 1], record_key(A[at]), records[m]
     local state = 'completed'
     leaving[m] = id
     changed(id)
@@ -205,7 +205,7 @@ local function settle(K, A)
       types[job_type] = (types[job_type] or 0) + 1
     else
       state = end_otherwise(K, id, key, values, token, A[at + 2], details[m] or {})
-      replies[slots[m]] = state
+      replies[(at + 5) / 6] = state
     end
     count_state(values[5], 'running', state)
     if values[7] then

@@ -32,6 +32,8 @@
 -- returns recovered, dead, promoted, trimmed, ms until the next due job or schedule or -1, 1 to call again at once, outbox size plus due reports of batches, due schedules; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
+-- defers spread_pause, charge_crash, release_holds, add_to_history, note_lost, trace_transition, quarantine
+-- defers promote_due, return_held_jobs, read_indexed, unlist_job, leave_group, delete_jobs, delete_job_keys
 
 -- Returns the names of the schedules that are due, and the ms until the next other one or -1.
 local function read_due_schedules()

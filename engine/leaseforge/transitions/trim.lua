@@ -61,22 +61,23 @@ local function trim(K, A)
         -- The job is in another state, so only this wrong entry is removed, never the job.
         local ended = {}
         for _, id in ipairs(ids) do
-          local values = read_record(id, 'fp', 'keep_until')
-          if values and values[1] ~= state then
+          local job = read_indexed(id)
+          if job and job.state ~= state then
             count('dropped')
-          elseif values and state == 'completed' and int_or_zero(values[3]) > NOW then
-            unlist_job(id)
+          elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
+            unlist_job(id, job)
             for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
-              redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(values[3])))
+              redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
             end
             removed = removed + 1
           else
             ended[#ended + 1] = id
-            leave_group(id, values and values[2])
+            unlist_job(id, job)
+            leave_group(id, job and job.fp)
           end
         end
         redis.call('ZREM', K[state], unpack(ids))
-        delete_jobs(ended)
+        delete_job_keys(ended)
         removed = removed + #ended
         left = left - #ids
       end

@@ -56,6 +56,9 @@ local function index_remove(name, id)
 end
 
 local function flush_index()
+  if next(index_changes) == nil then
+    return
+  end
   -- The two lists are reused, because a new table costs time.
   local added, removed = {}, {}
   for name, entries in pairs(index_changes) do
@@ -109,9 +112,10 @@ end
 -- Returns the fields of a record that the index is made from, or nil. A job `is_trimmed` if its record only waits for
 -- the end of `keep_result`: then it is in no set, count or index.
 local function read_indexed(id)
-  local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until')
+  local v = read_record(id, 'type', 'created_at', 'tags', 'search', 'created_by', 'root', 'batch', 'keep_until', 'fp')
   return v and { state = v[1], type = v[2], created_at = v[3], tags = v[4], search = v[5], created_by = v[6],
-    root = v[7], batch = v[8], is_trimmed = v[9] and redis.call('PTTL', record_key(id)) >= 0 }
+    root = v[7], batch = v[8], keep_until = v[9], fp = v[10],
+    is_trimmed = v[9] and redis.call('PTTL', record_key(id)) >= 0 }
 end
 
 -- Counts and indexes a job whose record is written.
@@ -123,9 +127,9 @@ local function list_job(id)
   end
 end
 
--- Removes a job from the counts and the index, before its record is removed.
-local function unlist_job(id)
-  local job = read_indexed(id)
+-- Removes a job from the counts and the index, before its record is removed. Pass `job` if it is read already.
+local function unlist_job(id, job)
+  job = job or read_indexed(id)
   if job and not job.is_trimmed then
     count_state(job.type, job.state, nil)
     index_job(id, job, false)

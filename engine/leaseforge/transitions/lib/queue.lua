@@ -8,7 +8,7 @@
 -- to the current 10 s bucket, `by_type` and `durations` (by kind, job type and class) to the bucket only.
 local totals = {}
 local by_type = {}
-local durations = { wait = {}, run = {} }
+local durations = {}
 
 local function count(name, n)
   totals[name] = (totals[name] or 0) + (n or 1)
@@ -65,7 +65,8 @@ local function count_duration(K, kind, ms, job_type)
     local last = is_run and 127 or 31
     class = exponent < last and exponent or last
   end
-  local types, name = durations[kind], known_type(K, job_type or 'unknown')
+  local types, name = durations[kind] or {}, known_type(K, job_type or 'unknown')
+  durations[kind] = types
   local classes = types[name]
   if not classes then
     classes = {}
@@ -79,7 +80,7 @@ local function flush(K)
   for kind, types in pairs(durations) do
     for name, classes in pairs(types) do
       for class, n in pairs(classes) do
-        by_type[kind .. ':' .. class .. ':' .. name] = n
+        by_type[kind .. ':' .. text(class) .. ':' .. name] = n
       end
     end
   end
@@ -118,19 +119,15 @@ local function check_sets(K)
 end
 
 -- Settings and counters of the queue. Read once a script, because several functions need them.
-local META = { 'journal', 'seq', 'fence', 'lease_ms', 'paused', 'max_running', 'rate', 'burst', 'tokens', 'tokens_at',
-  'key_limit', 'held', 'keyed_at', 'turns_from' }
 local meta
 
 -- `fault` is the error if another program has overwritten the key.
 local function read_meta()
   if not meta then
-    local values = ignore_damage(redis.pcall('HMGET', PREFIX .. 'meta', unpack(META)))
-    meta = { fault = values.err }
-    for i = 1, #META do
-      if values[i] then
-        meta[META[i]] = values[i]
-      end
+    local flat = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'meta'))
+    meta = { fault = flat.err }
+    for i = 1, #flat, 2 do
+      meta[flat[i]] = flat[i + 1]
     end
   end
   return meta
@@ -138,7 +135,11 @@ end
 
 -- Returns whether the journal is on, what happens when the stream is full (refuse or accept), and its maximum length.
 local function journal_setting()
-  local when_full, limit = string.match(read_meta().journal or '', '^(%a+):(%d+)$')
+  local setting = read_meta().journal
+  if not setting then
+    return false
+  end
+  local when_full, limit = string.match(setting, '^(%a+):(%d+)$')
   return when_full ~= nil, when_full, tonumber(limit)
 end
 
@@ -172,7 +173,7 @@ local function allowance(K, want)
   if limits.paused == '1' then
     return 0, true
   end
-  local allowed, bucket, rate = want, nil, tonumber(limits.rate or '')
+  local allowed, bucket, rate = want, nil, limits.rate and tonumber(limits.rate)
   if limits.max_running then
     allowed = math.min(allowed, int_or_zero(limits.max_running) - redis.call('ZCARD', K.running))
   end
@@ -214,8 +215,9 @@ local function add_to_history(id, entry)
   if type(pushed) == 'table' and pushed.err then
     redis.call('UNLINK', key)
     redis.call('RPUSH', key, cmsgpack.pack(entry))
+  elseif pushed > 20 then
+    redis.call('LTRIM', key, -20, -1)
   end
-  redis.call('LTRIM', key, -20, -1)
 end
 
 -- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
@@ -336,9 +338,8 @@ local function with_release(releases, release)
   return table.concat(names, ' ')
 end
 
--- Counts one occurrence of an error and returns the key of its group. `cause` has `type` and `kind`, and may have
--- `message`, `frame` and `release`. Damaged keys never make it raise.
-local function record_error(K, fingerprint, cause)
+-- Marks the group of an error as seen now, and returns its name, its key and its counts.
+local function open_group(K, fingerprint, release)
   local group = group_within_limits(K, fingerprint)
   local key, hour = PREFIX .. 'error:' .. group, math.floor(NOW / 3600000)
   local hour_field = 'hour:' .. text(hour)
@@ -352,11 +353,26 @@ local function record_error(K, fingerprint, cause)
       end
     end
   end
-  redis.call('HSET', key, 'first', before[1] or NOW_TEXT, 'total', text(int_or_zero(before[2]) + 1),
-    'releases', with_release(before[3] or '', cause.release), hour_field, text(int_or_zero(before[4]) + 1),
-    'type', cause.type or 'unknown', 'kind', cause.kind or '', 'message', cause.message or '', 'frame', cause.frame or '')
+  redis.call('HSET', key, 'first', before[1] or NOW_TEXT, 'releases', with_release(before[3] or '', release))
   ignore_damage(redis.pcall('HSET', K.groups, group, NOW_TEXT))
-  return group
+  return { fingerprint = fingerprint, release = release, name = group, key = key, hour_field = hour_field,
+    total = int_or_zero(before[2]), in_hour = int_or_zero(before[4]) }
+end
+
+-- The jobs of one exchange often fail with the same error. Its group is then opened only once.
+local last_group
+
+-- Counts one occurrence of an error and returns the key of its group. `cause` has `type` and `kind`, and may have
+-- `message`, `frame` and `release`. Damaged keys never make it raise.
+local function record_error(K, fingerprint, cause)
+  if not last_group or last_group.fingerprint ~= fingerprint or last_group.release ~= cause.release then
+    last_group = open_group(K, fingerprint, cause.release)
+  end
+  local group = last_group
+  group.total, group.in_hour = group.total + 1, group.in_hour + 1
+  redis.call('HSET', group.key, 'total', text(group.total), group.hour_field, text(group.in_hour),
+    'type', cause.type or 'unknown', 'kind', cause.kind or '', 'message', cause.message or '', 'frame', cause.frame or '')
+  return group.name
 end
 
 -- Adds a dead job to an error group and returns the group's key. For a restored job the group may be gone: then `cause`
@@ -399,19 +415,25 @@ local function persist_job(id)
   end
 end
 
--- Deletes all keys, counts and index entries of the given jobs. The caller removes them from the queue's sets.
-local function delete_jobs(ids)
-  local keys = {}
+local function delete_job_keys(ids)
+  local keys, n = {}, 0
   for _, id in ipairs(ids) do
-    unlist_job(id)
-    local key = record_key(id)
-    for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
-      keys[#keys + 1] = key .. suffix
+    for i = 1, #JOB_KEY_SUFFIXES do
+      n = n + 1
+      keys[n] = RECORDS .. id .. JOB_KEY_SUFFIXES[i]
     end
   end
-  if #keys > 0 then
+  if n > 0 then
     redis.call('UNLINK', unpack(keys))
   end
+end
+
+-- Deletes all keys, counts and index entries of the given jobs. The caller removes them from the queue's sets.
+local function delete_jobs(ids)
+  for _, id in ipairs(ids) do
+    unlist_job(id)
+  end
+  delete_job_keys(ids)
 end
 
 -- Makes a job that cannot be read dead, with the reason. The caller removes it from the set that named it. A record of

@@ -9,7 +9,7 @@ end
 -- Reads a whole number from a record; damaged text counts as 0. Never raises: an error between two writes would leave
 -- half a transition, because Redis does not undo the first.
 local function int_or_zero(value)
-  local n = tonumber(value)
+  local n = value and tonumber(value)
   return n and n > -9e15 and n < 9e15 and n or 0
 end
 
@@ -21,7 +21,7 @@ end
 -- The lowest score is claimed first, so a score is the negated priority. Never -0: Redis returns it as 0 from a small
 -- set and as -0 from a large one.
 local function ready_score(priority)
-  return text(0 - int_or_zero(priority))
+  return (not priority or priority == '0') and '0' or text(0 - int_or_zero(priority))
 end
 
 -- The job id in a member of `ready`. A member without a sequence is returned unchanged.

@@ -251,7 +251,7 @@ class _Reader:
             case "claim":
                 number, *words = msgspec.msgpack.decode(value, type=list[str])
                 self._picture.claims[rest] = (int(number), tuple(zip(words[::2], words[1::2], strict=True)), at)
-            case "lost":
+            case "lost" | "crashed":
                 pass  # the histories of the jobs say the same
             case _:
                 raise AssertionError(f"a key of no known kind: {kind}:{rest}")

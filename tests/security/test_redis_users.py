@@ -108,7 +108,7 @@ def open_every_page(http: httpx.Client) -> None:
         http.get(f"/api/{path}").raise_for_status()
     form = {"username": "admin", "password": PASSWORD}
     assert http.post("/console/login", data=form, headers={"Sec-Fetch-Site": "same-origin"}).status_code == 303
-    pages = ("account", "audit", "dead", "dead/jobs", "delayed", "jobs", "metrics", "operations", "queues", "system")
+    pages = ("account", "audit", "failed", "jobs", "metrics", "operations", "queues", "system")
     for page in ("", *(f"/{page}" for page in pages), "/tokens", "/users", "/workers"):
         assert http.get(f"/console{page}").status_code == 200, page
 

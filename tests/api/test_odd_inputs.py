@@ -264,6 +264,8 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
             if route.method in ("PATCH", "PUT")
             else None
         )
+        if route.template.endswith("/reprioritise"):
+            body = '{"priority": 1}'
         if route.template.startswith("/api/batches"):
             body = '{"jobs": []}'
         headers = admin | (JSON if body else {})

@@ -177,6 +177,7 @@ def test_what_is_named_is_there(variant: str) -> None:
         assert all([port for port in ports[name] if re.fullmatch(kept, port)] == ["probes"] for name in watched)
         by_name = {"targetLabel": "job", "sourceLabels": ["__meta_kubernetes_pod_label_app_kubernetes_io_name"]}
         assert by_name in endpoint["relabelings"]
+    labels["application"] = {"leaseforge.io/client": "true"}  # The user deploys these pods.
     for policy in of_kind(manifests, "NetworkPolicy"):
         chosen = [name for name in labels if selects(policy["spec"]["podSelector"], labels[name])]
         assert chosen, policy["metadata"]["name"]

@@ -6,10 +6,11 @@ namespace: leaseforge
 resources:
   - ../../base/application
   - network-policies.yaml
-# The gRPC gateway and the Postgres journal if you need them, the others once their operators are in the cluster:
+# The gateway, the journal and alerts if you need them, the others once their operators are in the cluster:
 # components:
 #   - ../../components/gateway
 #   - ../../components/journal
+#   - ../../components/alerts
 #   - ../../components/monitoring
 #   - ../../components/keda
 images:

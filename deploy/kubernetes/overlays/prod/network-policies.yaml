@@ -36,3 +36,21 @@ spec:
             except: [10.0.0.0/8, 100.64.0.0/10, 169.254.0.0/16, 172.16.0.0/12, 192.168.0.0/16]
       ports:
         - {protocol: TCP, port: 443}
+---
+# For your application in this namespace, where egress is denied by default.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: application-to-redis
+spec:
+  podSelector:
+    matchLabels:
+      leaseforge.io/client: "true"
+  policyTypes: [Egress]
+  egress:
+    - to:
+        # Where your Redis has its addresses.
+        - ipBlock:
+            cidr: 10.20.0.0/24
+      ports:
+        - {protocol: TCP, port: 6379}

@@ -107,7 +107,7 @@ def test_a_wrong_redis_url_is_told_without_its_password() -> None:
     assert "LEASEFORGE_REDIS_URL" in str(refused.value)
     assert "secret-word" not in str(refused.value)
     assert "secret-word" not in repr(
-        read_settings(EngineSettings, {"LEASEFORGE_REDIS_URL": "redis://:secret-word@cache"})
+        read_settings(EngineSettings, {"LEASEFORGE_REDIS_URL": "rediss://:secret-word@cache"})
     )
 
 

@@ -63,7 +63,7 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
         nodes = [classes.node(host, port) for host, port in address.hosts]
         return classes.cluster(startup_nodes=nodes, **options)
     if address.kind == "sentinel":
-        sentinel_options = {"socket_timeout": 2.0, **address.sentinel_auth}
+        sentinel_options = {"socket_timeout": 2.0, **address.sentinel_options()}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return _pack_in_c(classes, sentinel.master_for(address.service))
     if address.path is not None:

@@ -65,6 +65,11 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         return StoreUnavailable(f"Redis refuses our credentials or a command: {error}")
     if isinstance(error, faults.OutOfMemoryError) or str(error).startswith(("OOM", "MISCONF")):
         return StoreFull(f"Redis takes no new data: {error}")
+    if isinstance(error, faults.MovedError):
+        return StoreUnavailable(
+            "Redis is a cluster, and another node has this data. "
+            "Check that the URL begins with cluster://, or clusters:// for TLS"
+        )
     if is_retryable(error):
         return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
     return ScriptFault(str(error))

@@ -21,15 +21,15 @@ def test_each_source_of_the_url_overrides_the_one_before(
     dev_folder.mkdir(parents=True)
     assert kind().store.address == parse_redis_url(EmbeddedServer(dev_folder).url)
 
-    (tmp_path / "url").write_text("redis://file/0\n")
+    (tmp_path / "url").write_text("rediss://file/0\n")
     monkeypatch.setenv("LEASEFORGE_REDIS_URL_FILE", "url")
-    assert kind().store.address == parse_redis_url("redis://file/0")
+    assert kind().store.address == parse_redis_url("rediss://file/0")
 
     monkeypatch.delenv("LEASEFORGE_REDIS_URL_FILE")
-    monkeypatch.setenv("LEASEFORGE_REDIS_URL", "redis://variable/0")
-    assert kind().store.address == parse_redis_url("redis://variable/0")
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", "rediss://variable/0")
+    assert kind().store.address == parse_redis_url("rediss://variable/0")
 
-    assert kind("redis://argument/0").store.address == parse_redis_url("redis://argument/0")
+    assert kind("rediss://argument/0").store.address == parse_redis_url("rediss://argument/0")
 
 
 def test_an_empty_url_is_an_error() -> None:

@@ -6,6 +6,10 @@ from leaseforge.errors import BadInput
 from leaseforge.store.url import RedisUrl, parse_redis_url
 
 
+def allowing_plaintext(url: str) -> str:
+    return url + ("&" if "?" in url else "?") + "allow_plaintext=true"
+
+
 @pytest.mark.parametrize(
     ("url", "address"),
     [
@@ -40,14 +44,14 @@ from leaseforge.store.url import RedisUrl, parse_redis_url
                 sentinel_auth={"username": "s", "password": "t"},
             ),
         ),
-        ("sentinels://a/m", RedisUrl("sentinel", (("a", 26379),), service="m", tls=True)),
+        ("sentinels://a/m", RedisUrl("sentinel", (("a", 26379),), service="m", tls=True, sentinel_tls={})),
         ("cluster://a:1,b:2", RedisUrl("cluster", (("a", 1), ("b", 2)))),
         ("clusters://user:word@a", RedisUrl("cluster", (("a", 6379),), username="user", password="word", tls=True)),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_every_form_of_address_is_read(url: str, address: RedisUrl) -> None:
-    assert parse_redis_url(url) == address
+    assert parse_redis_url(allowing_plaintext(url)) == address
 
 
 @pytest.mark.parametrize(
@@ -64,6 +68,18 @@ def test_every_form_of_address_is_read(url: str, address: RedisUrl) -> None:
         ("redis://cache:70000", "bad host or port"),
         ("redis://[::1", "not a URL"),
         ("redis://cache?timeout=3", "unknown options: timeout"),
+        ("redis://a,b", "several hosts"),
+        ("clusters://a/1", "database 0"),
+        ("rediss://:12/34@a", "Percent-encode"),
+        ("redis://localhost?ca_certs=/ca", "TLS is off"),
+        ("rediss://a?keyfile=/key", "needs certfile"),
+        ("rediss://a?cert_reqs=optional", "required or none"),
+        ("redis://a?allow_plaintext=no", "true or false"),
+        ("redis://10.0.0.1", "allow_plaintext=true"),
+        ("redis://127.0.0.1.example.com", "allow_plaintext=true"),
+        ("cluster://localhost,b", "allow_plaintext=true"),
+        ("sentinels://a/m?sentinel_tls=false", "allow_plaintext=true"),
+        ("sentinel://a/m?sentinel_tls=true", "allow_plaintext=true"),
         ("unix://", "path of a socket"),
         ("sentinel://a:1", "name of the service"),
     ],
@@ -82,6 +98,10 @@ def test_every_other_one_is_refused_with_what_would_be_right(url: str, told: str
         "redis://user:secret-word@cache:port",
         "redis://:secret-word@cache/db",
         "sentinel://:secret-word@a:x/m?sentinel_password=secret-word",
+        "rediss://user:secret-word@cache/0",
+        "rediss://user:secret-word/x@cache",
+        "rediss://user:x?secret-word=y@cache",
+        "rediss://user:secret-word",
         "nope://:secret-word@cache",
         "redis://:secret-word@[::1",
         "unix://:secret-word@",
@@ -95,3 +115,19 @@ def test_no_text_of_ours_holds_the_password(url: str) -> None:
         told = str(refused)
 
     assert "secret-word" not in told
+
+
+@pytest.mark.parametrize(
+    ("url", "equivalent"),
+    [
+        ("a.example.net:6380,password=x/y+z=,ssl=True,abortConnect=False", "rediss://:x%2Fy%2Bz%3D@a.example.net:6380"),
+        ("valkeys://a", "rediss://a"),
+        ("rediss://a?ssl_cert_reqs=CERT_NONE", "rediss://a?cert_reqs=none"),
+        ("rediss://clustercfg.a.cache.amazonaws.com", "clusters://clustercfg.a.cache.amazonaws.com"),
+        ("sentinels://a/m?sentinel_password=x+y", "sentinels://a/m?sentinel_password=x%2By"),
+        ("redis://[::1]", "redis://[::1]?allow_plaintext=true"),
+        ("redis://localhost", "redis://localhost?allow_plaintext=true"),
+    ],
+)
+def test_equivalent_forms_give_the_same_address(url: str, equivalent: str) -> None:
+    assert parse_redis_url(url) == parse_redis_url(equivalent)

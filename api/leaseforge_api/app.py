@@ -116,7 +116,7 @@ def create_app(
         standing=[feed.topic],
         journal_error=journal_error,
     )
-    coalescing = Enqueuer(connected, is_alone=meters.http.is_alone)
+    enqueuer = Enqueuer(connected, is_alone=meters.http.is_alone)
     job_reader = JobReader(connected, settings)
     alert_sender = AlertSender(settings)
     if settings.journal.pg_dsn:
@@ -129,7 +129,7 @@ def create_app(
         try:
             await services.accounts.bootstrap(settings.auth.declared_accounts, has_sso=settings.oidc.is_on)
             async with (
-                coalescing.running(),
+                enqueuer.running(),
                 job_reader.running(),
                 _live_updates(live, stop),
                 asyncio.TaskGroup() as loops,
@@ -204,7 +204,7 @@ def create_app(
         exception_handlers={Exception: answer_error},
         dependencies={
             "store": _always(connected),
-            "coalescing": _always(coalescing),
+            "enqueuer": _always(enqueuer),
             "job_reader": _always(job_reader),
             "bulk_wakeup": _always(bulk_wakeup),
             "scrapes": _always(Scrapes(connected, meters)),

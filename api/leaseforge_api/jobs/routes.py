@@ -42,13 +42,13 @@ log = structlog.get_logger()
 async def enqueue(
     data: JSONBody[JobRequest],
     request: Request[Identity, Any, Any],
-    coalescing: NamedDependency[Enqueuer],
+    enqueuer: NamedDependency[Enqueuer],
     idempotency_key: IdempotencyKey = None,
 ) -> Response[JobShown]:
     """Enqueues a job. A repeated request with the same key gets status 200 and the existing job."""
     identity = request.user  # faster than a dependency: with two of them, Litestar starts a task for each
     job = job_from(data, created_by=identity.username, idempotency_key=idempotency_key, trace=trace_of(request))
-    accepted = await coalescing.enqueue(job)
+    accepted = await enqueuer.enqueue(job)
     # The caller may not be allowed to read an existing job. Then the response has only the values of this request.
     if accepted.job is None or (not accepted.is_new and is_foreign(identity, accepted.job)):
         shown = gone_job_shown(job, accepted.id)

@@ -62,7 +62,7 @@ def answer_error(request: Request[Any, Any, Any], error: Exception) -> Response[
 async def enqueue(
     data: JSONBody[TaskForgeEnqueue],
     request: Request[Identity, Any, Any],
-    coalescing: NamedDependency[Enqueuer],
+    enqueuer: NamedDependency[Enqueuer],
     identity: NamedDependency[Identity],
     idempotency_key: IdempotencyKey = None,
 ) -> Response[str]:
@@ -73,7 +73,7 @@ async def enqueue(
         idempotency_key=idempotency_key,
         trace=trace_of(request),
     )
-    accepted = await coalescing.enqueue(job)
+    accepted = await enqueuer.enqueue(job)
     headers = {"Location": f"{request.app.state.root_path}/jobs/{accepted.id}", "X-Job-Id": accepted.id}
     return Response("job enqueued\n", media_type="text/plain", headers=headers)
 

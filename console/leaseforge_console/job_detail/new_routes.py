@@ -46,7 +46,7 @@ async def show_form(
 
 
 @post("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
-async def create_job(ctx: NamedDependency[RequestContext], coalescing: NamedDependency[Enqueuer]) -> Response[Any]:
+async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDependency[Enqueuer]) -> Response[Any]:
     """Creates the job once per form. With `step`, it only changes the payload editor."""
     form = await ctx.form()
     texts = {name: form.text(name).strip() for name in views.TEXTS}
@@ -76,7 +76,7 @@ async def create_job(ctx: NamedDependency[RequestContext], coalescing: NamedDepe
         if fault is not None or field_errors:
             raise BadInput([])
         before = await ctx.snapshot()
-        enqueued = await coalescing.enqueue(job)
+        enqueued = await enqueuer.enqueue(job)
     except BadInput as error:
         problems = {name: message for name, message in by_field(error).items() if name != "payload"}
         # Only the JSON editor can show an error of the whole payload.

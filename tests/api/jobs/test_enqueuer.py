@@ -62,7 +62,7 @@ either_way = pytest.mark.parametrize("is_alone", [False, True], ids=["first in c
 
 
 @pytest.fixture
-async def coalescing(watched: WatchedStore, is_alone: bool) -> AsyncIterator[Enqueuer]:
+async def enqueuer(watched: WatchedStore, is_alone: bool) -> AsyncIterator[Enqueuer]:
     made = Enqueuer(watched, is_alone=lambda: is_alone)
     async with made.running():
         yield made
@@ -73,8 +73,8 @@ def jobs(count: int, **fields: Any) -> list[NewJob]:
     return [new_job("echo", number, **fields) for number in range(count)]
 
 
-async def outcomes(coalescing: Enqueuer, asked: list[NewJob]) -> list[Accepted | BaseException]:
-    return await asyncio.gather(*(coalescing.enqueue(job) for job in asked), return_exceptions=True)
+async def outcomes(enqueuer: Enqueuer, asked: list[NewJob]) -> list[Accepted | BaseException]:
+    return await asyncio.gather(*(enqueuer.enqueue(job) for job in asked), return_exceptions=True)
 
 
 def sizes(watched: WatchedStore) -> list[int]:
@@ -85,15 +85,15 @@ async def under_way(watched: WatchedStore, calls: int) -> None:
     await eventually(lambda: len(watched.sent) == calls)
 
 
-async def handed_in(coalescing: Enqueuer, asked: list[NewJob]) -> "list[asyncio.Task[Accepted]]":
+async def handed_in(enqueuer: Enqueuer, asked: list[NewJob]) -> "list[asyncio.Task[Accepted]]":
     """Callers that wait for their answers."""
-    tasks = [asyncio.create_task(coalescing.enqueue(job)) for job in asked]
+    tasks = [asyncio.create_task(enqueuer.enqueue(job)) for job in asked]
     await asyncio.sleep(0)
     return tasks
 
 
 @either_way
-async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: Enqueuer, store: Store) -> None:
+async def test_a_lone_job_is_answered_as_a_read_would_answer_it(enqueuer: Enqueuer, store: Store) -> None:
     kinds = [
         new_job("echo", {"a": 1}, priority=3, tags=["x"], max_attempts=2, backoff_base_ms=20, timeout_ms=1500),
         new_job("echo", b"\xff", delay_ms=60_000, created_by="ada", unique_key="k"),
@@ -101,7 +101,7 @@ async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: Enqu
     ]
 
     for job in kinds:
-        accepted = await coalescing.enqueue(job)
+        accepted = await enqueuer.enqueue(job)
 
         assert (accepted.id, accepted.queue, accepted.is_new) == (job.id, job.queue, True)
         assert accepted.job == await store.run(get_job(job.id))
@@ -109,13 +109,13 @@ async def test_a_lone_job_is_answered_as_a_read_would_answer_it(coalescing: Enqu
 
 @pytest.mark.parametrize("is_alone", [True])
 async def test_a_job_alone_is_on_its_way_before_anything_else_runs_and_no_task_is_made_for_it(
-    coalescing: Enqueuer, watched: WatchedStore
+    enqueuer: Enqueuer, watched: WatchedStore
 ) -> None:
-    await coalescing.enqueue(new_job("echo"))  # the queue is known from here on
+    await enqueuer.enqueue(new_job("echo"))  # the queue is known from here on
     watched.gate.clear()
     running = asyncio.all_tasks()
 
-    [waiting] = await handed_in(coalescing, jobs(1))
+    [waiting] = await handed_in(enqueuer, jobs(1))
 
     assert sizes(watched) == [1, 1]
     assert asyncio.all_tasks() == running | {waiting}
@@ -125,13 +125,13 @@ async def test_a_job_alone_is_on_its_way_before_anything_else_runs_and_no_task_i
 
 @either_way
 async def test_what_arrives_while_a_call_is_under_way_leaves_together_in_order(
-    coalescing: Enqueuer, watched: WatchedStore, store: Store
+    enqueuer: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
     first, *rest = jobs(40)
-    waiting = await handed_in(coalescing, [first])
+    waiting = await handed_in(enqueuer, [first])
     await under_way(watched, 1)
-    waiting += await handed_in(coalescing, rest)
+    waiting += await handed_in(enqueuer, rest)
     watched.gate.set()
 
     await asyncio.gather(*waiting)
@@ -141,32 +141,32 @@ async def test_what_arrives_while_a_call_is_under_way_leaves_together_in_order(
     assert [job.id for job in page.items] == [job.id for job in [first, *rest]]
 
 
-async def test_each_queue_has_a_line_of_its_own(coalescing: Enqueuer, watched: WatchedStore) -> None:
-    accepted = await outcomes(coalescing, jobs(5, queue="mail") + jobs(7, queue="reports"))
+async def test_each_queue_has_a_line_of_its_own(enqueuer: Enqueuer, watched: WatchedStore) -> None:
+    accepted = await outcomes(enqueuer, jobs(5, queue="mail") + jobs(7, queue="reports"))
 
     assert all(isinstance(one, Accepted) for one in accepted)
     assert sorted(sizes(watched)) == [5, 7]
 
 
-async def test_a_call_carries_at_most_two_hundred_jobs(coalescing: Enqueuer, watched: WatchedStore) -> None:
-    await outcomes(coalescing, jobs(450))
+async def test_a_call_carries_at_most_two_hundred_jobs(enqueuer: Enqueuer, watched: WatchedStore) -> None:
+    await outcomes(enqueuer, jobs(450))
 
     assert sizes(watched) == [200, 200, 50]
 
 
-async def test_a_call_carries_at_most_four_mebibytes(coalescing: Enqueuer, watched: WatchedStore) -> None:
+async def test_a_call_carries_at_most_four_mebibytes(enqueuer: Enqueuer, watched: WatchedStore) -> None:
     large = [new_job("echo", b"x" * 1024 * 1024) for _ in range(5)]
 
-    await outcomes(coalescing, large)
+    await outcomes(enqueuer, large)
 
     assert sizes(watched) == [4, 1]
 
 
-async def test_a_refused_job_takes_no_other_along(coalescing: Enqueuer, watched: WatchedStore, store: Store) -> None:
+async def test_a_refused_job_takes_no_other_along(enqueuer: Enqueuer, watched: WatchedStore, store: Store) -> None:
     await store.run(enqueue_job(new_job("echo", "first", idempotency_key="k")))
     asked = [*jobs(3), new_job("echo", "other", idempotency_key="k"), *jobs(2)]
 
-    results = await outcomes(coalescing, asked)
+    results = await outcomes(enqueuer, asked)
 
     assert sizes(watched) == [6]
     assert isinstance(results.pop(3), IdempotencyConflict)
@@ -174,9 +174,9 @@ async def test_a_refused_job_takes_no_other_along(coalescing: Enqueuer, watched:
 
 
 async def test_repeats_inside_one_call_are_answered_with_the_first_job(
-    coalescing: Enqueuer, watched: WatchedStore
+    enqueuer: Enqueuer, watched: WatchedStore
 ) -> None:
-    results = await outcomes(coalescing, [new_job("echo", 1, idempotency_key="k") for _ in range(4)])
+    results = await outcomes(enqueuer, [new_job("echo", 1, idempotency_key="k") for _ in range(4)])
 
     accepted = [one for one in results if isinstance(one, Accepted)]
     assert sizes(watched) == [4]
@@ -185,16 +185,16 @@ async def test_repeats_inside_one_call_are_answered_with_the_first_job(
     assert len({one.job.id for one in accepted if one.job is not None}) == 1
 
 
-async def test_a_job_the_script_breaks_on_fails_alone(coalescing: Enqueuer, redis_client: Any) -> None:
+async def test_a_job_the_script_breaks_on_fails_alone(enqueuer: Enqueuer, redis_client: Any) -> None:
     spoilt = new_job("echo", 1, unique_key="k")
     asked = [*jobs(3), spoilt, *jobs(3)]
     first = new_job("echo", 1, unique_key="k")
-    await coalescing.enqueue(first)
+    await enqueuer.enqueue(first)
     for key in redis_client.scan_iter("*unique*"):
         redis_client.delete(key)
         redis_client.lpush(key, "foreign")
 
-    results = await outcomes(coalescing, asked)
+    results = await outcomes(enqueuer, asked)
 
     assert isinstance(results.pop(3), ScriptFault)
     assert all(isinstance(one, Accepted) and one.is_new for one in results)
@@ -202,15 +202,15 @@ async def test_a_job_the_script_breaks_on_fails_alone(coalescing: Enqueuer, redi
 
 @pytest.mark.parametrize("error", [StoreFull("full"), StoreUnavailable("away"), ZeroDivisionError("a defect")])
 async def test_what_fails_the_whole_call_reaches_all_and_the_next_call_is_not_affected(
-    error: Exception, coalescing: Enqueuer, watched: WatchedStore
+    error: Exception, enqueuer: Enqueuer, watched: WatchedStore
 ) -> None:
     watched.error = error
 
-    results = await outcomes(coalescing, jobs(5))
+    results = await outcomes(enqueuer, jobs(5))
 
     assert results == [error] * 5
     watched.error = None
-    assert (await coalescing.enqueue(new_job("echo"))).is_new
+    assert (await enqueuer.enqueue(new_job("echo"))).is_new
 
 
 @either_way
@@ -231,14 +231,14 @@ async def test_what_failed_is_forgotten_with_all_that_was_sent_and_waits_for_no_
 
 @either_way
 async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
-    coalescing: Enqueuer, watched: WatchedStore
+    enqueuer: Enqueuer, watched: WatchedStore
 ) -> None:
     watched.gate.clear()
     watched.error = StoreUnavailable("away")
-    waiting = await handed_in(coalescing, jobs(1))
+    waiting = await handed_in(enqueuer, jobs(1))
     await under_way(watched, 1)
-    waiting += await handed_in(coalescing, jobs(500))
-    elsewhere = await handed_in(coalescing, jobs(1, queue="other"))
+    waiting += await handed_in(enqueuer, jobs(500))
+    elsewhere = await handed_in(enqueuer, jobs(1, queue="other"))
     await under_way(watched, 2)
     watched.gate.set()
 
@@ -247,57 +247,55 @@ async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
     assert {type(one) for one in results} == {StoreUnavailable}
     assert sizes(watched) == [1, 1]
     watched.error = None
-    assert (await coalescing.enqueue(new_job("echo"))).is_new
+    assert (await enqueuer.enqueue(new_job("echo"))).is_new
 
 
-async def test_too_many_queues_is_told_to_all_of_the_queue(
-    coalescing: Enqueuer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_too_many_queues_is_told_to_all_of_the_queue(enqueuer: Enqueuer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("leaseforge.limits.MAX_QUEUES", 1)
-    await coalescing.enqueue(new_job("echo"))
+    await enqueuer.enqueue(new_job("echo"))
 
-    results = await outcomes(coalescing, jobs(3, queue="one.more"))
+    results = await outcomes(enqueuer, jobs(3, queue="one.more"))
 
     assert [type(one).__name__ for one in results] == ["TooManyQueues"] * 3
 
 
 async def test_more_than_may_wait_is_refused_and_there_is_room_again_later(
-    coalescing: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
+    enqueuer: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "MAX_WAITING", 4)
     watched.gate.clear()
-    waiting = await handed_in(coalescing, jobs(1))
+    waiting = await handed_in(enqueuer, jobs(1))
     await under_way(watched, 1)
-    waiting += await handed_in(coalescing, jobs(4))
+    waiting += await handed_in(enqueuer, jobs(4))
 
     with pytest.raises(TooBusy):
-        await coalescing.enqueue(new_job("echo", queue="other"))
+        await enqueuer.enqueue(new_job("echo", queue="other"))
 
     watched.gate.set()
     assert all(one.is_new for one in await asyncio.gather(*waiting))
-    assert (await coalescing.enqueue(new_job("echo"))).is_new
+    assert (await enqueuer.enqueue(new_job("echo"))).is_new
 
 
 async def test_more_bytes_than_may_wait_are_refused(
-    coalescing: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
+    enqueuer: Enqueuer, watched: WatchedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "MAX_WAITING_BYTES", 1000)
 
     with pytest.raises(TooBusy):
-        await coalescing.enqueue(new_job("echo", b"x" * 1001))
+        await enqueuer.enqueue(new_job("echo", b"x" * 1001))
 
-    assert (await coalescing.enqueue(new_job("echo", b"x" * 1000))).is_new
-    assert (await coalescing.enqueue(new_job("echo", b"x" * 1000))).is_new
+    assert (await enqueuer.enqueue(new_job("echo", b"x" * 1000))).is_new
+    assert (await enqueuer.enqueue(new_job("echo", b"x" * 1000))).is_new
 
 
 async def test_who_leaves_while_waiting_is_not_stored_and_harms_nobody(
-    coalescing: Enqueuer, watched: WatchedStore, store: Store
+    enqueuer: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     watched.gate.clear()
     on_its_way, impatient, patient = jobs(3)
-    waiting = await handed_in(coalescing, [on_its_way])
+    waiting = await handed_in(enqueuer, [on_its_way])
     await under_way(watched, 1)
-    waiting += await handed_in(coalescing, [impatient, patient])
+    waiting += await handed_in(enqueuer, [impatient, patient])
     waiting[0].cancel()
     waiting[1].cancel()
     await asyncio.sleep(0)
@@ -312,14 +310,14 @@ async def test_who_leaves_while_waiting_is_not_stored_and_harms_nobody(
 
 @pytest.mark.parametrize("is_alone", [True])
 async def test_one_alone_that_leaves_or_fails_takes_nobody_along(
-    coalescing: Enqueuer, watched: WatchedStore, store: Store
+    enqueuer: Enqueuer, watched: WatchedStore, store: Store
 ) -> None:
     for error in (None, ScriptFault("spoilt"), ZeroDivisionError("a defect")):
         before = len(watched.sent)
         watched.gate.clear()
-        [first] = await handed_in(coalescing, jobs(1))
+        [first] = await handed_in(enqueuer, jobs(1))
         await under_way(watched, before + 1)
-        waiting = await handed_in(coalescing, jobs(3))
+        waiting = await handed_in(enqueuer, jobs(3))
         watched.error_once = error
         if error is None:
             first.cancel()
@@ -390,8 +388,8 @@ async def test_who_waits_behind_one_alone_is_told_when_the_server_is_cancelled(w
     assert (await alone).is_new
 
 
-async def _until_cancelled(coalescing: Enqueuer) -> None:
-    async with coalescing.running():
+async def _until_cancelled(enqueuer: Enqueuer) -> None:
+    async with enqueuer.running():
         await asyncio.Event().wait()
 
 

@@ -35,6 +35,7 @@ class SearchField:
     name: str
     type: str
     since: datetime
+    position: int
 
 
 def check_search_fields(names: object) -> tuple[str, ...]:
@@ -55,8 +56,7 @@ def list_search_fields() -> Call[list[SearchField]]:
     """The fields that workers have published, sorted by name and job type."""
 
     def read(raw: Sequence[bytes]) -> list[SearchField]:
-        entries = sorted((*_split(entry), int(ms)) for entry, ms in zip(raw[::2], raw[1::2], strict=True))
-        return [SearchField(name, job_type, datetime.fromtimestamp(ms / 1000, UTC)) for name, job_type, ms in entries]
+        return sorted(_read_fields(raw), key=lambda field: (field.name, field.type))
 
     return Call(ENGINE.load("read_search_fields"), (FIELDS_KEY,), (), read)
 
@@ -75,17 +75,20 @@ def publish_search_fields(fields: FieldsByType) -> Call[int]:
     return Call(ENGINE.load("publish_search_fields"), (FIELDS_KEY,), args, int, rest)
 
 
-def read_fields_by_type(entries: Sequence[bytes]) -> FieldsByType:
-    """Converts the members of the key `search-fields`."""
+def read_fields_by_type(raw: Sequence[bytes]) -> FieldsByType:
+    """Converts the members and scores of the key `search-fields`. The names are in declared order."""
     fields: dict[str, list[str]] = {}
-    for name, job_type in map(_split, entries):
-        fields.setdefault(job_type, []).append(name)
+    for field in sorted(_read_fields(raw), key=lambda field: field.position):
+        fields.setdefault(field.type, []).append(field.name)
     return fields
 
 
-def _split(entry: bytes) -> tuple[str, str]:
-    name, _, job_type = entry.decode(errors="replace").partition(" ")
-    return name, job_type
+def _read_fields(raw: Sequence[bytes]) -> Iterator[SearchField]:
+    for entry, score in zip(raw[::2], raw[1::2], strict=True):
+        name, _, job_type = entry.decode(errors="replace").partition(" ")
+        with suppress(ValueError, OverflowError, OSError):  # a damaged score must not stop new jobs
+            ms, position = divmod(round(float(score) * 10), 10)
+            yield SearchField(name, job_type, datetime.fromtimestamp(ms / 1000, UTC), position)
 
 
 def with_search_tags(job: NewJob, fields: FieldsByType) -> NewJob:
@@ -108,7 +111,8 @@ def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:
         return ()
     # First values come before second values, so that a long list does not displace the other fields.
     ranked = sorted(
-        (position, tag) for name in names if name in fields for position, tag in enumerate(_tags(name, fields[name]))
+        (item for name in names if name in fields for item in enumerate(_tags(name, fields[name]))),
+        key=lambda item: item[0],
     )
     return tuple(dict.fromkeys(tag for _, tag in ranked))[: limits.MAX_SEARCH_TAGS]
 

@@ -1,6 +1,7 @@
 -- publish_search_fields: replaces the search fields of a worker's tasks
 --
 -- A field that was already published keeps its time. If there are too many fields, the oldest are removed.
+-- The first decimal of a score is the position of the field in the task's list, 0 to 7.
 --
 -- KEYS[1] fields zset field name, space, job type -> time of the first publication
 -- ARGV[1] limit int maximum number of fields
@@ -12,10 +13,13 @@ local function publish_search_fields(K, A)
   local types, declared = {}, {}
   for i = 2, #A, 2 do
     types[A[i]] = true
+    local position = 0
     for name in string.gmatch(A[i + 1], '%S+') do
       local entry = name .. ' ' .. A[i]
       declared[entry] = true
-      redis.call('ZADD', K.fields, 'NX', NOW_TEXT, entry)
+      local since = math.floor(tonumber(redis.call('ZSCORE', K.fields, entry) or NOW))
+      redis.call('ZADD', K.fields, text(since) .. '.' .. position, entry)
+      position = position + 1
     end
   end
   for _, entry in ipairs(published) do

@@ -250,9 +250,9 @@ def retry_job(
     search: tuple[str, ...] = ()
     if payload is not None:
         job = yield from get_job_summary(job_id, queue=queue)
-        fields = yield from list_search_fields()
-        names = {field.name for field in fields if field.type == job.type}
-        search = search_tags(payload, sorted(names | {tag.partition(":")[0] for tag in job.search}))
+        fields = sorted((yield from list_search_fields()), key=lambda field: field.position)
+        names = [field.name for field in fields if field.type == job.type]
+        search = search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
     return (yield from act_on_job("retry", job_id, queue, act))
 

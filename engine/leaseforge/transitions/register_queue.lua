@@ -7,7 +7,7 @@
 -- KEYS[2] fields zset field name, space, job type -> time of the first publication
 -- ARGV[1] limit int maximum number of queues
 -- ARGV[2] name  text the queue
--- returns the members of `fields`, or refused if there are too many queues
+-- returns the members and scores of `fields`, or refused if there are too many queues
 -- flags allow-oom
 local function register_queue(K, A)
   if not redis.call('ZSCORE', K.queues, A[2]) then
@@ -17,6 +17,6 @@ local function register_queue(K, A)
     redis.call('ZADD', K.queues, NOW, A[2])
   end
   -- A damaged list of fields must not stop new jobs.
-  local fields = redis.pcall('ZRANGE', K.fields, 0, -1)
+  local fields = redis.pcall('ZRANGE', K.fields, 0, -1, 'WITHSCORES')
   return fields.err and {} or fields
 end

@@ -47,7 +47,7 @@ def found(line: LiveQueue, query: str) -> list[str]:
     ],
 )
 def test_only_short_plain_values_become_tags(payload: bytes, tags: tuple[str, ...]) -> None:
-    assert search_tags(payload, ["b", "a"]) == tags
+    assert search_tags(payload, ["a", "b"]) == tags
 
 
 @pytest.mark.parametrize(
@@ -83,6 +83,18 @@ def test_jobs_by_name_and_forwarded_follow_ups_use_the_published_fields(line: Li
     line.run(forward_follow_ups(line.name))
 
     assert set(found(line, "order:1")) == {*ids, follow_up.id}
+
+
+def test_tags_are_in_the_order_of_the_latest_declaration(line: LiveQueue) -> None:
+    line.raw.zadd("lf:{sys}:search-fields", {"customer charge": 1000, "damaged other": float("inf")})
+    line.run(publish_search_fields({"charge": ["order", "customer"]}))
+    job_id = line.add("charge", {"customer": "acme", "order": 1})
+    assert line.job(job_id).search == ("order:1", "customer:acme")
+
+    line.kill(job_id)
+    line.run(retry_job(job_id, action_id="op", payload=b'{"customer": "acme", "order": 2}'))
+
+    assert line.job(job_id).search == ("order:2", "customer:acme")
 
 
 def test_a_retry_with_a_new_payload_replaces_the_search_tags_only(line: LiveQueue) -> None:

@@ -1,7 +1,7 @@
 """The data of the overview page."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from urllib.parse import quote
 
@@ -143,7 +143,12 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
     before = [by_hour[hour] * step_s / last_week.step_s for hour in hours if hour in by_hour]
     if any(before) and len(before) == len(points):
         series.append(charts.Series("Last week", before, "was", number(round(sum(before)))))
-    return charts.chart("Finished jobs", points[0].at, step_s, series, marks=releases)
+    # The last step is unfinished and would look like a drop. It is drawn only if it already shows a rise.
+    if len(points) > 1 and completed[-1] < completed[-2] and failed[-1] <= failed[-2]:
+        series = [replace(each, values=each.values[:-1]) for each in series]
+    end = points[0].at + timedelta(seconds=step_s * len(series[0].values))
+    marks = [(min(at, end), name) for at, name in releases]
+    return charts.chart("Finished jobs", points[0].at, step_s, series, marks=marks)
 
 
 def _incident_row(incident: Incident, record: IncidentRecord | None, queues: Sequence[QueueRow]) -> IncidentRow:

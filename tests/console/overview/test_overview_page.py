@@ -82,3 +82,14 @@ def test_last_week_is_drawn_only_if_it_covers_the_range(steps: int, totals: list
     chart = views.finished_chart(sample.throughput(*[10] * steps, step_s=300), last_week, [])
 
     assert [value for _, _, value in chart.legend] == totals
+
+
+@pytest.mark.parametrize(("completed", "dead", "steps"), [(3, 0, 2), (30, 0, 3), (3, 1, 3)])
+def test_the_unfinished_step_is_drawn_only_if_it_shows_a_rise(completed: int, dead: int, steps: int) -> None:
+    throughput = sample.throughput(10, 10, completed, step_s=300)
+    throughput = replace(throughput, points=(*throughput.points[:2], replace(throughput.points[2], dead=dead)))
+
+    chart = views.finished_chart(throughput, sample.throughput(0), [])
+
+    assert chart.drawing.width == steps
+    assert chart.legend[0][2] == str(20 + completed)

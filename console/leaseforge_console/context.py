@@ -1,5 +1,6 @@
 """The request context: the signed-in user, the store, and the ways to respond."""
 
+import secrets
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -24,6 +25,11 @@ from leaseforge_console.forms import FormData, read_form
 from leaseforge_console.layout import KEYS_COOKIE, Layout, PageInfo, read_theme, sidebar, visible_incidents
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
+
+ACTION_COOKIE = "leaseforge-action"
+"""A random id of the browser's last action. Another server process learns from it that its cache is outdated."""
+ACTION_COOKIE_S = 30
+"""Longer than `Live` caches anything."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +57,12 @@ class RequestContext:
         """The first argument of the functions in `leaseforge_api.actions`."""
         return ActionContext(self.request, self.store, self.live)
 
-    async def snapshot(self) -> Snapshot:
-        """Reads all queues, workers and open incidents."""
+    async def snapshot(self, queue: str | None = None) -> Snapshot:
+        """Returns all queues, workers and open incidents. A GET request uses the cache, unless that lacks `queue`."""
+        if self.request.method == "GET":
+            cached = await self.live.cached_snapshot()
+            if not queue or any(info.name == queue for info in cached.queues):
+                return cached
         return await self.live.snapshot()
 
     async def layout_snapshot(self) -> Snapshot | None:
@@ -134,7 +144,7 @@ class RequestContext:
         if message:
             toast = self._with_audit_link(Flash("good", message, link) if isinstance(message, str) else message)
             cookies.append(self.console.flash_cookie(toast, csrf_token=csrf_token or self.identity.csrf_token))
-        return htmx.redirect(self.request, self.console.settings.root_path, path, cookies)
+        return self._with_action_cookie(htmx.redirect(self.request, self.console.settings.root_path, path, cookies))
 
     def refuse(self, path: str, message: str) -> Response[Any]:
         """Redirects with an error toast, and marks the audit entry as refused."""
@@ -173,6 +183,14 @@ class RequestContext:
         response = html_response(self._render_text(template, page, replace(layout, flashes=flashes)), status)
         if pending:
             response.set_cookie(flash.removed(path=self.console.cookie_path, secure=self.console.settings.secure))
+        return self._with_action_cookie(response)
+
+    def _with_action_cookie(self, response: Response[Any]) -> Response[Any]:
+        if self.request.method == "POST":
+            path, secure = self.console.cookie_path, self.console.settings.secure
+            response.set_cookie(
+                ACTION_COOKIE, secrets.token_hex(8), max_age=ACTION_COOKIE_S, path=path, secure=secure, httponly=True
+            )
         return response
 
     def _with_audit_link(self, message: Flash) -> Flash:
@@ -185,7 +203,13 @@ async def provide_context(
     store: NamedDependency[Store],
     live: NamedDependency[Live],
 ) -> RequestContext:
-    """Provides the dependency `ctx`."""
+    """Provides the dependency `ctx`. Clears the cached snapshot once for each action of the user."""
+
+    async def refresh() -> None:
+        live.refresh(request.auth)
+
+    if action_id := request.cookies.get(ACTION_COOKIE):
+        await console.cache.get((ACTION_COOKIE, action_id), refresh, ttl_s=ACTION_COOKIE_S)
     return RequestContext(request, console, store, live)
 
 

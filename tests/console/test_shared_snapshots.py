@@ -15,7 +15,8 @@ from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.operator import pause_queue
 from leaseforge.validation import new_job
-from leaseforge_api.live.poller import read_snapshot
+from leaseforge_api.live import poller
+from leaseforge_api.live.poller import Live, read_snapshot
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
 from tests.console.browsing import Visitor
@@ -104,6 +105,52 @@ async def test_a_reader_who_leaves_takes_nothing_from_the_others(store: Store, g
     assert [queue.name for queue in (await patient).queues] == ["mail"]
 
 
+@pytest.fixture
+async def caching(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(poller, "MIN_CACHED_SIZE", 1)
+    monkeypatch.setattr(poller, "CACHE_S", 3600)
+    await store.run(enqueue_job(new_job("echo", queue="mail")))
+
+
+@pytest.mark.usefixtures("caching")
+@pytest.mark.parametrize(("min_size", "cache_s", "reads"), [(1, 3600, 1), (2, 3600, 2), (1, 0, 2)])
+async def test_only_a_large_and_recent_snapshot_is_reused(
+    store: Store, gate: Gate, monkeypatch: pytest.MonkeyPatch, min_size: int, cache_s: int, reads: int
+) -> None:
+    monkeypatch.setattr(poller, "MIN_CACHED_SIZE", min_size)
+    monkeypatch.setattr(poller, "CACHE_S", cache_s)
+    live = Live(store)
+
+    await live.cached_snapshot()
+    await live.cached_snapshot()
+
+    assert gate.asked["list_queues"] == reads
+
+
+@pytest.mark.usefixtures("caching")
+async def test_a_read_that_began_before_an_action_is_not_cached(store: Store, gate: Gate) -> None:
+    live = Live(store)
+    gate.shut()
+    before = asyncio.create_task(live.snapshot())
+    await eventually(lambda: gate.held == READS_PER_SNAPSHOT)
+    await gate._run(pause_queue("mail"))
+
+    live.refresh()
+    gate.open()
+
+    assert not (await before).queues[0].paused
+    assert (await live.cached_snapshot()).queues[0].paused
+
+
+@pytest.mark.usefixtures("caching")
+@pytest.mark.parametrize("path", ["/console/queues/fresh", "/console/metrics?queue=fresh"])
+async def test_a_queue_that_is_newer_than_the_cache_has_its_pages(viewer: Visitor, store: Store, path: str) -> None:
+    await viewer.get("/console/queues")
+    await store.run(enqueue_job(new_job("echo", queue="fresh")))
+
+    assert (await viewer.get(path)).status_code == 200
+
+
 def _is_ready(port: int) -> bool:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
@@ -119,7 +166,8 @@ async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_
     processes: Callable[..., Process], redis_url: str, store: Store
 ) -> None:
     await store.run(declare_account("chief", password_hash=PASSWORD_HASH, roles=[Role.ADMIN]))
-    await store.run(enqueue_job(new_job("echo", queue="mail")))
+    for queue in ("mail", *(f"other-{number}" for number in range(poller.MIN_CACHED_SIZE))):
+        await store.run(enqueue_job(new_job("echo", queue=queue)))
     ports = [free_port() for _ in range(2)]
     for port in ports:
         environ = {"REDIS_URL": redis_url, "API_ADDR": f"127.0.0.1:{port}", "AUTH_SECRET": SECRET}
@@ -131,19 +179,19 @@ async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_
     ):
         acting = Visitor(here)
         assert (await acting.post("/console/login", username="chief", password=PASSWORD)).status_code == 303
-        there.cookies = here.cookies
+        there.cookies = here.cookies.jar  # shared, as in one browser
         is_over = False
 
         async def look_on() -> None:
             while not is_over:
-                assert (await there.get("/console/queues")).status_code == 200
+                assert (await there.get("/console/queues?q=mail")).status_code == 200
 
         onlookers = [asyncio.create_task(look_on()) for _ in range(4)]
         for action, word in 4 * [("pause", "resume"), ("resume", "pause")]:
-            await acting.get("/console/queues")
+            await acting.get("/console/queues?q=mail")
             assert (await acting.post(f"/console/queues/mail/{action}")).status_code == 303
 
-            page = (await there.get("/console/queues")).text
+            page = (await there.get("/console/queues?q=mail")).text
 
             assert f"/console/queues/mail/{word}" in page
             assert f"/console/queues/mail/{action}" not in page

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, Protocol
 
 import structlog
@@ -31,6 +32,10 @@ from leaseforge_api.live.reservation import Reservation
 from leaseforge_api.live.snapshot import Snapshot
 
 EVERY_S = 2.0
+CACHE_S = 3.0
+"""Longer than `EVERY_S`, so that the poller keeps the cached snapshot valid while any page is open."""
+MIN_CACHED_SIZE = 50
+"""Queues plus workers. A smaller snapshot takes a few milliseconds to read and is not cached."""
 LOOP = "live"
 """The poller's name in `LoopHeartbeats`."""
 MAX_TOPICS = 500
@@ -158,6 +163,8 @@ class Live:
         self._over: frozenset[str] = frozenset()
         self._wake = asyncio.Event()
         self._closed = False
+        self._cached: Snapshot | None = None
+        self._cache_changed_at = 0.0
 
     @property
     def topics(self) -> int:
@@ -170,7 +177,20 @@ class Live:
 
     async def snapshot(self) -> Snapshot:
         """Reads all queues and workers, with the open incidents."""
-        return await self._monitor.check(await read_snapshot(self._store))
+        started_at = time.monotonic()
+        snapshot = await self._monitor.check(await read_snapshot(self._store))
+        if started_at > self._cache_changed_at:  # a read that began before `refresh` may lack the change
+            is_large = len(snapshot.queues) + len(snapshot.workers) >= MIN_CACHED_SIZE
+            self._cached, self._cache_changed_at = snapshot if is_large else None, started_at
+        return snapshot
+
+    async def cached_snapshot(self) -> Snapshot:
+        """Returns a snapshot that is at most `CACHE_S` old and was read after the last `refresh`."""
+        age_s = time.monotonic() - self._cache_changed_at
+        if self._cached is None or age_s >= CACHE_S:
+            return await self.snapshot()
+        # Pages compare `now` with the times of jobs that they have just read.
+        return replace(self._cached, now=self._cached.now + timedelta(seconds=age_s))
 
     async def run(self, stop: asyncio.Event) -> None:
         """Polls until `stop` is set, then ends all streams."""
@@ -197,6 +217,7 @@ class Live:
         The session that made the change gets no older data, which would not show it.
         """
         self._monitor.expire()
+        self._cached, self._cache_changed_at = None, time.monotonic()
         if session in self._sessions:
             self._acted[session] = time.monotonic()
         self._wake.set()

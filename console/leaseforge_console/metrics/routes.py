@@ -64,7 +64,8 @@ async def show_metrics(
         return views.build_page(metrics_query, table_query, data, [queue.name for queue in snapshot.queues])
 
     topic = Topic(_load, (ctx.console.cache, metrics_query))
-    return await ctx.render_live("metrics/index.html", LivePage(topic, PageInfo("Metrics", "metrics"), build))
+    page = LivePage(topic, PageInfo("Metrics", "metrics"), build)
+    return await ctx.render_live("metrics/index.html", page, snapshot=await ctx.snapshot(metrics_query.queue))
 
 
 @get("/metrics/types.csv", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
@@ -72,7 +73,7 @@ async def export_metrics(
     ctx: NamedDependency[RequestContext], metrics_query: NamedDependency[MetricsQuery]
 ) -> Response[str]:
     """Downloads the table of types."""
-    data = await _load(ctx.store, await ctx.snapshot(), ctx.console.cache, metrics_query)
+    data = await _load(ctx.store, await ctx.snapshot(metrics_query.queue), ctx.console.cache, metrics_query)
     headers = {"Content-Disposition": f'attachment; filename="job-types-{metrics_query.range}.csv"'}
     return Response(views.build_csv(data), media_type="text/csv", headers=headers)
 

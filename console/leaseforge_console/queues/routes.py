@@ -52,7 +52,7 @@ async def show_queue(
     time_range: Annotated[str, QueryParameter(name="range")] = "",
 ) -> Response[Any]:
     """Shows what waits in a queue, and why."""
-    snapshot = await ctx.snapshot()
+    snapshot = await ctx.snapshot(queue)
     _find_queue(snapshot, queue)
     time_range = time_range if time_range in views.RANGES else "1h"
     # Not live: a sample costs Redis milliseconds, and its numbers would flicker.

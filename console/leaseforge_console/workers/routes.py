@@ -75,7 +75,7 @@ async def resume_worker(ctx: NamedDependency[RequestContext], worker_id: FromPat
 @get("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE))
 async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Shows what a stop means for jobs and queues."""
-    snapshot = await ctx.snapshot()
+    snapshot = await ctx.live.snapshot()  # not cached: the warning must count a worker that has just exited
     page = views.worker_details(await ctx.store.run(get_worker(worker_id)), snapshot)
     return await ctx.render_dialog("workers/confirm_stop.html", page, PageInfo("Stop worker", "workers"), snapshot)
 

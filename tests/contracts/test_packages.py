@@ -1,6 +1,7 @@
 """Nothing tells users to install Leaseforge by name: a stranger could register it at a package index."""
 
 import re
+import tomllib
 from pathlib import Path
 
 from leaseforge.packages import install_command
@@ -23,15 +24,17 @@ PLACES = (
     "worker",
 )
 TEXT = {"", ".css", ".html", ".js", ".json", ".md", ".py", ".sh", ".template", ".toml", ".txt", ".yaml", ".yml"}
+DEPLOY_TEXT = {".Dockerfile", ".example"}
 INSTALL = r"\b(?:install|add|uvx|run --with)\b"
 BY_NAME = re.compile(rf"""leaseforge\[|{INSTALL}[^\n`]*\s["']?leaseforge(?=["'\s`=<>~@,]|$)""", re.MULTILINE)
-WHEEL = re.compile(r"pip install '[^'\n]*\.whl\[\w+\]'")
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+VERSION = re.compile(r"(?:leaseforge-(?:server:|worker:)?|newTag: |ARG VERSION=)(\d+\.\d+\.\w+)")
 
 
 def texts() -> dict[str, str]:
     """What users may read, by path."""
     found = [file for place in PLACES for file in (ROOT / place, *(ROOT / place).rglob("*")) if file.is_file()]
-    return {str(file.relative_to(ROOT)): file.read_text("utf-8") for file in found if file.suffix in TEXT}
+    return {str(file.relative_to(ROOT)): file.read_text("utf-8") for file in found if file.suffix in TEXT | DEPLOY_TEXT}
 
 
 def test_nothing_tells_users_to_install_leaseforge_by_name() -> None:
@@ -41,9 +44,18 @@ def test_nothing_tells_users_to_install_leaseforge_by_name() -> None:
 
 
 def test_documents_and_messages_name_the_same_wheel() -> None:
-    named = {command for text in texts().values() for command in WHEEL.findall(text)}
+    commands = re.findall(r"(pip install 'dist/\S+\.whl\[([\w,]+)\]')", "".join(texts().values()))
 
-    assert named == {install_command("server"), install_command("otel")}
+    assert commands
+    for command, extras in commands:
+        assert command == install_command(extras)
+        assert set(extras.split(",")) <= PROJECT["optional-dependencies"].keys()
+
+
+def test_wheels_and_images_have_the_version_of_the_project() -> None:
+    outdated = [path for path, text in texts().items() if set(VERSION.findall(text)) - {PROJECT["version"]}]
+
+    assert outdated == []
 
 
 def test_commands_that_install_by_name_are_found() -> None:

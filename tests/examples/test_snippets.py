@@ -1,0 +1,110 @@
+"""The short examples in the documentation run as printed, given the names that they assume."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leaseforge import Client, Context, Worker, task
+from leaseforge.testing import run_task
+from tests.support.docs import sources
+from tests.support.leaseforge_processes import PASSWORD, SharedServer
+
+
+@dataclass
+class Order:
+    number: int
+    customer: str
+
+
+@dataclass
+class Payment:
+    order: int
+    customer: str
+
+
+@task(queue="payments", max_attempts=1)
+def charge(ctx: Context, order: Order) -> str:
+    if order.customer == "acme":
+        raise ConnectionError("timeout")
+    return f"charged {order.number}"
+
+
+def run(source: str, **names: Any) -> dict[str, Any]:
+    names |= {"task": task, "Context": Context}
+    exec(source, names)
+    return names
+
+
+@pytest.fixture
+def client(redis_url: str) -> Iterator[Client]:
+    with Client(redis_url) as client:
+        yield client
+
+
+def test_client_guide_enqueues_and_waits(
+    client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    get_result, enqueue, watch, _ = sources("client.md", "python")
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
+    monkeypatch.setitem(sys.modules, "shop", sys.modules[__name__])
+
+    with Worker([charge]):
+        ref = run(get_result)["ref"]
+    run(watch, client=client, ref=ref)
+    run(enqueue, client=client, charge=charge, order=Order(8, "ada"), orders=[Order(9, "ada")])
+
+    assert {"charged 7", "completed None"} <= set(capsys.readouterr().out.splitlines())
+    assert client.count_jobs("queue:payments").total == 4
+
+
+def test_client_guide_retries_in_bulk(api_server: SharedServer) -> None:
+    with Client(api_server.redis_url) as client:
+        client.enqueue(charge, Order(7, "acme"), tags=["customer:acme"])
+        Worker([charge], redis_url=api_server.redis_url).run_until_idle()
+
+        assert run(sources("client.md", "python")[-1], client=client)["operation"].counts.done == 1
+
+
+def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
+    declare, print_family = sources("search.md", "python")
+    client.enqueue(run(declare, Payment=Payment)["charge_card"], Payment(4711, "ada"))
+
+    [job] = client.jobs("order:4711")
+    run(print_family, client=client, job=job.id)
+
+    assert f"charge_card {job.state}" in capsys.readouterr().out
+
+
+def test_fairness_guide_gives_a_job_its_key(client: Client) -> None:
+    [declare] = sources("fairness.md", "python")
+
+    ref = client.enqueue(run(declare, Order=Order)["charge"], Order(7, "ada"))
+
+    assert [job.id for job in client.jobs("key:ada")] == [ref.id]
+
+
+def test_tracing_guide_enqueues_a_follow_up() -> None:
+    [declare] = sources("tracing.md", "python")
+
+    assert [job.type for job in run_task(run(declare)["charge"], {}).follow_ups] == ["send_receipt"]
+
+
+def test_api_and_fairness_commands_work(api_server: SharedServer, tmp_path: Path) -> None:
+    [enqueue] = sources("api.md", "sh")
+    [limit] = sources("fairness.md", "sh")
+    enqueue = enqueue.replace("http://127.0.0.1:8080", api_server.process.url).replace("...", PASSWORD)
+
+    output = subprocess.check_output(
+        ["bash", "-euc", f"{enqueue}export LEASEFORGE_API_URL=$API LEASEFORGE_TOKEN=$TOKEN\n{limit}"],
+        env={"HOME": str(tmp_path), "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
+        text=True,
+        timeout=60,
+    )
+
+    assert "201 Created" in output

@@ -216,7 +216,7 @@ def test_jobs_run_and_redis_refuses_nothing_that_is_needed(installation: Install
 
 
 def test_redis_keeps_what_is_acknowledged_and_knows_its_accounts(installation: Installation) -> None:
-    url = installation.secret("redis_url_server")
+    url = installation.secret("redis_url_server").removesuffix("?allow_plaintext=true")  # unknown to redis-py
     with redis.Redis.from_url(url, client_name=DENIED) as ours:
         told = ours.info("everything")
         assert told["aof_enabled"] == 1

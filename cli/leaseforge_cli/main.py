@@ -16,6 +16,7 @@ from leaseforge_cli.exit_codes import ExitCode, explain
 COMMANDS = {
     "acl": ("leaseforge_cli.commands.acl:acl", "Print Redis users with minimal permissions."),
     "audit": ("leaseforge_cli.commands.audit:audit", "Verify and export the audit trail."),
+    "check": ("leaseforge_cli.commands.check:check", "Check that Redis is ready for production."),
     "dev": ("leaseforge_cli.dev.command:dev", "Run everything on this machine: server, worker and an embedded Redis."),
     "dlq": ("leaseforge_cli.commands.dlq:dlq", "List, retry and delete dead jobs."),
     "enqueue": ("leaseforge_cli.commands.enqueue:enqueue", "Enqueue a job."),

@@ -6,6 +6,8 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.store.async_store import connect
+from leaseforge.store.inspection import inspect_store
+from leaseforge.store.permissions import worker_permissions
 from leaseforge_cli.commands.acl import user_rules
 from tests.cluster.redis_cluster import OwnCluster
 from tests.support.core_flow import core_flow
@@ -37,3 +39,14 @@ async def test_each_user_does_its_work_on_every_node(users: OwnCluster) -> None:
         assert [report.refused for report in await server.servers()] == [()] * 3
 
     assert [entry for node in users.nodes for entry in node.client.acl_log()] == []
+
+
+async def test_the_check_names_the_node_with_outdated_rules(users: OwnCluster) -> None:
+    async with connect(users.url.replace("//", "//leaseforge-worker:any@")) as store:
+        before = await inspect_store(store, worker_permissions())
+        users.nodes[1].client.execute_command("ACL", "SETUSER", "leaseforge-worker", "-zadd")
+        after = await inspect_store(store, worker_permissions())
+
+    assert [(found.check, found.level) for found in before[str(store.address)]] == [("slots", "ok"), ("layout", "ok")]
+    failed = [address for address, findings in after.items() for found in findings if found.level == "error"]
+    assert failed == [f"127.0.0.1:{users.nodes[1].port}"]

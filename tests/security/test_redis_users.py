@@ -31,7 +31,7 @@ from tests.support.core_flow import core_flow
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD, SECRET
 
 SERVER, WORKER, PRODUCER = "leaseforge-server", "leaseforge-worker", "leaseforge-producer"
-GATEWAY = "leaseforge-gateway"
+GATEWAY, READER = "leaseforge-gateway", "leaseforge-reader"
 OF_ACCOUNTS = (
     auth_keys.ACCOUNTS,
     auth_keys.account("admin"),
@@ -109,7 +109,16 @@ def open_every_page(http: httpx.Client) -> None:
     form = {"username": "admin", "password": PASSWORD}
     assert http.post("/console/login", data=form, headers={"Sec-Fetch-Site": "same-origin"}).status_code == 303
     pages = ("account", "audit", "failed", "jobs", "metrics", "operations", "queues", "system")
-    for page in ("", *(f"/{page}" for page in pages), "/tokens", "/users", "/workers"):
+    for page in (
+        "",
+        *(f"/{page}" for page in pages),
+        "/alerts",
+        "/incidents",
+        "/schedules",
+        "/tokens",
+        "/users",
+        "/workers",
+    ):
         assert http.get(f"/console{page}").status_code == 200, page
 
 
@@ -208,6 +217,26 @@ def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, 
     assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore"}
 
 
+def test_a_reader_sees_jobs_and_has_no_command_that_writes(urls: Mapping[str, str], admin: Any) -> None:
+    with Client(urls[PRODUCER]) as producer, Client(urls[READER]) as reader:
+        job_id = producer.enqueue("work", queue="mail").id
+        producer.schedule("daily", new_job("report", queue="reports"), Schedule("0 8 * * *"))
+
+        assert [job.id for job in reader.jobs("type:work state:ready")] == [job_id]
+        for read in (reader.queues, reader.schedules, reader.error_groups):
+            read()
+        for read_job in (reader.job, reader.job_log, reader.family):
+            read_job(job_id)
+        for read_queue in (reader.queue, reader.held_keys, reader.composition, reader.count_jobs):
+            read_queue("mail")
+        assert refusals(admin) == []
+        with pytest.raises(StoreError):
+            reader.cancel(job_id)
+        assert reader.job(job_id).state == "ready"
+
+    assert {f"+{name}" for name in admin.acl_cat("write")} & set(user_rules()[READER].split()) == set()
+
+
 def test_a_worker_may_make_every_transition(urls: Mapping[str, str], admin: Any) -> None:
     with connect_sync(urls[WORKER]) as store:
         store.check()
@@ -238,8 +267,8 @@ def test_workers_and_producers_cannot_make_an_administrator(urls: Mapping[str, s
     assert admin.keys("lf-auth:*") == []
 
 
-@pytest.mark.parametrize("user", [WORKER, PRODUCER])
-def test_workers_and_producers_can_neither_read_nor_write_accounts(urls: Mapping[str, str], user: str) -> None:
+@pytest.mark.parametrize("user", [WORKER, PRODUCER, READER])
+def test_workers_and_clients_can_neither_read_nor_write_accounts(urls: Mapping[str, str], user: str) -> None:
     with redis.Redis.from_url(urls[user]) as client:
         for key in OF_ACCOUNTS:
             for words in (
@@ -256,7 +285,7 @@ def test_workers_and_producers_can_neither_read_nor_write_accounts(urls: Mapping
                     client.eval(script, 0)
 
 
-@pytest.mark.parametrize("user", [WORKER, PRODUCER, GATEWAY])
+@pytest.mark.parametrize("user", [WORKER, PRODUCER, GATEWAY, READER])
 def test_only_the_server_may_ask_about_redis(urls: Mapping[str, str], user: str) -> None:
     with redis.Redis.from_url(urls[user]) as client:
         for words in OF_NO_CLIENT:

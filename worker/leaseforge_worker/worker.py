@@ -18,6 +18,8 @@ from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.logging import level_of
 from leaseforge.registry import Registry
 from leaseforge.store.async_store import Store, connect
+from leaseforge.store.inspection import check_at_start
+from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.workers.model import WorkerState
 from leaseforge_worker.background import BackgroundRunner
@@ -142,7 +144,7 @@ class BaseWorker(BackgroundRunner):
             timeout_s = min(max(settings.lease_s / 3, _SHORTEST_TIMEOUT_S), _LONGEST_TIMEOUT_S)
             # The stores do not retry: each loop has its own retries and must see every failure.
             async with connect(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as store:
-                await store.check()
+                await check_at_start(store, worker_permissions())
                 with connect_sync(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as sync_store:
                     await self._work_in_lifespan(store, sync_store)
         finally:

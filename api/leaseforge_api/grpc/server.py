@@ -18,6 +18,7 @@ from leaseforge.observability.health_server import serve_health
 from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import render_metrics
 from leaseforge.store.async_store import Store, connect
+from leaseforge.store.inspection import check_at_start
 from leaseforge_api.app import STORE_PATIENCE_S
 from leaseforge_api.grpc.access import Access
 from leaseforge_api.grpc.calls import CallInterceptor
@@ -29,6 +30,7 @@ from leaseforge_api.grpc.service import QueueService
 from leaseforge_api.grpc.settings import GatewaySettings
 from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.server.serve import GRACE_S, CannotServe
+from leaseforge_auth.redis_users import gateway_permissions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_auth.tokens.jwt import TokenKeys
@@ -82,7 +84,7 @@ async def _serve_until_signal(settings: GatewaySettings) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     async with connect(settings.redis_url, retry_s=STORE_PATIENCE_S) as store:
-        await store.check()
+        await check_at_start(store, gateway_permissions())
         async with running_gateway(settings, store):
             await stop.wait()
     log.info(log_events.GATEWAY_STOPPED)

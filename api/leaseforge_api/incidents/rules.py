@@ -11,6 +11,7 @@ from leaseforge.errors import BadInput
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.search.query import JobQuery
+from leaseforge.store.server_check import CLOCK_SKEW_MS
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
 from leaseforge.workers.model import WorkerState
 from leaseforge_api.incidents.model import Action, Incident, Signals
@@ -28,7 +29,6 @@ SPIKE_WINDOW = timedelta(minutes=5)
 ERROR_WINDOW = timedelta(hours=1)
 LEASE_WINDOW_S = 900
 JOURNAL_LATE_S = 60
-CLOCK_SKEW_MS = 1000
 MAX_UNKNOWN_TYPES = 10
 """For each queue. A faulty producer can send any number of types."""
 

@@ -1,41 +1,30 @@
 """`leaseforge acl`: prints Redis users that have only the permissions they need."""
 
-import re
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from hashlib import sha256
 
 import click
 
-from leaseforge.store.keys import QUEUE_KEYS, queue_key, system_key
-from leaseforge.store.scripts import ENGINE, ScriptLibrary
-from leaseforge_auth import keys as auth_keys
-from leaseforge_auth.accounts.store import SCRIPTS as AUTH
+from leaseforge.store.permissions import producer_permissions, reader_permissions, worker_permissions
+from leaseforge_auth.redis_users import gateway_permissions, server_permissions
 
+ROLES = {
+    "server": server_permissions,
+    "worker": worker_permissions,
+    "producer": producer_permissions,
+    "gateway": gateway_permissions,
+    "reader": reader_permissions,
+}
 # Commands of redis-py for connecting and for clusters. CLIENT TRACKING would reveal the names of all keys.
 _CONNECT = ("+@connection", "-@dangerous", "-client|tracking", "+cluster|slots", "+cluster|shards")
-# Commands that leaseforge.store sends outside of scripts.
-_STORE = ("+eval", "+evalsha", "+wait", "+info", "+type")
-_WAIT_FOR_JOBS = ("+blpop",)
+# The server works without these, but its system page shows less.
 _SERVER_REPORT = ("+config|get", "+slowlog|get")
-_JOBS = "~lf:*"
-# Keys that the scripts token_read and api_token_read use.
-_TOKEN_CHECK = tuple(
-    f"~{key}" for key in (auth_keys.GUARD, auth_keys.account("*"), auth_keys.spent_token("*"), auth_keys.api_token("*"))
-)
-_COMMAND = re.compile(r"redis\.p?call\('([A-Z]+)'")
-_KEY_FAMILY = re.compile(r"PREFIX \.\. '([a-z:]+):")
 
 
 def user_rules() -> Mapping[str, str]:
     """Returns the ACL rules of each Redis user, without passwords."""
-    engine = _commands(ENGINE)
-    return {
-        "leaseforge-server": _rules([_JOBS, f"~{auth_keys.PREFIX}*"], engine | _commands(AUTH), _SERVER_REPORT),
-        "leaseforge-worker": _rules([_JOBS], engine, _WAIT_FOR_JOBS),
-        "leaseforge-producer": _rules(_producer_keys(), engine),
-        "leaseforge-gateway": _rules([*_producer_keys(), *_TOKEN_CHECK], engine),
-    }
+    return {f"leaseforge-{role}": _rules(role) for role in ROLES}
 
 
 @click.command()
@@ -56,21 +45,9 @@ def acl(generate: bool, aclfile: bool) -> None:
         click.echo(f"{'user' if aclfile else 'ACL SETUSER'} {name} on {rules}")
 
 
-def _rules(keys: Iterable[str], commands: Iterable[str], more: Iterable[str] = ()) -> str:
-    script_commands = (f"+{command}" for command in sorted(commands))
-    return " ".join(("resetkeys", "resetchannels", *keys, "-@all", *_CONNECT, *_STORE, *more, *script_commands))
-
-
-def _commands(library: ScriptLibrary) -> set[str]:
-    """Returns the commands that the scripts of a library call."""
-    return {word.lower() for name in library.names() for word in _COMMAND.findall(library.load(name).text)}
-
-
-def _producer_keys() -> list[str]:
-    """Returns key patterns for enqueueing: queues, but no data of workers or bulk operations."""
-    scripts = "".join(ENGINE.source(name) for name in ENGINE.files_of("enqueue"))
-    families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
-    names = [*families, "runs:*", *sorted(QUEUE_KEYS)]
-    return [f"~{queue_key('*', name)}" for name in names] + [
-        f"~{system_key(name)}" for name in ("journal", "queues", "schema", "search-fields")
-    ]
+def _rules(role: str) -> str:
+    needed = ROLES[role]()
+    keys = (f"~{pattern}" for pattern in needed.keys)
+    commands = (f"+{command}" for command in sorted(needed.commands))
+    report = _SERVER_REPORT if role == "server" else ()
+    return " ".join(("resetkeys", "resetchannels", *keys, "-@all", *_CONNECT, "+wait", *report, *commands))

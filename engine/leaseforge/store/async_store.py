@@ -118,11 +118,15 @@ class Store:
 
         Commands that the Redis user may not run are named in the report.
         """
+        return [await read_report(address, ask) for address, ask in (await self.primaries()).items()]
+
+    async def primaries(self) -> dict[str, Ask]:
+        """Returns a `sender` for the server, or for each primary of a cluster, by address."""
         if self.address.kind != "cluster":
-            return [await read_report(str(self.address), self._ask())]
+            return {str(self.address): self.sender()}
         await self._once(lambda: self._client.initialize())
         nodes = sorted(self._client.get_primaries(), key=lambda node: str(node.name))
-        return [await read_report(node.name, self._ask(target_nodes=node)) for node in nodes]
+        return {node.name: self.sender(target_nodes=node) for node in nodes}
 
     async def check(self) -> None:
         """Checks that the server is safe for jobs. In a cluster it checks every primary.
@@ -297,7 +301,9 @@ class Store:
         primaries = self._client.get_primaries()
         return [await self._client.info("everything", target_nodes=node) for node in primaries]
 
-    def _ask(self, **options: Any) -> Ask:
+    def sender(self, **options: Any) -> Ask:
+        """Returns a function that sends one command without a retry and raises the errors of redis-py."""
+
         async def ask(*command: str | int) -> Any:
             async with self._connection():
                 return await self._client.execute_command(*command, **options)

@@ -1,7 +1,8 @@
-"""Checks that a Redis server is safe for jobs: version, eviction, role, persistence, layout version."""
+"""Checks that a Redis server is safe: version, eviction, role, persistence, replicas, timing, layout version."""
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
 
 import structlog
 
@@ -10,25 +11,108 @@ from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, Replicated
 from leaseforge.store.keys import LAYOUT_VERSION, system_key
 from leaseforge.store.scripts import ENGINE
+from leaseforge.store.server_report import software_name
 
 MIN_VERSION = (7, 0)
+CLOCK_SKEW_MS = 1000
+HIGH_LATENCY_MS = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of one check. Warnings and errors have a fix."""
+
+    check: str
+    level: Literal["ok", "warning", "error"]
+    detail: str
+    fix: str | None = None
+
+
+def enforce(findings: Iterable[Finding]) -> None:
+    """Raises StoreUnsuitable if there is an error. Otherwise logs the warnings."""
+    for finding in sorted(findings, key=lambda finding: finding.level != "error"):
+        if finding.level == "error":
+            raise StoreUnsuitable(f"{finding.detail}: {finding.fix}")
+        if finding.level == "warning":
+            structlog.get_logger().warning(STORE_UNSAFE, detail=f"{finding.detail}: {finding.fix}")
 
 
 def check_report(info: Mapping[str, Any]) -> None:
-    """Checks the reply of INFO. Raises StoreUnsuitable. Logs a warning if a restart of Redis could lose jobs."""
+    """Checks the reply of INFO. Raises StoreUnsuitable. Logs a warning if a restart or failover could lose jobs."""
+    enforce(check_info(info))
+
+
+def check_info(info: Mapping[str, Any]) -> Iterator[Finding]:
+    """Checks the reply of INFO. Skips settings that the server does not report."""
     version = str(info.get("redis_version", "0.0"))
-    numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdecimal())
-    if numbers < MIN_VERSION:
-        raise StoreUnsuitable(f"Redis {version} is too old: 7.0 or newer is needed")
-    policy = str(info.get("maxmemory_policy", "noeviction"))
-    if policy != "noeviction":
-        raise StoreUnsuitable(f"Redis may evict jobs: set maxmemory-policy to noeviction (it is {policy})")
-    if info.get("role") == "slave":
-        raise StoreUnsuitable("Redis is a read-only replica (role:slave): LEASEFORGE_REDIS_URL must name the primary")
-    if str(info.get("aof_enabled", "1")) == "0":
-        structlog.get_logger().warning(
-            STORE_UNSAFE, detail="appendonly is off: jobs accepted since the last snapshot are lost on a restart"
-        )
+    if tuple(int(part) for part in version.split(".")[:2] if part.isdecimal()) < MIN_VERSION:
+        yield Finding("version", "error", f"Redis {version} is too old", "7.0 or newer is needed")
+    else:
+        yield Finding("version", "ok", software_name(info) or version)
+    policy = info.get("maxmemory_policy")
+    if policy == "noeviction":
+        yield Finding("eviction", "ok", "maxmemory-policy is noeviction")
+    elif policy is not None:
+        fix = f"set maxmemory-policy to noeviction (it is {policy})"
+        yield Finding("eviction", "error", "Redis may evict jobs", fix)
+    if "aof_enabled" in info:
+        yield _check_persistence(info)
+    if "role" in info:
+        yield _check_replicas(info)
+
+
+def _check_persistence(info: Mapping[str, Any]) -> Finding:
+    if "err" in (info.get("aof_last_write_status"), info.get("rdb_last_bgsave_status")):
+        return Finding("persistence", "warning", "the last write to disk failed", "check the disk and the log of Redis")
+    if str(info["aof_enabled"]) == "0":
+        detail = "appendonly is off, so a restart loses the jobs accepted since the last snapshot"
+        return Finding("persistence", "warning", detail, "set appendonly to yes")
+    return Finding("persistence", "ok", "appendonly is on")
+
+
+def _check_replicas(info: Mapping[str, Any]) -> Finding:
+    if info["role"] == "slave":
+        fix = "LEASEFORGE_REDIS_URL must name the primary"
+        return Finding("replicas", "error", "Redis is a read-only replica (role:slave)", fix)
+    # INFO has this field only if min-replicas-to-write is set.
+    in_sync = info.get("min_slaves_good_slaves")
+    if in_sync == 0:
+        fix = "start a replica, or set min-replicas-to-write to 0"
+        return Finding("replicas", "warning", "no replica is in sync, so Redis refuses writes", fix)
+    if in_sync:
+        return Finding("replicas", "ok", f"{in_sync} in sync, min-replicas-to-write is set")
+    if info.get("connected_slaves"):
+        detail = "a primary that is cut off from its replicas accepts jobs that a failover loses"
+        return Finding("replicas", "warning", detail, "run two replicas and set min-replicas-to-write to 1")
+    return Finding("replicas", "ok", "none, so there is no failover")
+
+
+def check_timing(latency_ms: float, clock_ahead_ms: float) -> Iterator[Finding]:
+    """Checks the time of a round trip and the difference between the clocks."""
+    detail = f"a round trip takes {latency_ms:.1f} ms"
+    if latency_ms >= HIGH_LATENCY_MS:
+        yield Finding("latency", "warning", detail, "run Leaseforge in the same region as Redis, and check its load")
+    else:
+        yield Finding("latency", "ok", detail)
+    detail = f"the clocks of Redis and this machine differ by {abs(clock_ahead_ms):,.0f} ms"
+    if abs(clock_ahead_ms) >= CLOCK_SKEW_MS + latency_ms:
+        yield Finding("clock", "warning", detail, "run NTP on both machines")
+    else:
+        yield Finding("clock", "ok", detail)
+
+
+def check_layout(stored: bytes | None) -> Finding:
+    """Checks the stored layout version, which is None in an empty store."""
+    if stored is None:
+        return Finding("layout", "ok", "no version is stored yet")
+    version = stored.decode(errors="replace")
+    if version == str(LAYOUT_VERSION):
+        return Finding("layout", "ok", f"version {version}")
+    detail = (
+        f"the data in Redis has layout version {version} (key {system_key('schema')}), "
+        f"this program needs {LAYOUT_VERSION}"
+    )
+    return Finding("layout", "error", detail, "use the matching release, or an empty database")
 
 
 def check_confirmed(step: Replicated[Any], confirmed: int) -> None:
@@ -44,11 +128,7 @@ def layout_call() -> Call[None]:
     """Sets the layout version of an empty store. Raises StoreUnsuitable if the store has another version."""
 
     def read(raw: bytes) -> None:
-        if raw.decode(errors="replace") != str(LAYOUT_VERSION):
-            raise StoreUnsuitable(
-                f"the data in Redis has layout version {raw.decode(errors='replace')} (key {system_key('schema')}), "
-                f"this program needs {LAYOUT_VERSION}: use the matching release, or an empty database"
-            )
+        enforce([check_layout(raw)])
 
     return Call(
         ENGINE.load("layout_version"), (("schema", system_key("schema")),), (("version", LAYOUT_VERSION),), read

@@ -113,7 +113,7 @@ async def read_report(address: str, ask: Ask) -> ServerReport:
     slow = await send("SLOWLOG", "GET", MAX_SLOW_CALLS)
     return ServerReport(
         address=address,
-        software=_software(info),
+        software=software_name(info),
         mode=str(info.get("redis_mode") or info.get("server_mode") or "unknown"),
         role=str(info.get("role", "unknown")),
         uptime_s=_int_field(info, "uptime_in_seconds"),
@@ -136,7 +136,8 @@ def _info(reply: Any) -> Mapping[str, Any]:
     return reply if isinstance(reply, Mapping) else {}
 
 
-def _software(info: Mapping[str, Any]) -> str | None:
+def software_name(info: Mapping[str, Any]) -> str | None:
+    """Returns the product and version in the reply of INFO."""
     if "valkey_version" in info:
         return f"Valkey {info['valkey_version']}"
     return f"Redis {info['redis_version']}" if "redis_version" in info else None

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from leaseforge.errors import StoreUnavailable, StoreUnsuitable
 from leaseforge.observability import log_events
 from leaseforge.store.keys import LAYOUT_VERSION
-from leaseforge.store.server_check import check_report
+from leaseforge.store.server_check import check_info, check_report, check_timing
 from tests.engine.store.any_store import open_store
 from tests.support import free_port
 from tests.support.live_queue import LiveQueue
@@ -70,6 +70,26 @@ def test_a_server_without_an_append_only_file_is_used_with_a_warning() -> None:
     [warning] = logged
     assert (warning["event"], warning["log_level"]) == (log_events.STORE_UNSAFE, "warning")
     assert "appendonly" in warning["detail"]
+
+
+@pytest.mark.parametrize(
+    ("report", "warnings"),
+    [
+        ({"connected_slaves": 2}, ["replicas"]),
+        ({"connected_slaves": 2, "min_slaves_good_slaves": 2}, []),
+        ({"min_slaves_good_slaves": 0}, ["replicas"]),
+        ({"aof_last_write_status": "err"}, ["persistence"]),
+    ],
+)
+def test_risky_replication_and_a_failing_disk_are_warnings(report: dict[str, Any], warnings: list[str]) -> None:
+    assert [finding.check for finding in check_info(GOOD | report) if finding.level == "warning"] == warnings
+
+
+@pytest.mark.parametrize(
+    ("latency_ms", "ahead_ms", "warnings"), [(1, 900, []), (1, -1100, ["clock"]), (400, 1100, ["latency"])]
+)
+def test_a_slow_reply_is_not_taken_for_a_wrong_clock(latency_ms: int, ahead_ms: int, warnings: list[str]) -> None:
+    assert [finding.check for finding in check_timing(latency_ms, ahead_ms) if finding.level == "warning"] == warnings
 
 
 async def test_an_empty_server_is_marked_and_found_suitable_again(kind: str, own_line: LiveQueue) -> None:

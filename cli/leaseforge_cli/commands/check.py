@@ -1,0 +1,62 @@
+"""`leaseforge check`: says whether Redis is ready for production, and what to change."""
+
+import asyncio
+import json
+import os
+from dataclasses import asdict
+
+import click
+
+from leaseforge.config import EngineSettings, read_settings
+from leaseforge.errors import StoreUnavailable
+from leaseforge.store.async_store import connect
+from leaseforge.store.inspection import inspect_store
+from leaseforge.store.server_check import Finding
+from leaseforge_cli.commands.acl import ROLES
+from leaseforge_cli.exit_codes import ExitCode
+
+_VERDICTS = {
+    "error": "Leaseforge cannot use this Redis. Fix the errors and check again.",
+    "warning": "Leaseforge can use this Redis. Review the warnings before you use it in production.",
+    "ok": "Redis is ready.",
+}
+
+
+@click.command()
+@click.option(
+    "--role",
+    type=click.Choice(list(ROLES)),
+    help="check the permissions of this role  [default: ROLE for a user named leaseforge-ROLE, else server]",
+)
+@click.option("--json", "as_json", is_flag=True, help="print JSON")
+def check(role: str | None, as_json: bool) -> int:
+    """Check that Redis is ready for production.
+
+    Changes nothing. Exits with 4 if Redis cannot be reached, with 5 after other errors, and else with 0.
+    """
+    found = asyncio.run(_inspect(read_settings(EngineSettings, os.environ).redis_url, role))
+    rows = [{"server": address, **asdict(finding)} for address, findings in found.items() for finding in findings]
+    verdict = next(level for level in _VERDICTS if any(row["level"] == level for row in rows))
+    if as_json:
+        click.echo(json.dumps({"verdict": verdict, "findings": rows}, indent=2))
+    else:
+        for address, findings in found.items():
+            click.echo(address)
+            for finding in findings:
+                click.echo(f"  {finding.level:<9}{finding.check:<13}{finding.detail}")
+                if finding.fix:
+                    click.echo(f"{'':24}Fix: {finding.fix}")
+        click.echo(f"\n{_VERDICTS[verdict]}")
+    if verdict != "error":
+        return ExitCode.OK
+    return ExitCode.STORE_UNAVAILABLE if rows[0]["check"] == "connection" else ExitCode.STORE_UNSUITABLE
+
+
+async def _inspect(url: str, role: str | None) -> dict[str, list[Finding]]:
+    async with connect(url, retry_s=0.0) as store:
+        role = role or (store.address.username or "").removeprefix("leaseforge-")
+        try:
+            return await inspect_store(store, ROLES.get(role, ROLES["server"])())
+        except StoreUnavailable as error:
+            fix = "check that Redis runs, and the address, user and password in LEASEFORGE_REDIS_URL"
+            return {str(store.address): [Finding("connection", "error", str(error), fix)]}

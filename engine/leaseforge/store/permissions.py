@@ -1,0 +1,71 @@
+"""The keys and commands that each role needs in Redis, read from the scripts."""
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from leaseforge.store.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.store.scripts import ENGINE, ScriptLibrary
+from leaseforge.store.server_report import Ask
+
+JOB_KEYS = "lf:*"
+# Commands that the stores send outside of scripts.
+_STORE_COMMANDS = frozenset({"eval", "evalsha", "info", "type"})
+_COMMAND = re.compile(r"redis\.p?call\('([A-Z]+)'")
+_KEY_FAMILY = re.compile(r"PREFIX \.\. '([a-z:]+):")
+_PROBE = """#!lua flags=no-writes
+local allowed = {}
+for i, command in ipairs(cjson.decode(ARGV[1])) do
+  allowed[i] = redis.acl_check_cmd(unpack(command)) and 1 or 0
+end
+return allowed"""
+
+
+@dataclass(frozen=True, slots=True)
+class Permissions:
+    """Key patterns and lower-case command names."""
+
+    keys: tuple[str, ...]
+    commands: frozenset[str]
+
+
+def worker_permissions() -> Permissions:
+    """Everything about jobs, and waiting for them."""
+    return Permissions((JOB_KEYS,), library_commands(ENGINE) | {"blpop"})
+
+
+def producer_permissions() -> Permissions:
+    """Queues, but no data of workers or bulk operations."""
+    scripts = "".join(ENGINE.source(name) for name in ENGINE.files_of("enqueue"))
+    families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
+    keys = [queue_key("*", name) for name in (*families, "runs:*", *sorted(QUEUE_KEYS))]
+    keys += [system_key(name) for name in ("journal", "queues", "schema", "search-fields")]
+    return Permissions(tuple(keys), library_commands(ENGINE))
+
+
+def reader_permissions() -> Permissions:
+    """Only commands that read. Read-only key patterns would not work: EVALSHA needs write access to its keys."""
+    scripts = (ENGINE.load(name) for name in ENGINE.names())
+    return Permissions((JOB_KEYS,), _commands(script.text for script in scripts if "no-writes" in script.header.flags))
+
+
+def library_commands(library: ScriptLibrary) -> frozenset[str]:
+    """Returns the commands needed to run all scripts of a library."""
+    return _commands(library.source(name) for name in (*library.names(), *library.parts()))
+
+
+def _commands(texts: Iterable[str]) -> frozenset[str]:
+    return _STORE_COMMANDS | {word.lower() for text in texts for word in _COMMAND.findall(text)}
+
+
+async def find_missing(ask: Ask, needed: Permissions) -> list[str]:
+    """Returns the ACL rules that the connected user lacks, such as `+zadd`. Runs none of the commands."""
+    # Redis 7.0 can crash if acl_check_cmd gets too few arguments.
+    known = await ask("COMMAND", "INFO", *needed.commands)
+    probes = {
+        f"+{name}": [name, *[system_key("guard")] * (abs(known[name]["arity"]) - 1)] for name in sorted(needed.commands)
+    }
+    probes |= {f"~{pattern}": ["eval", "", "1", pattern.replace("*", "check")] for pattern in needed.keys}
+    allowed = await ask("EVAL", _PROBE, 0, json.dumps(list(probes.values())))
+    return [rule for rule, is_allowed in zip(probes, allowed, strict=True) if not is_allowed]

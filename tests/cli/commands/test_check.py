@@ -1,0 +1,79 @@
+"""`leaseforge check` against a real server."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import redis
+from click.testing import CliRunner, Result
+
+from leaseforge.errors import StoreUnsuitable
+from leaseforge.store.async_store import connect
+from leaseforge.store.inspection import check_at_start
+from leaseforge_cli.commands.acl import ROLES, user_rules
+from leaseforge_cli.commands.check import check
+from tests.support import free_port
+
+
+@pytest.fixture
+def admin(redis_url: str) -> Iterator[Any]:
+    users = user_rules()
+    with redis.Redis.from_url(redis_url) as client:
+        for name, rules in users.items():
+            client.execute_command("ACL", "SETUSER", name, "on", "nopass", *rules.split())
+        client.acl_log_reset()
+        yield client
+        client.acl_deluser(*users)
+
+
+def as_user(url: str, role: str) -> str:
+    return url.replace("//", f"//leaseforge-{role}:any@")
+
+
+def run(url: str, *arguments: str) -> Result:
+    env = {"LEASEFORGE_REDIS_URL": url}
+    return CliRunner().invoke(check, arguments, env=env, standalone_mode=False, catch_exceptions=False)
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_each_user_passes_and_nothing_is_written_or_refused(redis_url: str, admin: Any, role: str) -> None:
+    result = run(as_user(redis_url, role), "--json")
+
+    report = json.loads(result.stdout)
+    levels = {finding["check"]: finding["level"] for finding in report["findings"]}
+    assert (result.return_value, report["verdict"]) == (0, "warning")
+    assert levels.items() >= {"permissions": "ok", "layout": "ok", "clock": "ok", "persistence": "warning"}.items()
+    assert (admin.dbsize(), admin.acl_log()) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("change", "role", "expected"),
+    [
+        ("ACL SETUSER leaseforge-worker -zadd -blpop", "worker", "lacks +blpop +zadd\n"),
+        ("ACL SETUSER leaseforge-worker -eval", "worker", "may not run scripts"),
+        ("PING", "server", "~lf-auth:"),
+        ("SET lf:{sys}:schema 1", "worker", "layout version 1"),
+    ],
+)
+def test_an_error_comes_with_a_fix(redis_url: str, admin: Any, change: str, role: str, expected: str) -> None:
+    admin.execute_command(*change.split())
+
+    result = run(as_user(redis_url, "worker"), "--role", role)
+
+    assert result.return_value == 5
+    assert "Fix: " in result.stdout.partition(expected)[2]
+
+
+def test_an_unreachable_server_is_a_finding() -> None:
+    result = run(f"redis://127.0.0.1:{free_port()}/0", "--json")
+
+    assert (result.return_value, json.loads(result.stdout)["verdict"]) == (4, "error")
+
+
+async def test_outdated_rules_stop_the_start(redis_url: str, admin: Any) -> None:
+    admin.execute_command("ACL", "SETUSER", "leaseforge-worker", "-xadd")
+
+    async with connect(as_user(redis_url, "worker")) as store:
+        with pytest.raises(StoreUnsuitable, match=r"lacks \+xadd: apply the output of `leaseforge acl`"):
+            await check_at_start(store, ROLES["worker"]())

@@ -64,7 +64,8 @@ def snapshot(client: Any, queue: str) -> Snapshot:
         pipeline.type(key)
     kinds = pipeline.execute()
     for name, key, kind in zip(names, keys, kinds, strict=True):
-        if _is_record(name) and kind == b"hash":
+        # DUMP of a large hash changes its order while Redis rehashes it.
+        if kind == b"hash" and (_is_record(name) or not name.startswith("job:")):
             pipeline.hgetall(key)
         else:
             pipeline.dump(key)
@@ -74,7 +75,7 @@ def snapshot(client: Any, queue: str) -> Snapshot:
         elif name.startswith("job:"):
             parts[name.removeprefix("job:")] = value
         elif name not in (*STATES, "meta", "counts", "wake") and not name.startswith("stats:"):
-            others[name] = value
+            others[name] = repr(sorted(value.items())).encode() if kind == b"hash" else value
     for state in STATES:
         pipeline.zrange(prefix + state, 0, -1, withscores=True)
     *members, meta, counts, wake = (

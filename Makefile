@@ -57,11 +57,13 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, Dramatiq and Huey (needs Node.js; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: .venv/.installed-dev $(NEEDED) ## the long run: all tests on Debian's redis-server, then the soak tests on both servers
+matrix: .venv/.installed-dev $(NEEDED) ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users, soak tests on both servers
 	@.ci/ensure redis
 	@.ci/ensure proxies
 	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
 	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
+	LEASEFORGE_TEST_SERVER=secure $(BIN)/pytest tests/api tests/console tests/worker \
+	    $(addprefix tests/engine/,batches client schedules workers)
 	LEASEFORGE_TEST_SERVER=embedded $(BIN)/pytest -m soak || [ $$? -eq 5 ]
 
 proto: .venv/.installed-dev ## generate the gRPC code from queue.proto

@@ -16,6 +16,7 @@ from tests.support import OwnServer, reset_ignored_signals, start_server
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server
 from tests.support.processes import ProcessGroup, StartProcess
+from tests.support.secure_redis import IS_SECURE, secure_stores, take_refusals
 
 # A busy machine is no failure: hypothesis limits the time of an example and of generating it.
 settings.register_profile("leaseforge", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -61,6 +62,18 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnServer]:
     own = start_server(tmp_path_factory.mktemp("redis"))
     yield own
     own.embedded.stop()
+
+
+@pytest.fixture(scope="module", autouse=IS_SECURE)
+def _secure_stores(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Tests of the engine and the worker use the worker's Redis user, all others the server's."""
+    path = request.path.relative_to(Path(__file__).parent)
+    # The client's bulk tests run the server's bulk runner, which writes the audit trail.
+    is_worker = path.parts[0] in ("engine", "worker") and path != Path("engine/client/test_bulk.py")
+    with pytest.MonkeyPatch.context() as patch:
+        secure_stores(patch, "worker" if is_worker else "server")
+        yield
+    assert take_refusals() == []
 
 
 @pytest.fixture

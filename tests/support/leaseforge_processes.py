@@ -10,6 +10,7 @@ import httpx
 import redis
 
 from tests.support.processes import Process, StartProcess
+from tests.support.secure_redis import secure_url
 from tests.support.waiting import eventually_sync, free_port
 
 ROOT = Path(__file__).parents[2]
@@ -83,7 +84,7 @@ def start_api_server(
     """Starts a server and waits until it is ready. `settings` are variables without LEASEFORGE_, `env` others."""
     port = free_port()
     defaults = {
-        "REDIS_URL": redis_url,
+        "REDIS_URL": secure_url(redis_url, "server"),
         "AUTH_SECRET": SECRET,
         "ADMIN_USER": ADMIN,
         "ADMIN_PASSWORD": PASSWORD,
@@ -109,7 +110,12 @@ def _wait_until_ready(process: Process, url: str) -> None:
 def start_gateway(start: StartProcess, redis_url: str, **settings: str) -> GatewayProcess:
     """Starts a gRPC gateway and waits until it accepts calls. `settings` are variables without LEASEFORGE_."""
     address, metrics = (f"127.0.0.1:{free_port()}" for _ in range(2))
-    defaults = {"REDIS_URL": redis_url, "AUTH_SECRET": SECRET, "GATEWAY_ADDR": address, "METRICS_ADDR": metrics}
+    defaults = {
+        "REDIS_URL": secure_url(redis_url, "gateway"),
+        "AUTH_SECRET": SECRET,
+        "GATEWAY_ADDR": address,
+        "METRICS_ADDR": metrics,
+    }
     process = start([*LEASEFORGE, "gateway"], cwd=ROOT, env=_environment(defaults | settings, None))
     _wait_until_ready(process, f"http://{metrics}")
     return GatewayProcess(process, address, metrics)
@@ -130,7 +136,7 @@ def start_worker(
     `program` replaces the `leaseforge` command. `wrap` changes the whole command line, for example to run it under
     another program.
     """
-    defaults = {"REDIS_URL": redis_url, "METRICS_ADDR": "127.0.0.1:0"}
+    defaults = {"REDIS_URL": secure_url(redis_url, "worker"), "METRICS_ADDR": "127.0.0.1:0"}
     process = start(wrap([*program, "worker", *arguments]), cwd=ROOT, env=_environment(defaults | settings, env))
     if wait:
         await_worker(process)

@@ -10,6 +10,7 @@ import redis
 from leaseforge.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, find_binary
 from leaseforge.embedded.server import EmbeddedServer
 from tests.support.components import unavailable
+from tests.support.secure_redis import IS_SECURE, add_users, tls_config
 from tests.support.waiting import free_port
 
 BINARIES = {"embedded": BUNDLED, "redis": "redis-server"}
@@ -52,12 +53,16 @@ def server_binary(name: str) -> ServerBinary:
 
 def chosen_binary() -> ServerBinary:
     """Returns the server program that LEASEFORGE_TEST_SERVER names. The default is `embedded`."""
-    return server_binary(os.environ.get("LEASEFORGE_TEST_SERVER", "embedded"))
+    return server_binary("redis" if IS_SECURE else os.environ.get("LEASEFORGE_TEST_SERVER", "embedded"))
 
 
 def start_server(data_dir: Path) -> OwnServer:
     """Starts the Redis server of a test session."""
-    return OwnServer(launch_server(data_dir, chosen_binary(), {"databases": str(DATABASES)}))
+    tls = tls_config(data_dir) if IS_SECURE else {}
+    server = OwnServer(launch_server(data_dir, chosen_binary(), {"databases": str(DATABASES), **tls}))
+    if tls:
+        add_users(server.port, tls)
+    return server
 
 
 def launch_server(folder: Path, binary: ServerBinary, config: Mapping[str, str] | None = None) -> EmbeddedServer:

@@ -22,7 +22,7 @@ export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-fast test-newest check e2e screenshots bench bench-peers matrix proto build images clean browser oidc-provider compose kubernetes programs
+.PHONY: help run test test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto build images clean browser oidc-provider compose kubernetes programs
 
 help: ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{printf "%-18s %s\n", $$1, $$2}'
@@ -47,6 +47,10 @@ check: .venv/.installed-dev ## lint, format, types, import rules, templates
 
 e2e: .venv/.installed-dev browser oidc-provider programs ## run the browser stories only
 	$(call pytest,$(BROWSERS),e2e)
+
+docs: .venv/docs/.installed ## build the documentation site in build/site; a broken link is an error
+	.venv/docs/bin/mkdocs build
+	@echo "To read it: .venv/docs/bin/mkdocs serve"
 
 screenshots: .venv/.installed-dev browser ## take the pictures in docs/screenshots anew
 	$(BIN)/python -m e2e.screenshots
@@ -111,6 +115,11 @@ kubernetes: .venv/.installed-dev
 	$(@D)/bin/pip install --quiet --requirement bench/peers/requirements.txt
 	cp bench/peers/package.json $(@D)
 	npm install --silent --prefix $(@D)
+	@touch $@
+
+.venv/docs/.installed: requirements-docs.lock
+	$${PYTHON:-python3} -m venv $(@D)
+	$(@D)/bin/pip install --quiet --require-hashes --requirement $<
 	@touch $@
 
 .venv/.installed-run: requirements.lock pyproject.toml

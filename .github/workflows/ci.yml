@@ -33,6 +33,7 @@ jobs:
       - run: make check
       - run: make test
       - run: make build
+      - run: make docs
 
   matrix:
     if: github.event_name == 'push'

@@ -1,5 +1,6 @@
 """The README's lines work when they are pasted, and its links lead somewhere."""
 
+import asyncio
 import json
 import re
 import runpy
@@ -10,6 +11,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import httpx
 import pytest
 
 from leaseforge import Worker
@@ -22,12 +24,12 @@ from tests.support import Process, eventually_sync, free_port, unavailable
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
+TOUR = (ROOT / "docs" / "tour.md").read_text(encoding="utf-8")
 
 pytestmark = pytest.mark.timeout(240)
 
 
-def blocks(section: str, language: str) -> list[str]:
-    text = README.split(f"\n## {section}\n")[1].split("\n## ")[0]
+def blocks(text: str, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
@@ -36,7 +38,7 @@ def test_the_five_minutes_work_as_printed(
 ) -> None:
     if not all(shutil.which(program) for program in ("bash", "curl", "python3")):
         unavailable("the printed lines need bash, curl and python3")
-    start, submit, by_command, steer, own_tasks, own_job, _in_parts = blocks("Five minutes", "sh")
+    start, submit, by_command, steer, own_tasks, own_job = blocks(TOUR, "sh")
     [variable] = re.findall(r"^(LEASEFORGE_ADMIN_PASSWORD)=(\S+) make run$", start.strip())
     write_tasks, _, start_own = own_tasks.strip().rpartition("\n")
     assert start_own == ".venv/bin/leaseforge dev mytasks"
@@ -77,18 +79,18 @@ def test_the_five_minutes_work_as_printed(
     assert running.wait(within_s=60) == 0
 
 
-def test_python_example_prints_its_result(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], redis_url: str
-) -> None:
-    [source] = re.findall(r"^```python\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
+def test_signup_request_runs_the_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redis_url: str) -> None:
+    [source] = blocks(README, "python")
+    [url] = re.findall(r"curl -X POST '(.*)'", README)
     file = tmp_path / "mail.py"
     file.write_text(source)
     monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
+    mail = runpy.run_path(str(file))
 
-    with Worker([runpy.run_path(str(file))["welcome"]]):
-        runpy.run_path(str(file), run_name="__main__")
+    with mail["client"] as client, Worker([mail["welcome"]]):
+        response = asyncio.run(httpx.AsyncClient(transport=httpx.ASGITransport(mail["web"])).post(url))
 
-    assert "sent to ada@example.com" in capsys.readouterr().out
+        assert client.result(response.json()["job"], timeout=30) == "sent to ada@example.com"
 
 
 def test_relative_links_of_every_page_lead_to_a_file() -> None:
@@ -103,6 +105,6 @@ def test_relative_links_of_every_page_lead_to_a_file() -> None:
 
 
 def test_the_test_command_of_the_readme_is_the_one_ci_runs() -> None:
-    [command] = blocks("Contributing", "sh")
+    [command] = blocks(README.split("\n## Contributing\n")[1], "sh")
 
     assert command.strip() in (ROOT / ".ci" / "run").read_text(encoding="utf-8").splitlines()

@@ -20,7 +20,7 @@ COMMANDS = {
     "dev": ("leaseforge_cli.dev.command:dev", "Run everything on this machine: server, worker and an embedded Redis."),
     "dlq": ("leaseforge_cli.commands.dlq:dlq", "List, retry and delete dead jobs."),
     "enqueue": ("leaseforge_cli.commands.enqueue:enqueue", "Enqueue a job."),
-    "batch": ("leaseforge_cli.commands.enqueue:batch", "Enqueue a batch of jobs."),
+    "batch": ("leaseforge_cli.commands.enqueue:batch", "Enqueue up to 10,000 jobs as a batch."),
     "gateway": ("leaseforge_cli.commands.gateway:gateway", "Serve the gRPC API."),
     "jobs": ("leaseforge_cli.commands.jobs:jobs", "List, show, retry, requeue, cancel and delete jobs."),
     "journal": ("leaseforge_cli.journal.command:journal", "Keep a copy of all jobs in Postgres."),

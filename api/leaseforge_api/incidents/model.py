@@ -92,5 +92,7 @@ class Signals:
     schedules: Sequence[ScheduleInfo] = ()
     throughput: Sequence[Point] = ()
     servers: Sequence[ServerReport] = ()
+    failovers: Mapping[str, datetime] = field(default_factory=dict)
+    """When each `promotion_id` of the servers was first seen."""
     journal: JournalLag = field(default_factory=JournalLag)
     journal_error: str = ""

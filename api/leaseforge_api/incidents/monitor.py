@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 
 from leaseforge.errors import WrongKeyType
 from leaseforge.jobs import ErrorGroup, JobState
@@ -21,6 +22,7 @@ from leaseforge.store.call import Batch, Plan
 from leaseforge.workers.leases import crashed_call
 from leaseforge_api.incidents import rules
 from leaseforge_api.incidents.model import Signals
+from leaseforge_api.incidents.store import find_opening_time
 from leaseforge_api.live.snapshot import Snapshot
 
 MAX_ERROR_GROUPS = 300
@@ -52,10 +54,20 @@ class IncidentMonitor:
                 # Set first: an `expire` during the read must count, and waiting callers must not repeat a failed read.
                 self._expires_at = time.monotonic() + self._ttl_s
                 with suppress(WrongKeyType):  # one damaged key must not break every page
-                    self._signals = await read_signals(self._store, snapshot)
+                    read = await read_signals(self._store, snapshot)
+                    self._signals = replace(read, failovers=await self._date_failovers(read, snapshot.now))
         signals = replace(self._signals, journal_error=self._journal_error())
         new_failures = sum(group.size for group in signals.error_groups if group.is_new)
         return replace(snapshot, incidents=rules.find_incidents(snapshot, signals), new_failures=new_failures)
+
+    async def _date_failovers(self, signals: Signals, now: datetime) -> dict[str, datetime]:
+        """Redis does not say when it was promoted. The stored incident gives all servers the same time."""
+        known = self._signals.failovers
+        return {
+            promotion: known.get(promotion) or await self._store.run(find_opening_time(f"failover:{promotion}")) or now
+            for report in signals.servers
+            if (promotion := report.promotion_id)
+        }
 
 
 async def read_signals(store: Store, snapshot: Snapshot) -> Signals:

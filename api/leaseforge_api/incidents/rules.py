@@ -27,6 +27,7 @@ MANY_FAILURES = 20
 SPIKE_FACTOR = 3
 SPIKE_WINDOW = timedelta(minutes=5)
 ERROR_WINDOW = timedelta(hours=1)
+FAILOVER_WINDOW = timedelta(hours=1)
 LEASE_WINDOW_S = 900
 JOURNAL_LATE_S = 60
 MAX_UNKNOWN_TYPES = 10
@@ -40,6 +41,7 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
     """Returns all open incidents, critical ones first. Keys are unique."""
     found = [
         *_check_storage(signals),
+        *_check_failovers(signals, snapshot.now),
         *_check_crashes(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
@@ -68,6 +70,15 @@ def _check_storage(signals: Signals) -> Iterator[Incident]:
         yield Incident("journal_behind", "Postgres is behind", cause, SEE_SYSTEM)
     for report in signals.servers:
         yield from _check_server(report, report.address if len(signals.servers) > 1 else "")
+
+
+def _check_failovers(signals: Signals, now: datetime) -> Iterator[Incident]:
+    for report in signals.servers:
+        since = signals.failovers.get(report.promotion_id)
+        if since and now - since < FAILOVER_WINDOW:
+            title = f"Redis failed over to {report.address if len(signals.servers) > 1 else 'a replica'}"
+            cause = "Jobs enqueued just before may be lost, and jobs that ended then may run again."
+            yield Incident("failover", title, cause, SEE_SYSTEM, subject=report.promotion_id, since=since)
 
 
 def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:

@@ -14,6 +14,8 @@ from leaseforge_api.incidents.model import Incident, IncidentRecord
 
 CLOSE_AFTER = timedelta(minutes=5)
 MAX_OPEN = 500
+MAX_CLOSED = 1000
+"""As in save_incident.lua."""
 
 _decode = msgspec.json.Decoder(IncidentRecord).decode
 
@@ -31,6 +33,13 @@ def list_incidents(*, is_closed: bool, offset: int, limit: int) -> Plan[tuple[in
         return total, [_decode(stored) for stored in page]
     records = yield from list_open()
     return len(records), records[offset : offset + limit]
+
+
+def find_opening_time(key: str) -> Plan[datetime | None]:
+    """Returns when the first stored incident with this key opened. Reads all of them, also the closed ones."""
+    records = yield from list_open()
+    _, closed = yield from list_incidents(is_closed=True, offset=0, limit=MAX_CLOSED)
+    return min((record.opened_at for record in records + closed if record.incident.key == key), default=None)
 
 
 def sync_incidents(found: Sequence[Incident], now: datetime) -> Plan[list[IncidentRecord]]:

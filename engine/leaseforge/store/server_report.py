@@ -87,6 +87,8 @@ class ServerReport:
     clock_ahead_ms: float | None
     slow: tuple[SlowCall, ...] | None
     refused: tuple[str, ...]
+    promotion_id: str = ""
+    """Identifies the failover that made this server a primary. Empty if there was none."""
 
 
 async def read_report(address: str, ask: Ask) -> ServerReport:
@@ -129,11 +131,18 @@ async def read_report(address: str, ask: Ask) -> ServerReport:
         # Naming the first slow script loads all Lua files, which would block the event loop.
         slow=None if slow is None else await asyncio.to_thread(slow_calls, slow),
         refused=tuple(refused),
+        promotion_id=_promotion_id(info),
     )
 
 
 def _info(reply: Any) -> Mapping[str, Any]:
     return reply if isinstance(reply, Mapping) else {}
+
+
+def _promotion_id(info: Mapping[str, Any]) -> str:
+    # A restart from a snapshot also sets the second offset, but only a replica receives replication data.
+    was_replica = _int_field(info, "second_repl_offset") > 0 and _int_field(info, "total_net_repl_input_bytes") > 0
+    return str(info.get("master_replid", ""))[:12] if was_replica and info.get("role") == "master" else ""
 
 
 def software_name(info: Mapping[str, Any]) -> str | None:

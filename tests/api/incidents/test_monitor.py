@@ -1,5 +1,9 @@
 """The rules on data from Redis."""
 
+from dataclasses import replace
+from datetime import timedelta
+from unittest.mock import AsyncMock
+
 import pytest
 import redis
 
@@ -10,8 +14,10 @@ from leaseforge.store.keys import queue_key
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge.validation import new_job
 from leaseforge_api.incidents import rules
+from leaseforge_api.incidents.store import sync_incidents
 from leaseforge_api.live.poller import Live
 from tests.api.support import kill_job, report_worker
+from tests.support.server_reports import HEALTHY
 
 
 async def counts(live: Live) -> dict[str, int | None]:
@@ -46,3 +52,17 @@ async def test_signals_are_cached_until_an_operator_acts(store: Store) -> None:
 
     assert list((await counts(live)).values()) == [1]
     assert (await live.snapshot()).new_failures == 1
+
+
+@pytest.mark.parametrize(("minutes_ago", "is_shown"), [(None, True), (50, True), (70, False)])
+async def test_a_failover_is_shown_for_an_hour_after_any_server_saw_it(
+    store: Store, monkeypatch: pytest.MonkeyPatch, minutes_ago: int | None, is_shown: bool
+) -> None:
+    monkeypatch.setattr(store, "servers", AsyncMock(return_value=[replace(HEALTHY, promotion_id="a1")]))
+    if minutes_ago:
+        first = await Live(store).snapshot()
+        opened_at = first.now - timedelta(minutes=minutes_ago)
+        for found, now in ((first.incidents, opened_at), ((), opened_at), ((), first.now)):
+            await store.run(sync_incidents(found, now))
+
+    assert ("failover:a1" in {incident.key for incident in (await Live(store).snapshot()).incidents}) is is_shown

@@ -243,6 +243,10 @@ class StoreUnavailable(StoreError):
     """Redis cannot be reached or is not ready. A write may have happened. It is safe to repeat it."""
 
 
+class ReplicasUnavailable(StoreUnavailable):
+    """Redis responds, but too few of its replicas are in sync for this write."""
+
+
 class JournalLate(StoreUnavailable):
     """Redis has the job, but it was not copied to Postgres in time. It is safe to repeat the request."""
 

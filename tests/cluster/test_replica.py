@@ -113,6 +113,19 @@ def test_a_stalled_replica_leaves_the_outcome_open_for_sync_programs_too(
     assert count_jobs(primary) == 1
 
 
+async def test_a_repeat_on_a_new_connection_still_waits_for_the_replica(
+    pair: tuple[Any, EmbeddedServer], primary: EmbeddedServer
+) -> None:
+    job = a_job()
+    async with connect(primary.url) as store:
+        with stalled(pair[1]):
+            await store.run(enqueue_job(replace(job, durability=Durability.LOCAL)))
+            await store.aclose()
+
+            with pytest.raises(StoreUnavailable, match="0 of 1 replicas"):
+                await store.run(enqueue_job(job))
+
+
 async def test_many_wait_for_the_replica_at_once(pair: tuple[Any, Any], primary: EmbeddedServer) -> None:
     """More callers than connections wait their turn; none is refused."""
     jobs = [new_job("work", queue="line", durability="replicated") for _ in range(40)]

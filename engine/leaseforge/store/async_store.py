@@ -10,7 +10,7 @@ from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
-from leaseforge.store.connections import ASYNCIO, Client, open_client
+from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnection
 from leaseforge.store.keys import queue_key
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
@@ -24,6 +24,8 @@ R = TypeVar("R")
 
 _SHORTEST_WAIT_S = 0.2
 """Shortest wait for one of many queues in a cluster, so that an idle worker sends few commands."""
+_REFRESH_S = 0.5
+"""Longest wait for the slots of a cluster. The node that is asked may hang too."""
 _CLOSING_S = 0.1
 """Longest wait for connections to close. Over TLS a dead one takes long; it closes in the background."""
 
@@ -101,6 +103,8 @@ class Store:
             async with asyncio.timeout(timeout_s + self.timeout_s):
                 popped = await self._waiting.blpop(list(names), timeout=timeout_s)
         except CLIENT_ERRORS as error:
+            if isinstance(error, TimeoutError):
+                await self._refresh_slots(self._waiting)
             raise to_store_error(error) from error
         return names[popped[0]] if popped else None
 
@@ -143,7 +147,8 @@ class Store:
         if self._loop is not None:
             self._open()
             for client in (self._client, self._waiting, *self._nodes.values()):
-                await client.aclose()
+                for part in with_sentinels(client):
+                    await part.aclose()
             self._loop = None
 
     async def __aenter__(self) -> Self:
@@ -192,10 +197,9 @@ class Store:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
         async with self._connection(extra_s=step.timeout_ms / 1000):
             pipeline = (await self._node_of(step.call)).pipeline(transaction=False)
-            pipeline.execute_command("EVAL", step.call.script.text, *step.call.command())
-            pipeline.execute_command("WAIT", step.replicas, step.timeout_ms)
-            reply, confirmed = await pipeline.execute()
-        return reply, confirmed
+            for command in step.commands():
+                pipeline.execute_command(*command)
+            return step.read(await pipeline.execute(raise_on_error=False))
 
     async def _node_of(self, call: Call[Any]) -> Client:
         if self.address.kind != "cluster":
@@ -262,7 +266,15 @@ class Store:
                 with suppress(*CLIENT_ERRORS):
                     async with asyncio.timeout(_CLOSING_S):
                         await self._disconnect_idle()
+                await self._refresh_slots(self._client)
                 raise
+
+    async def _refresh_slots(self, client: Client) -> None:
+        """Finds the successor of a cluster node that hangs. redis-py does this only after its own timeouts."""
+        if self.address.kind == "cluster":
+            with suppress(*CLIENT_ERRORS):
+                async with asyncio.timeout(_REFRESH_S):
+                    await client.nodes_manager.initialize()
 
     async def _disconnect_idle(self) -> None:
         if self.address.kind == "cluster":

@@ -62,6 +62,9 @@ class Batch(Generic[T]):
         return replies
 
 
+_EMPTY_WRITE = "#!lua flags=allow-oom\nredis.call('SET', KEYS[1], '') return redis.call('DEL', KEYS[1])"
+
+
 @dataclass(frozen=True, slots=True)
 class Replicated(Generic[T]):
     """A call that succeeds only when `replicas` replicas confirm its writes within `timeout_ms`.
@@ -72,6 +75,27 @@ class Replicated(Generic[T]):
     call: Call[T]
     replicas: int = 1
     timeout_ms: int = 1000
+
+    def commands(self) -> list[tuple[Any, ...]]:
+        """The call, a write without effect, and WAIT.
+
+        A repeated call writes nothing. On a new connection, WAIT alone would then succeed without any replication.
+        """
+        return [
+            ("EVAL", self.call.script.text, *self.call.command()),
+            ("EVAL", _EMPTY_WRITE, 1, dict(self.call.keys)["guard"]),
+            ("WAIT", self.replicas, self.timeout_ms),
+        ]
+
+    def read(self, replies: Sequence[Any]) -> tuple[Any, int]:
+        """Returns the call's reply and the number of confirmations.
+
+        Raises errors unchanged. redis-py would put a text before the error code, which decides about a retry.
+        """
+        for reply in replies:
+            if isinstance(reply, Exception):
+                raise reply
+        return replies[0], replies[-1]
 
     def __iter__(self) -> Generator["Replicated[Any]", Any, T]:
         """Allows `reply = yield from Replicated(call)` in a plan."""

@@ -20,6 +20,9 @@ from leaseforge.store.url import RedisUrl
 Client = Any
 """redis-py's clients for one server and for a cluster have no common base class."""
 
+_SENTINEL_TIMEOUTS = {"socket_timeout": 0.5, "socket_connect_timeout": 0.5}
+"""Shorter than the timeout of a call, which must reach the next Sentinel if one hangs."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClientClasses:
@@ -63,13 +66,20 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
         nodes = [classes.node(host, port) for host, port in address.hosts]
         return classes.cluster(startup_nodes=nodes, **options)
     if address.kind == "sentinel":
-        sentinel_options = {"socket_timeout": 2.0, **address.sentinel_options()}
+        sentinel_options = {**_SENTINEL_TIMEOUTS, **address.sentinel_options()}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return _pack_in_c(classes, sentinel.master_for(address.service))
     if address.path is not None:
         return _pack_in_c(classes, classes.single(unix_socket_path=address.path, **options))
     host, port = address.hosts[0]
     return _pack_in_c(classes, classes.single(host=host, port=port, **options))
+
+
+def with_sentinels(client: Client) -> list[Client]:
+    """Returns the client and its clients for Sentinels, which closing it leaves open."""
+    pool = getattr(client, "connection_pool", None)
+    manager = getattr(pool, "sentinel_manager", None)
+    return [client, *(manager.sentinels if manager else ())]
 
 
 def _pack_in_c(classes: ClientClasses, client: Client) -> Client:

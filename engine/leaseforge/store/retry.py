@@ -4,7 +4,7 @@ import time
 
 import redis.exceptions as faults
 
-from leaseforge.errors import LeaseforgeError, ScriptFault, StoreFull, StoreUnavailable
+from leaseforge.errors import LeaseforgeError, ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable
 from leaseforge.retry_delays import RetryDelays
 
 RETRYABLE_PREFIXES = (
@@ -70,6 +70,8 @@ def to_store_error(error: Exception) -> LeaseforgeError:
             "Redis is a cluster, and another node has this data. "
             "Check that the URL begins with cluster://, or clusters:// for TLS"
         )
+    if str(error).startswith("NOREPLICAS"):
+        return ReplicasUnavailable(f"Redis rejects writes: {error}")
     if is_retryable(error):
         return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
     return ScriptFault(str(error))

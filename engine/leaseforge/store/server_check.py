@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 import structlog
 
-from leaseforge.errors import StoreUnavailable, StoreUnsuitable
+from leaseforge.errors import ReplicasUnavailable, StoreUnsuitable
 from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, Replicated
 from leaseforge.store.keys import LAYOUT_VERSION, system_key
@@ -116,9 +116,9 @@ def check_layout(stored: bytes | None) -> Finding:
 
 
 def check_confirmed(step: Replicated[Any], confirmed: int) -> None:
-    """Raises StoreUnavailable if too few replicas confirmed the writes."""
+    """Raises ReplicasUnavailable if too few replicas confirmed the writes."""
     if confirmed < step.replicas:
-        raise StoreUnavailable(
+        raise ReplicasUnavailable(
             f"{confirmed} of {step.replicas} replicas confirmed the write within {step.timeout_ms} ms. Its outcome is "
             "unknown. Repeat the same request: it takes effect once"
         )

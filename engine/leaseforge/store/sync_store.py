@@ -9,7 +9,7 @@ from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated, Step
-from leaseforge.store.connections import BLOCKING, Client, open_client
+from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call
@@ -93,7 +93,8 @@ class SyncStore:
         with self._opening:
             for client in (self._opened, *self._nodes.values()):
                 if client is not None:
-                    client.close()
+                    for part in with_sentinels(client):
+                        part.close()
 
     def __enter__(self) -> Self:
         return self
@@ -121,10 +122,9 @@ class SyncStore:
     def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
         pipeline = self._node_of(step.call).pipeline(transaction=False)
-        pipeline.execute_command("EVAL", step.call.script.text, *step.call.command())
-        pipeline.execute_command("WAIT", step.replicas, step.timeout_ms)
-        reply, confirmed = pipeline.execute()
-        return reply, confirmed
+        for command in step.commands():
+            pipeline.execute_command(*command)
+        return step.read(pipeline.execute(raise_on_error=False))
 
     def _node_of(self, call: Call[Any]) -> Client:
         if self.address.kind != "cluster":

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 import redis
 
-from leaseforge.errors import ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
+from leaseforge.errors import ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
 from leaseforge.jobs import ResultCode
 from leaseforge.queries.jobs import job_call
 from leaseforge.queries.queues import get_queue
@@ -199,7 +199,7 @@ async def test_one_failure_among_calls_sent_together_is_raised(door: AnyStore, l
         (redis.exceptions.TimeoutError("Timeout reading"), True, StoreUnavailable),
         (redis.exceptions.BusyLoadingError("Redis is loading the dataset in memory"), True, StoreUnavailable),
         (redis.exceptions.ReadOnlyError("You can't write against a read only replica."), True, StoreUnavailable),
-        (redis.exceptions.ResponseError("NOREPLICAS Not enough good replicas to write."), True, StoreUnavailable),
+        (redis.exceptions.ResponseError("NOREPLICAS Not enough good replicas to write."), True, ReplicasUnavailable),
         (redis.exceptions.ResponseError("BUSY Redis is busy running a script."), True, StoreUnavailable),
         (redis.exceptions.TryAgainError("Multiple keys request during rehashing of slot"), True, StoreUnavailable),
         (redis.exceptions.ClusterDownError("CLUSTERDOWN The cluster is down"), True, StoreUnavailable),

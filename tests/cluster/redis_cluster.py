@@ -1,6 +1,6 @@
 """A Redis Cluster of our own: primaries on loopback ports, formed and resharded with plain commands."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -23,6 +23,9 @@ class Node:
     def __init__(self, server: EmbeddedServer) -> None:
         self.server = server
         self.port = server.port or 0
+        pid = server.pid
+        assert pid is not None
+        self.pid = pid
         self.client: Any = redis.Redis(port=self.port)
         self.id = ""
 
@@ -96,14 +99,18 @@ def running_cluster(folder: Path, *, binary: ServerBinary, primaries: int = 3) -
     """A fresh cluster, gone with the block."""
     options = {"cluster-enabled": "yes", "cluster-config-file": "nodes.conf", "cluster-node-timeout": "15000"}
     with ExitStack() as stack:
-        nodes = []
-        for number in range(primaries):
-            server = launch_server(folder / f"node-{number}", binary, options)
-            stack.callback(server.stop)
-            node = Node(server)
-            stack.callback(node.client.close)
-            nodes.append(node)
-        yield OwnCluster(nodes)
+        folders = [folder / f"node-{number}" for number in range(primaries)]
+        yield OwnCluster([stack.enter_context(running_node(path, binary, options)) for path in folders])
+
+
+@contextmanager
+def running_node(folder: Path, binary: ServerBinary, config: Mapping[str, str]) -> Iterator[Node]:
+    with ExitStack() as stack:
+        server = launch_server(folder, binary, config)
+        stack.callback(server.stop)
+        node = Node(server)
+        stack.callback(node.client.close)
+        yield node
 
 
 def _is_whole(client: Any, size: int) -> bool:

@@ -1,0 +1,190 @@
+"""Redis fails over while producers, a worker and a server use it. Run with -s for the figures of docs/redis.md."""
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, suppress
+from itertools import pairwise
+
+import httpx
+import pytest
+
+from leaseforge.errors import StoreUnavailable
+from leaseforge.jobs import Durability, JobState
+from leaseforge.store.async_store import connect
+from leaseforge.store.keys import queue_key
+from leaseforge.store.sync_store import connect_sync
+from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.validation import new_job
+from tests.cluster.redis_cluster import Node
+from tests.cluster.resharding import move_slot
+from tests.cluster.topologies import Topology, cluster_topology, paused, sentinel_topology
+from tests.console.browsing import Visitor, words
+from tests.support.audit import audit_all
+from tests.support.leaseforge_processes import ADMIN, PASSWORD, start_api_server, start_worker
+from tests.support.processes import StartProcess
+from tests.support.waiting import eventually
+
+QUEUE = "flow"
+PAYLOAD = "x" * 40_000
+WARM_UP_JOBS = 550
+"""22 MB: more than socket buffers hold."""
+MAX_LAG_S = 2
+
+
+class Load:
+    """A blocking and an asyncio producer. `accepted` has the time at which each job was acknowledged."""
+
+    def __init__(self, url: str, durability: Durability) -> None:
+        self.url = url
+        self.durability = durability
+        self.accepted: dict[str, float] = {}
+        self.counts = {"sync": 0, "async": 0}
+        self.is_stopping = False
+
+    async def produce(self, kind: str) -> None:
+        async with connect(self.url) as store:
+            with connect_sync(self.url) as blocking:
+                while not self.is_stopping:
+                    jobs = [new_job("echo", PAYLOAD, queue=QUEUE, durability=self.durability) for _ in range(5)]
+                    plan = enqueue_jobs(jobs)
+                    with suppress(StoreUnavailable):
+                        await (asyncio.to_thread(blocking.run, plan) if kind == "sync" else store.run(plan))
+                        self.accepted |= {job.id: time.time() for job in jobs}
+                        self.counts[kind] += len(jobs)
+                    await asyncio.sleep(0.05)
+
+    async def wait_for_jobs(self, count: int = 50) -> None:
+        """Waits until each producer has stored its half of `count` more jobs."""
+        before = dict(self.counts)
+        await eventually(lambda: all(self.counts[kind] - before[kind] >= count / 2 for kind in before), within_s=40)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        producers = asyncio.gather(*(self.produce(kind) for kind in self.counts))
+        try:
+            await self.wait_for_jobs(WARM_UP_JOBS)
+            yield
+            await self.wait_for_jobs()
+        finally:
+            self.is_stopping = True
+            await producers
+
+    async def find_lost_jobs(self, node: Node) -> set[str]:
+        """Waits until all jobs on the node are completed, and checks the queue."""
+        unfinished = [queue_key(QUEUE, state) for state in ("ready", "running", "retrying")]
+        await eventually(lambda: not node.client.exists(*unfinished), within_s=60)
+        records = audit_all(node.client, QUEUE).records
+        assert {record["state"] for record in records.values()} == {JobState.COMPLETED}
+        lost = self.accepted.keys() - records.keys()
+        ends = [ms / 1000 for _, ms in node.client.zrange(queue_key(QUEUE, "completed"), 0, -1, withscores=True)]
+        gap_s = max(later - earlier for earlier, later in pairwise(ends))
+        print(f"\n{len(self.accepted)} accepted, {len(lost)} lost, no job completed for {gap_s:.1f} s")
+        return lost
+
+
+@pytest.fixture
+def topology(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Topology]:
+    folder = tmp_path_factory.mktemp("topology")
+    config = {"min-replicas-to-write": "1", "min-replicas-max-lag": str(MAX_LAG_S)}
+    with cluster_topology(folder, QUEUE) if request.param == "cluster" else sentinel_topology(folder, config) as made:
+        yield made
+
+
+@pytest.fixture
+async def console(topology: Topology, processes: StartProcess) -> AsyncIterator[Visitor]:
+    """Starts a worker and a server, and signs in."""
+    start_worker(processes, topology.url, "--demo", "--queues", "*", LEASE_SECONDS="15")
+    server = start_api_server(processes, topology.url)
+    async with httpx.AsyncClient(base_url=server.url, timeout=60) as client:
+        visitor = Visitor(client)
+        await visitor.post("/console/login", username=ADMIN, password=PASSWORD)
+        assert "failed over" not in await visitor.text("/console/system")
+        yield visitor
+
+
+async def wait_for_text(console: Visitor, text: str) -> None:
+    async def is_shown() -> bool:
+        page = words((await console.get("/console/system")).text)
+        assert text in page
+        return True
+
+    await eventually(is_shown, within_s=30, every_s=1)
+
+
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+async def test_clients_find_the_primary_while_the_first_sentinel_hangs(topology: Topology) -> None:
+    with paused(topology.sentinels[0].pid), connect_sync(topology.url) as blocking:
+        async with connect(topology.url, timeout_s=1.5) as store:
+            blocking.run(enqueue_job(new_job("echo", queue=QUEUE)))
+            await store.run(enqueue_job(new_job("echo", queue=QUEUE)))
+
+    assert len(audit_all(topology.primary.client, QUEUE).records) == 2
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("fault", ["killed", "paused"])
+@pytest.mark.parametrize("topology", ["sentinel", "cluster"], indirect=True)
+async def test_a_failover_loses_no_replicated_job(topology: Topology, console: Visitor, fault: str) -> None:
+    load = Load(topology.url, Durability.REPLICATED)
+    async with load.running():
+        with ExitStack() as stack:
+            if fault == "killed":
+                os.kill(topology.primary.pid, signal.SIGKILL)
+            else:
+                stack.enter_context(paused(topology.primary.pid))
+            during = await console.get(f"/console/queues/{QUEUE}")
+            assert during.status_code == 200 or (during.status_code == 503 and "Redis" in words(during.text))
+            promoted = await eventually(topology.promoted, within_s=60)
+            assert promoted is not None
+            completed = promoted.client.zcard(queue_key(QUEUE, "completed"))
+            await load.wait_for_jobs()
+            await eventually(lambda: promoted.client.zcard(queue_key(QUEUE, "completed")) > completed, within_s=30)
+            await wait_for_text(console, "failed over")
+
+    assert not await load.find_lost_jobs(promoted)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("durability", [Durability.LOCAL, Durability.REPLICATED])
+@pytest.mark.parametrize("topology", ["sentinel"], indirect=True)
+async def test_only_local_jobs_accepted_while_replicas_lag_are_lost(
+    topology: Topology, console: Visitor, durability: Durability
+) -> None:
+    load, primary = Load(topology.url, durability), topology.primary
+    async with load.running():
+        replicated = set(load.accepted)
+        primary.client.publish("mark", "")
+        assert primary.client.wait(2, 4000) == 2
+        with paused(*(replica.pid for replica in topology.replicas)):
+            await eventually(lambda: not primary.client.info("replication")["min_slaves_good_slaves"])
+            primary.client.client_kill_filter(_type="replica")
+            await wait_for_text(console, "Too few Redis replicas")
+            os.kill(primary.pid, signal.SIGKILL)
+        at_risk = load.accepted.keys() - replicated
+        promoted = await eventually(topology.promoted, within_s=60)
+        assert promoted is not None
+
+    lost = await load.find_lost_jobs(promoted)
+    assert lost <= at_risk
+    assert bool(lost) == (durability is Durability.LOCAL)
+    if lost:
+        times = [load.accepted[job_id] for job_id in lost]
+        print(f"the lost jobs were accepted within {max(times) - min(times):.1f} s")
+    await wait_for_text(console, "failed over")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("topology", ["cluster"], indirect=True)
+async def test_a_slot_move_loses_no_job_and_is_no_failover(topology: Topology, console: Visitor) -> None:
+    assert topology.cluster is not None
+    target = next(node for node in topology.cluster.nodes if node is not topology.primary)
+    load = Load(topology.url, Durability.LOCAL)
+    async with load.running():
+        await move_slot(topology.cluster, QUEUE, target)
+
+    assert not await load.find_lost_jobs(target)
+    assert "failed over" not in await console.text("/console/system")
+    assert "echo" in await console.text(f"/console/jobs?q=queue:{QUEUE}+state:completed")

@@ -1,0 +1,52 @@
+"""Ten queues drain on one primary and on three. Run with -s for the figures of docs/redis.md."""
+
+import asyncio
+import time
+from pathlib import Path
+
+import pytest
+
+from leaseforge.store.async_store import connect
+from leaseforge.transitions.worker import Outcome, Settlement
+from tests.cluster.redis_cluster import Node, OwnCluster, running_cluster
+from tests.cluster.resharding import Load
+from tests.support.servers import chosen_binary
+
+JOBS_PER_QUEUE = 3000
+
+
+def cpu_seconds(node: Node) -> float:
+    info = node.client.info("cpu")
+    return float(info["used_cpu_sys"] + info["used_cpu_user"])
+
+
+async def drain(load: Load) -> None:
+    ended: list[Settlement] = []
+    while claimed := (await load.exchange("worker", 50, ended)).claimed:
+        ended = [Settlement(job.id, job.token, Outcome.COMPLETE) for job in claimed]
+    assert len(load.settled) == JOBS_PER_QUEUE
+
+
+async def measure(cluster: OwnCluster) -> float:
+    """Returns the CPU time of the busiest primary, which limits the rate if each has a core."""
+    async with connect(cluster.url) as store:
+        loads = [Load(store, f"queue-{number}") for number in range(10)]
+        for load in loads:
+            await load.enqueue(JOBS_PER_QUEUE)
+        before = {node: cpu_seconds(node) for node in cluster.nodes}
+        started = time.monotonic()
+        await asyncio.gather(*map(drain, loads))
+    used = [round(cpu_seconds(node) - before[node], 2) for node in cluster.nodes]
+    shares = [sum(cluster.owner(load.queue) is node for load in loads) for node in cluster.nodes]
+    print(f"\nqueues {shares}: drained in {time.monotonic() - started:.2f} s, CPU seconds {used}")
+    return max(used)
+
+
+@pytest.mark.soak
+async def test_three_primaries_share_the_work_of_ten_queues(tmp_path: Path) -> None:
+    busiest = {}
+    for primaries in (1, 3):
+        with running_cluster(tmp_path / str(primaries), binary=chosen_binary(), primaries=primaries) as cluster:
+            busiest[primaries] = await measure(cluster)
+
+    assert busiest[1] / busiest[3] > 1.3

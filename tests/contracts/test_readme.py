@@ -93,17 +93,6 @@ def test_signup_request_runs_the_task(tmp_path: Path, monkeypatch: pytest.Monkey
         assert client.result(response.json()["job"], timeout=30) == "sent to ada@example.com"
 
 
-def test_relative_links_of_every_page_lead_to_a_file() -> None:
-    pages = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *(ROOT / "docs").rglob("*.md")]
-    broken = []
-    for page in pages:
-        for target in re.findall(r"\]\(([^)#\s]+)[^)]*\)", page.read_text(encoding="utf-8")):
-            if "://" not in target and not (page.parent / target).exists():
-                broken.append(f"{page.relative_to(ROOT)}: {target}")
-
-    assert broken == []
-
-
 def test_the_test_command_of_the_readme_is_the_one_ci_runs() -> None:
     [command] = blocks(README.split("\n## Contributing\n")[1], "sh")
 

@@ -5,7 +5,7 @@ remembers the id of the last entry that it has copied, the cursor.
 """
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -264,6 +264,24 @@ def journal_state() -> Plan[JournalState]:
     names = yield from list_queue_names()
     queues = yield from Batch([read_journal_call(name) for name in names])
     return JournalState(when_full, max_entries, tuple(queues))
+
+
+def queues_to_copy(state: JournalState, known: Collection[str]) -> Plan[list[QueueJournal]]:
+    """Returns the queues that have a journal, and turns it on in new ones. `known` names the queues in Postgres.
+
+    Leaves out a queue that is listed before its first job, such as that of a new schedule.
+    """
+    if not state.is_on:
+        return []
+    new = [queue.queue for queue in state.queues if not queue.is_on and queue.queue not in known]
+    if not new:
+        return list(state.queues)
+    setting = yield from _system_setting_call()  # read again: it may have been turned off since
+    if _read_setting(setting)[1] == 0:
+        return list(state.queues)
+    answers = yield from Batch([queue_setting_call(name, setting) for name in new])
+    unused = {name for name, answer in zip(new, answers, strict=True) if answer is not ResultCode.OK}
+    return [queue for queue in state.queues if queue.queue not in unused]
 
 
 def read_journal_call(queue: str) -> Call[QueueJournal]:

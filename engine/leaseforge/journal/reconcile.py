@@ -13,6 +13,7 @@ from leaseforge.journal.changes import (
     entry_number,
     journal_state,
     list_unfinished_ids,
+    queues_to_copy,
     read_journal_call,
     read_records,
     restore_jobs,
@@ -60,15 +61,16 @@ async def reconcile(store: Store, dsn: str) -> ReconcileResult:
     restored = 0
     async with connect(dsn) as connection:
         await check_schema(connection)
-        state, _ = await sync_setting(store, connection)
+        state, cursors = await sync_setting(store, connection)
         if not state.is_on:
             raise JournalUnavailable("The journal is off: run `leaseforge journal enable`")
-        for queue in state.queues:
+        queues = await store.run(queues_to_copy(state, cursors))
+        for queue in queues:
             await copy_changes(store, connection, queue.queue)
             async with aclosing(compare_queue(store, connection, queue.queue)) as pages:
                 async for jobs in pages:
                     restored += jobs
-    return ReconcileResult(len(state.queues), restored)
+    return ReconcileResult(len(queues), restored)
 
 
 async def sync_setting(store: Store, connection: Connection) -> tuple[JournalState, dict[str, Cursor]]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import structlog
 
 from leaseforge.errors import LeaseforgeError
+from leaseforge.journal.changes import queues_to_copy
 from leaseforge.journal.copying import copy_changes
 from leaseforge.journal.migrate import check_schema
 from leaseforge.journal.postgres import Connection, connect
@@ -104,7 +105,7 @@ class _Writer:
             return 0.0
         state, cursors = await sync_setting(self._store, connection)
         waiting = 0
-        for queue in state.queues if state.is_on else ():
+        for queue in await self._store.run(queues_to_copy(state, cursors)):
             cursor = cursors.get(queue.queue)
             # Redis remembers the last copied entry. If it is another one than in Postgres, one of them has lost data.
             if queue.waiting or not cursor or cursor.entry != queue.copied or cursor.coverage is not Coverage.COMPLETE:

@@ -11,7 +11,7 @@ import pytest
 
 from leaseforge.errors import JournalFull
 from leaseforge.jobs import ResultCode
-from leaseforge.journal.changes import enable_journal, journal_state
+from leaseforge.journal.changes import enable_journal, journal_state, read_journal_call
 from leaseforge.journal.postgres import Connection, connect
 from leaseforge.journal.reconcile import reconcile
 from leaseforge.journal.status import journal_status
@@ -21,6 +21,7 @@ from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import system_key
+from leaseforge.transitions.enqueue import register_queue
 from leaseforge.transitions.operator import delete_job
 from leaseforge.transitions.worker import Outcome
 from tests.engine.journal.postgres import PostgresServer
@@ -51,6 +52,20 @@ async def is_copied(store: Store) -> bool:
     """Returns whether Postgres has all changes."""
     state = await store.run(journal_state())
     return all(queue.is_on and queue.last and queue.has_copied(queue.last) for queue in state.queues)
+
+
+async def test_a_queue_that_never_had_a_job_does_not_stop_the_others(
+    journal_dsn: str, store: Store, line: LiveQueue, database: Connection
+) -> None:
+    await store.run(register_queue("a-schedule-only", anew=True))
+    job_id = line.add()
+
+    async with writing(store, journal_dsn) as progress:
+        await eventually(lambda: progress.error or line.run(read_journal_call(line.name)).copied, within_s=30)
+
+    assert progress.error == ""
+    assert await states(database) == {job_id: "ready"}
+    assert (await reconcile(store, journal_dsn)).queues == 1
 
 
 async def test_a_writer_killed_between_any_two_steps_loses_nothing(

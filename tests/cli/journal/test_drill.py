@@ -12,6 +12,8 @@ from tests.support.leaseforge_processes import ROOT
 from tests.support.processes import StartProcess
 
 PAGE = (ROOT / "docs" / "journal.md").read_text("utf-8")
+END_BACKGROUND_JOBS = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
+"""Otherwise a failed drill leaves a worker on the Redis of later tests."""
 
 
 def drill() -> str:
@@ -33,7 +35,7 @@ def test_the_printed_drill_ends_as_printed(
         "LEASEFORGE_REDIS_URL": redis_url,
     }
 
-    shell = processes(["bash", "-euc", drill()], env=env, cwd=tmp_path)
+    shell = processes(["bash", "-euc", END_BACKGROUND_JOBS + drill()], env=env, cwd=tmp_path)
 
     assert shell.wait(within_s=240) == 0, shell.output()
     printed = [line for line in shell.output().splitlines() if line.startswith(("{'", "restored"))]

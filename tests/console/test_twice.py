@@ -4,7 +4,7 @@ The test takes the routes from the application and finds their forms by followin
 """
 
 import re
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -18,6 +18,7 @@ from litestar import Litestar
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.validation import new_job
+from leaseforge_api.background import alert_dispatcher, incident_evaluator
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account
 from leaseforge_console.queues.settings import SETTINGS
@@ -100,6 +101,8 @@ def stored(redis_url: str) -> dict[str, Any]:
             else:
                 _READ[kind](pipeline, name)
         found = {name: value for name, value in zip(names, pipeline.execute(), strict=True) if value}
+    # Background loops create the record of a queue without setting anything.
+    found = {name: value for name, value in found.items() if not name.endswith(":meta") or any(value)}
     for name, value in found.items():
         if ":schedule:" in name:
             del value[b"rev"]  # counts writes, even of the same values
@@ -194,6 +197,15 @@ async def browser(app: Litestar, cookies: Mapping[str, str] = {}) -> AsyncIterat
     transport = httpx.ASGITransport(app=cast(Any, app), raise_app_exceptions=False)
     async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1", cookies=dict(cookies)) as client:
         yield Visitor(client)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_incidents_or_alerts_by_the_clock() -> Iterator[None]:
+    """Both loops write to the same keys as the forms. Both wait before their first round."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(incident_evaluator, "EVERY_S", 86_400)
+        patch.setattr(alert_dispatcher, "IDLE_S", 86_400)
+        yield
 
 
 @pytest.fixture(scope="module")

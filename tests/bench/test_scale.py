@@ -32,11 +32,11 @@ def test_every_script_of_the_engine_is_measured(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(600)
 def test_lists_of_the_api_are_read_to_their_end(tmp_path: Path) -> None:
-    rows = run("api", tmp_path, "--only=/api/jobs?q=state:", "--only=/api/workers")
+    rows = run("api", tmp_path, "--only=/api/jobs?state=", "--only=/api/workers")
 
     items = {row["path"].partition("&")[0]: row["items"] for row in rows}
-    assert items["/api/jobs?q=state:ready"] == 400
-    assert items["/api/jobs?q=state:dead"] == 200
+    assert items["/api/jobs?state=ready"] == 400
+    assert items["/api/jobs?state=dead"] == 200
     assert items["/api/workers?limit=100"] == 3
 
 

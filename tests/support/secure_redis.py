@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from leaseforge.store import async_store, connections, sync_store
 from leaseforge.store.url import RedisUrl, parse_redis_url
@@ -71,7 +73,7 @@ def take_refusals() -> list[tuple[str, str]]:
     for port in _TLS_BY_PLAIN_PORT:
         with (
             suppress(redis.ConnectionError),
-            redis.Redis("127.0.0.1", port, decode_responses=True, retry=None) as client,
+            redis.Redis("127.0.0.1", port, decode_responses=True, retry=Retry(NoBackoff(), 0)) as client,
         ):
             entries += client.acl_log()
             client.acl_log_reset()

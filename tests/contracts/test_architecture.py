@@ -12,3 +12,12 @@ def test_every_path_in_the_architecture_page_exists() -> None:
 
     assert len(paths) > 20
     assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_every_name_is_defined_in_the_file_that_the_page_gives() -> None:
+    places = re.findall(r"`(\w+)` in `([^`]+\.(?:py|lua))`", PAGE)
+
+    assert places
+    for name, path in places:
+        source = (ROOT / path).read_text(encoding="utf-8")
+        assert re.search(rf"(def|function) {name}\(|\b{name} = ", source), f"{path} does not define {name}"

@@ -1,4 +1,4 @@
-"""The programs in docs/quickstart.md, docs/schedules.md and docs/frameworks.md run as printed."""
+"""The programs in docs/quickstart.md, docs/schedules.md, docs/frameworks.md and docs/coming-from.md run as printed."""
 
 import importlib
 import json
@@ -19,7 +19,7 @@ from tests.support import eventually_sync, free_port
 from tests.support.processes import StartProcess
 
 DOCS = Path(__file__).parents[2] / "docs"
-GUIDES = (DOCS / "quickstart.md").read_text("utf-8") + (DOCS / "frameworks.md").read_text("utf-8")
+GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("quickstart.md", "frameworks.md", "coming-from.md"))
 ORDER = {"number": 7, "customer": "ada"}
 
 DJANGO_SETTINGS = """
@@ -106,6 +106,16 @@ def test_schedules_guide_runs(redis_url: str) -> None:
         names["subscribe"](client, "acme", "Asia/Tokyo")
 
         assert client.get_schedule("digest:acme").queue == "mail"
+
+
+def test_ported_chord_sums_the_results(project: Path, redis_url: str, processes: StartProcess) -> None:
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    processes([sys.executable, "-m", "leaseforge_cli", "worker", "sums"], cwd=project, env=env)
+
+    with Client(redis_url) as client:
+        batch_id = client.result(client.enqueue("nightly"), timeout=30)
+
+        assert client.result(batch_id, timeout=30) == 20
 
 
 def test_quick_start_test_passes(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -153,7 +153,7 @@ def compare_histories(now: History, before: History | None) -> list[TypeTrend]:
         )
         for name, timeline in now.by_type.items()
     ]
-    return sorted(trends, key=lambda trend: (-(trend.change or 0), -trend.now.finished))
+    return sorted(trends, key=lambda trend: (trend.change is None, -(trend.change or 0), -trend.now.finished))
 
 
 def record_history(*, missed_s: int = 60) -> Plan[None]:

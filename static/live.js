@@ -10,6 +10,7 @@
   const notice = document.getElementById("live-notice");
   let connection, timer;
   let updatedAt = Date.now();
+  let submittedAt = 0;
   let trouble = "";
   let isPaused = false;
   let isLeaving = false;
@@ -61,7 +62,8 @@
     } else if (name === "trouble") {
       trouble = JSON.parse(data).text;
     } else if (name === "gone") {
-      if (!document.querySelector("dialog:modal")) reload();
+      // The user's own action may have removed it. An immediate reload would cancel that action's redirect.
+      if (!document.querySelector("dialog:modal")) setTimeout(reload, Date.now() - submittedAt < STALE_MS ? STALE_MS : 0);
     } else if (data) {
       await htmx.swap({ text: data, sourceElement: frame, target: frame, swap: "none" });
     }
@@ -93,6 +95,7 @@
     isPaused = !isPaused;
     restart();
   });
+  document.addEventListener("submit", () => (submittedAt = Date.now()), { capture: true });
   document.addEventListener("visibilitychange", restart);
   document.addEventListener("live:restart", restart);
   document.addEventListener("htmx:after:swap", (event) => event.detail.ctx.target?.id === "main" && restart());

@@ -15,6 +15,7 @@ from leaseforge.queries.jobs import get_job
 from leaseforge.store.async_store import Store
 from tests.api.grpc.conftest import gateway
 from tests.support import eventually
+from tests.support.secure_redis import secure_url
 
 PROTO = """
 syntax = "proto3";
@@ -64,7 +65,7 @@ async def test_its_job_is_enqueued_without_a_token_and_completes(messages: Any, 
         )
         answer: Any = await enqueue_task(request)
 
-    with Worker([send_email], redis_url=redis_url):
+    with Worker([send_email], redis_url=secure_url(redis_url, "worker")):
 
         async def completed() -> bool:
             return (await store.run(get_job(answer.task_id))).state is JobState.COMPLETED

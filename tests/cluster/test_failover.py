@@ -159,6 +159,8 @@ async def test_only_local_jobs_accepted_while_replicas_lag_are_lost(
         primary.client.publish("mark", "")
         assert primary.client.wait(2, 4000) == 2
         with paused(*(replica.pid for replica in topology.replicas)):
+            # Fills the socket buffers. Otherwise the replicas can read all writes from them when they resume.
+            primary.client.publish("filler", bytes(40 * 2**20))
             await eventually(lambda: not primary.client.info("replication")["min_slaves_good_slaves"])
             primary.client.client_kill_filter(_type="replica")
             await wait_for_text(console, "Too few Redis replicas")

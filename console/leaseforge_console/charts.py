@@ -174,7 +174,7 @@ def _point_label(moment: datetime, step_s: int) -> str:
 def _place_marks(
     marks: Iterable[tuple[datetime, str]], start: datetime, span: timedelta
 ) -> Iterator[tuple[float, str]]:
-    """Where labels would overlap, only the newest mark has one."""
+    """Yields the position and label of each mark. If labels would overlap, only the newest is kept."""
     free_until = 100.0
     for at, label in sorted(marks, reverse=True):
         x = round((at - start) / span * 100, 1)

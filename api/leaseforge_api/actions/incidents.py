@@ -41,7 +41,7 @@ async def unmute(context: ActionContext, incident_id: str) -> IncidentRecord:
 
 
 async def assign(context: ActionContext, users: Users, incident_id: str, assignee: str | None) -> IncidentRecord:
-    """Assigns the incident to a user, or to nobody. Raises BadInput for an unknown user."""
+    """Assigns the incident to a user, or removes the assignee. Raises BadInput for an unknown user."""
     if assignee is not None:
         try:
             await users.show(assignee)

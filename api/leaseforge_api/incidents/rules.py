@@ -104,7 +104,7 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
     if rejected := report.rejected:
         cause = "Raise maxclients. CONFIG RESETSTAT resets this count."
         yield warning("connections_rejected", f"{name} rejected connections", cause, count=rejected, unit="rejected")
-    # A slow reply is no evidence of a wrong clock.
+    # The limit includes the latency, because a slow reply looks like clock skew.
     if (skew_ms := abs(report.clock_ahead_ms or 0)) >= CLOCK_SKEW_MS + report.latency_ms:
         cause = "Scheduled jobs may run early or late. Check the time service on both machines."
         yield warning("clock_skew", f"The clock of {name} differs by {skew_ms / 1000:,.0f} s", cause)

@@ -138,19 +138,19 @@ class OperationView:
 
     @property
     def can_run(self) -> bool:
-        """Whether it can be started or continued."""
+        """True if the operation can be started or continued."""
         return self.operation.state in (BulkState.READY, BulkState.PAUSED, BulkState.STOPPED)
 
     @property
     def is_trial_over(self) -> bool:
-        """Whether it has paused after its first jobs."""
+        """True if the operation has paused after its first jobs."""
         return (
             self.operation.state is BulkState.PAUSED and 0 < self.operation.pause_after <= self.operation.counts.taken
         )
 
     @property
     def is_destructive(self) -> bool:
-        """Whether it deletes or cancels jobs."""
+        """True if the operation deletes or cancels jobs."""
         return self.operation.order.action in DESTRUCTIVE
 
     @property
@@ -181,7 +181,7 @@ class OperationView:
         return [row for row in (*rows, *((label, count, "") for label, count in rest.items())) if row[1] > 0]
 
     def allows(self, identity: Identity) -> bool:
-        """Whether the user may run, pause and abort it."""
+        """True if the user may run, pause and abort the operation."""
         return all(map(identity.can, permissions_for(self.operation.order)))
 
     def undo_link(self, now: datetime) -> str:

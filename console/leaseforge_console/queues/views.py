@@ -39,7 +39,7 @@ class QueueRow:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether no job can start although nobody paused the queue."""
+        """True if the queue has no worker or its data is damaged."""
         return self.cause in (WaitCause.NO_WORKER, WaitCause.DAMAGED)
 
     @property

@@ -168,7 +168,7 @@ async def confirm_pause_all(ctx: NamedDependency[RequestContext]) -> Response[An
 
 @post("/pause-schedules", **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause_all"))
 async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
-    """Pauses all schedules. It needs an end, so that nobody has to resume them one by one."""
+    """Pauses all schedules until a given time. They then resume automatically."""
     form = await ctx.form()
     try:
         count = await actions.pause_all_schedules(ctx.action, parse_until(form.text("until")))

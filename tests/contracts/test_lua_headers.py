@@ -151,7 +151,7 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
             code = code_of(library, name)
             names_jobs = re.search(r"\b(changed|count_member|quarantine)\(", code) is not None
 
-            assert names_jobs == ("flush_changes()" in library.load(name).text.splitlines())
+            assert names_jobs == library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
             if library is ENGINE and name not in WITHOUT_ENTRY:
                 assert names_jobs or not re.search(r"\bdelete_jobs\(|\badd_to_history\(", code)
 
@@ -184,6 +184,18 @@ def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None
     script = ScriptLibrary(tmp_path, base=ENGINE).load("main")
 
     assert functions(script.text).keys() & calls.keys() == {"inner", "passed", "main"}
+
+
+def test_no_script_loses_a_definition_that_it_needs(subtests: pytest.Subtests) -> None:
+    definition = re.compile(r"^local (?:function )?(\w+)", re.MULTILINE)
+    for library, name in SCRIPTS:
+        with subtests.test(name):
+            sources = "".join(map(library.source, ("prelude", *library.files_of(name))))
+            text = library.load(name).text
+            left_out = set(definition.findall(sources)) - set(definition.findall(text))
+
+            without_strings_and_fields = re.sub(r"'.*?'|(?<!\.)\.\w+|^#!.*", " ", text)
+            assert left_out.isdisjoint(re.findall(r"\w+", without_strings_and_fields))
 
 
 def library_that_defers(folder: Path, name: str) -> ScriptLibrary:

@@ -4,12 +4,13 @@ A file `verb.lua` defines `local function verb(K, A)`. `K` holds the keys by nam
 header comment lists them, and tests compare it with the code. The loader puts the prelude and the files named by
 `uses` in front of the function and calls it at the end. A script can therefore call the functions of other scripts.
 
-Redis creates every function and table of a script again at each call. So the loader leaves out those that the script
-does not use. A header can also name functions that few calls need, after `defers`: they are created at first use.
+Redis creates every function and variable of a script again at each call. So the loader leaves out those that the
+script does not use. A header can also name functions that few calls need, after `defers`: they are created on demand.
 """
 
 import hashlib
 import re
+import string
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from importlib.resources import files
@@ -20,16 +21,16 @@ _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
 _DEFERS = re.compile(r"^-- defers (.+)$", re.MULTILINE)
-_DEFINITION = re.compile(r"^(local function \w+\((?s:.*?)^end\n|local \w+ = \{.*\n(?:[ }].*\n)*)", re.MULTILINE)
-_DEFINED_NAME = re.compile(r"local (?:function (\w+)|(\w+) = \{)")
-_NAME = re.compile(r"(?<![\w'])\w+")
+_STATEMENT_START = re.compile(r"\n(?=local |do\n)")
+_DEFINED_NAME = re.compile(r"local (?:function )?(\w+)(?:\(| =|$)")
+_SEPARATORS = str.maketrans(dict.fromkeys(set(string.punctuation) - set("_'."), " "))
 
 _FLUSHES = {
     "if batch_changes then flush_batches() end": ("count_member",),
     "flush(K)": ("count", "count_type"),
     "flush_type_counts()": ("count_state",),
     "if next(index_changes) then flush_index() end": ("index_add",),
-    "flush_changes()": ("changed", "count_member"),
+    "if changes[1] and read_meta().journal then flush_changes() end": ("changed", "count_member"),
 }
 """The calls that end a queue's script, each with the functions whose collected changes it writes."""
 
@@ -62,6 +63,7 @@ class Script:
 
 def parse_header(text: str) -> Header:
     """Reads the header comment of a script. Raises ValueError if the numbering has a gap."""
+    text, _, _ = text.partition("\nlocal ")
     keys = [(int(number), name) for number, name, _, _ in _KEY.findall(text)]
     args = [(int(number), bool(dots), names) for number, dots, names in _ARG.findall(text)]
     if [n for n, _ in keys] != list(range(1, len(keys) + 1)):
@@ -93,6 +95,7 @@ class ScriptLibrary:
         self.base = base
         self.load = lru_cache(maxsize=None)(self._load)
         self.files_of = lru_cache(maxsize=None)(self._files_of)
+        self.source = lru_cache(maxsize=None)(self._source)
         self._package = package
 
     def names(self) -> list[str]:
@@ -103,7 +106,7 @@ class ScriptLibrary:
         """The sorted names of this package's shared parts."""
         return sorted(name for name, (_, is_part) in self._files.items() if is_part)
 
-    def source(self, name: str) -> str:
+    def _source(self, name: str) -> str:
         """The text of one file of this package or of `base`. Raises KeyError."""
         if name not in self._files and self.base is not None:
             return self.base.source(name)
@@ -123,7 +126,7 @@ class ScriptLibrary:
                     if name in found:
                         raise ValueError(f"two scripts are named {name}")
                     found[name] = (entry, folder.name == "lib")
-                elif entry.is_dir() and not entry.name.startswith("_"):
+                elif "." not in entry.name and not entry.name.startswith("_") and entry.is_dir():
                     folders.append(entry)
         return found
 
@@ -136,71 +139,86 @@ class ScriptLibrary:
         header = parse_header(self.source(name))
         names = self.files_of(name)
         table = ", ".join(f"{key} = KEYS[{number}]" for number, key in enumerate(header.keys, 1))
-        lines = [
-            *(_strip_comments(self.source(file)) for file in ("prelude", *names)),
+        statements = [
+            *(statement for file in ("prelude", *names) for statement in _statements(self.source(file))),
             f"local K = {{ {table} }}",
-            f"local reply = {name}(K, ARGV)",
         ]
+        ending = [f"local reply = {name}(K, ARGV)"]
         if "index" in names:
-            called = set(re.findall(r"(?<!function )\b(\w+)\(", _strip_unused("\n".join(lines))))
-            lines += [flush for flush, collectors in _FLUSHES.items() if called.intersection(collectors)]
-        if "flush(K)" in lines and "counts" not in header.keys:
+            used, _ = _split_by_use(statements, ending)
+            defined = set(map(_defined_name, used))
+            ending += [flush for flush, collectors in _FLUSHES.items() if defined.intersection(collectors)]
+        if "flush(K)" in ending and "counts" not in header.keys:
             raise ValueError(f"{name} counts, so its header must name the key counts")
-        code = _strip_unused("\n".join([*lines, "return reply\n"]))
+        ending.append("return reply\n")
+        used, _ = _split_by_use(statements, ending)
         shebang = f"#!lua flags={header.flags}\n" if header.flags else "#!lua\n"
         if header.flags == "optional-writes":
             # While Redis rejects writes, it rejects a whole script with a shebang. Without one, only the writes fail.
             shebang = "-- no shebang\n"
-        text = shebang + (_defer(code, header.defers) if header.defers else code)
+        text = shebang + "\n".join(_defer(used, ending, header.defers) if header.defers else used + ending)
         return Script(name, text, hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), header)
 
 
-def _split_by_use(code: str, without: tuple[str, ...] = ()) -> tuple[str, str]:
-    """Returns the code that runs if the functions in `without` are never called, and all other definitions."""
-    used: list[str] = []
-    unused: list[str] = []
-    named: set[str] = set()
-    for piece in reversed(_DEFINITION.split(code)):
-        defined = _DEFINED_NAME.match(piece)
-        if defined is None or (defined[1] or defined[2]) in named:
-            used.append(piece)
-            named.update(_names_in(piece).difference(without))
-        else:
-            unused.append(piece)
-    return "".join(reversed(used)), "".join(reversed(unused))
+@lru_cache(1024)
+def _statements(source: str) -> list[str]:
+    """The top-level statements of a file. Comment lines are removed, because Redis keeps every script in memory."""
+    lines = [line for line in source.splitlines() if line and not line.lstrip().startswith("--")]
+    return _STATEMENT_START.split("\n".join(lines))
+
+
+def _defined_name(statement: str) -> str | None:
+    defined = _DEFINED_NAME.match(statement)
+    return defined[1] if defined else None
 
 
 @lru_cache(1024)
 def _names_in(code: str) -> frozenset[str]:
-    return frozenset(_NAME.findall(code))
+    """The words of some code. Fields keep their dot and strings their quotes, so that they match no variable."""
+    return frozenset(code.replace("..", " ").replace(".", " .").translate(_SEPARATORS).split())
 
 
-def _strip_unused(code: str) -> str:
-    used, _ = _split_by_use(code)
-    return used
+def _split_by_use(
+    statements: list[str], ending: list[str], without: tuple[str, ...] = ()
+) -> tuple[list[str], list[str]]:
+    """Returns the statements that `ending` needs if the functions in `without` are never called, and all others."""
+    used, unused = [], []
+    named = set(_names_in("\n".join(ending)))
+    for statement in reversed(statements):
+        name = _defined_name(statement)
+        if name is None or (name in named and name not in without):
+            used.append(statement)
+            named |= _names_in(statement)
+        else:
+            unused.append(statement)
+    return used[::-1], unused[::-1]
 
 
-def _defer(code: str, names: tuple[str, ...]) -> str:
+def _defer(statements: list[str], ending: list[str], names: tuple[str, ...]) -> list[str]:
     """Moves the named functions, and all that only they use, into a function `deferred` that creates them once."""
-    common, rare = _split_by_use(code, without=names)
-    common = re.sub(rf"(?<![\w.])({'|'.join(names)})\(", r"deferred().\1(", common)
-    still_named = set(re.findall(r"(?<![\w.'])\w+", common))
+    common, rare = _split_by_use(statements, ending, without=names)
+    common, ending = ([_call_deferred(code, names) for code in part] for part in (common, ending))
+    functions = {_defined_name(statement) for statement in rare if statement.startswith("local function ")}
     for name in names:
-        if f"local function {name}(" not in rare or name in still_named:
+        if name not in functions or any(name in _names_in(code) for code in common + ending):
             raise ValueError(f"cannot defer {name}: it must be a function that the script only calls by name")
-    definitions, separator, ending = common.rpartition("local reply = ")
-    return f"""local deferred
-{definitions}deferred = function()
-{rare}local functions = {{ {", ".join(f"{name} = {name}" for name in names)} }}
-deferred = function() return functions end
-return functions
-end
-{separator}{ending}"""
+    return [
+        "local deferred",
+        *common,
+        "deferred = function()",
+        *rare,
+        f"local functions = {{ {', '.join(f'{name} = {name}' for name in names)} }}",
+        "deferred = function() return functions end",
+        "return functions",
+        "end",
+        *ending,
+    ]
 
 
-def _strip_comments(source: str) -> str:
-    """Removes whole-line comments, because Redis keeps the text of every script in memory."""
-    return "\n".join(line for line in source.splitlines() if line and not line.lstrip().startswith("--"))
+def _call_deferred(code: str, names: tuple[str, ...]) -> str:
+    for name in _names_in(code).intersection(names):
+        code = code.replace(f" {name}(", f" deferred().{name}(")
+    return code
 
 
 ENGINE = ScriptLibrary(files("leaseforge"))

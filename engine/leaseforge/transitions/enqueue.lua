@@ -17,7 +17,7 @@
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- returns 1 if the queue had never had a job, then per job: answer (created, duplicate, refused), id; last the time in ms; or only journal_full
 -- uses queue
--- defers decide, store_extra, delete_jobs, take_turn, flush_batches, flush_index
+-- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from' }
@@ -45,7 +45,7 @@ local are_follow_ups = false
 
 local function is_journal_full()
   local _, when_full, limit = journal_setting()
-  return when_full == 'refuse' and redis.call('XLEN', PREFIX .. 'changes') >= limit
+  return when_full == 'refuse' and not are_follow_ups and redis.call('XLEN', PREFIX .. 'changes') >= limit
 end
 
 -- Returns the fields that few jobs have, and takes the job's unique key, idempotency key and place in a batch.
@@ -147,7 +147,7 @@ local function enqueue(K, A)
   if created == 0 then
     return replies
   end
-  if not are_follow_ups and is_journal_full() then
+  if read_meta().journal and is_journal_full() then
     return { 'journal_full' }
   end
 

@@ -29,7 +29,7 @@
 -- uses queue, crash_budget, enqueue, settle, promote, claim
 -- defers settle_unsuccessful, read_follow_ups, store_follow_ups, record_fault
 -- defers release_holds, promote_due, adopt, quarantine, make_place_for_type, flush_batches, flush_index
--- defers return_held_jobs, key_limit_of, take_slot, hold_job, count_held
+-- defers return_held_jobs, key_limit_of, take_slot, hold_job, count_held, flush_changes
 
 local function part(transition, K, A)
   local is_ok, reply = pcall(transition, K, A)

@@ -50,9 +50,6 @@ end
 -- jobs. A full stream loses its oldest entries, never new ones. With `refuse` it may grow to twice its maximum length,
 -- because running jobs still end.
 local function flush_changes()
-  if #changes == 0 then
-    return
-  end
   local is_on, when_full, limit = journal_setting()
   if not is_on then
     return

@@ -154,4 +154,5 @@ def test_links_of_the_project_files_work(name: str) -> None:
 
 def test_this_release_has_notes_and_a_layout_version() -> None:
     assert f"\n## [{PROJECT['version']}]" in read("CHANGELOG.md")
-    assert f"| {PROJECT['version']} | {LAYOUT_VERSION} |" in read("docs/upgrading.md")
+    layouts = dict(re.findall(r"^\| (\S+) \| (\d+) \|$", read("docs/upgrading.md"), re.MULTILINE))
+    assert layouts.get("unreleased", layouts[PROJECT["version"]]) == str(LAYOUT_VERSION)

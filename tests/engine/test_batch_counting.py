@@ -63,7 +63,7 @@ def poison(line: LiveQueue, _: str) -> None:
 
 
 def lose_payload(line: LiveQueue, job_id: str) -> None:
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
     line.claim()
 
 

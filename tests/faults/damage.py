@@ -36,10 +36,12 @@ def _sequence_missing(client: Any, record: str) -> None:
 
 
 def _payload_missing(client: Any, record: str) -> None:
+    client.hdel(record, "payload")
     client.delete(f"{record}:in")
 
 
 def _parts_of_wrong_type(client: Any, record: str) -> None:
+    client.hdel(record, "payload")
     for part, write in ((":in", client.rpush), (":out", client.rpush), (":log", client.set), (":history", client.set)):
         client.delete(record + part)
         write(record + part, b"\xff")

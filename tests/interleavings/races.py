@@ -10,7 +10,18 @@ from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue
 
 LIVE = ("ready", "running", "scheduled", "retrying")
-_SHOWN = ("state", "attempts", "failures", "recoveries", "replays", "releases", "rev", "reason", "cancel_requested")
+_SHOWN = (
+    "state",
+    "payload",
+    "attempts",
+    "failures",
+    "recoveries",
+    "replays",
+    "releases",
+    "rev",
+    "reason",
+    "cancel_requested",
+)
 _LIMITS = ("paused", "max_running")
 
 

@@ -262,7 +262,8 @@ class _Reader:
         for name, word in record.items():
             values[name] = self._time(word) if name in _TIMES else int(word) if name in _WHOLE else word
         job = JobPicture(**{"type": "", "state": "", "created_at": 0, **values})
-        job.payload = parts.get(f"{job_id}:in")
+        job.payload = record["payload"].encode(errors="surrogateescape") if "payload" in record else None
+        job.payload = parts.get(f"{job_id}:in", job.payload)
         job.result = parts.get(f"{job_id}:out")
         job.log = [self._log_line(packed) for packed in parts.get(f"{job_id}:log", ())]
         job.history = [self._attempt(packed) for packed in parts.get(f"{job_id}:history", ())]
@@ -306,4 +307,4 @@ def _pairs(flat: Sequence[bytes]) -> list[tuple[str, bytes]]:
 
 
 def _texts(flat: Sequence[bytes]) -> dict[str, str]:
-    return {name: value.decode() for name, value in _pairs(flat)}
+    return {name: value.decode(errors="surrogateescape") for name, value in _pairs(flat)}

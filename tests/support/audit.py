@@ -165,8 +165,11 @@ def _record_problems(seen: Snapshot, job_id: str, record: Mapping[str, str], pla
         found.append(f"{job_id} is {state}, finished_at is {record.get('finished_at')}")
     if (state == "dead") != ("reason" in record):
         found.append(f"{job_id} is {state}, its reason is {record.get('reason')}")
-    if state != "dead" and f"{job_id}:in" not in seen.parts:
+    payloads = ("payload" in record) + (f"{job_id}:in" in seen.parts)
+    if state != "dead" and not payloads:
         found.append(f"{job_id} is {state} without a payload")
+    if payloads > 1:
+        found.append(f"{job_id} has two payloads")
     if not record.get("rev", "").isdecimal():
         found.append(f"{job_id} has rev {record.get('rev')}")
     return found

@@ -160,6 +160,10 @@ class LiveQueue:
     def record_key(self, job_id: str, part: str = "") -> str:
         return self.key(f"job:{job_id}{part}")
 
+    def remove_payload(self, job_id: str) -> None:
+        self.raw.hdel(self.record_key(job_id), "payload")
+        self.raw.delete(self.record_key(job_id, ":in"))
+
     def field(self, job_id: str, name: str) -> str | None:
         value = self.raw.hget(self.record_key(job_id), name)
         return None if value is None else str(value.decode())

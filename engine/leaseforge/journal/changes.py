@@ -324,6 +324,7 @@ def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
         return None
     packed, payload, result, due_at = row
     fields = _unpack_fields(packed)
+    payload = fields.pop("payload", payload)
     if due_at is not None:
         fields["due_at"] = due_at
     return JobRecord(job_id, fields, payload, result)
@@ -333,7 +334,7 @@ def _unpack_fields(packed: bytes) -> dict[str, bytes]:
     try:
         texts = _decode_texts(packed)
     except msgspec.MsgspecError:
-        # A damaged record may hold any bytes, and must not stop the copy.
+        # A small payload or a damaged field may hold any bytes.
         flat = [_without_length(bytes(value)) for value in _decode_raw(packed)]
         return {name.decode(errors="replace"): value for name, value in zip(flat[::2], flat[1::2], strict=True)}
     return {name: value.encode() for name, value in zip(texts[::2], texts[1::2], strict=True)}

@@ -4,7 +4,7 @@
 -- KEYS[2] scheduled zset id -> due time
 -- KEYS[3] retrying  zset id -> due time
 -- ARGV[1...] id text
--- returns per job: fields and values of the record as msgpack, payload or nil, result or nil, due time or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
+-- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
 -- flags no-writes
 -- uses queue
 local RECORDS_BYTES = 4194304

@@ -129,10 +129,11 @@ local function store(K, id, rev, due, fields, content)
   local key = record_key(id)
   redis.call('HSET', key, unpack(flat))
   list_job(id)
-  for i, suffix in ipairs({ ':in', ':out' }) do
-    if string.sub(content[i] or '', 1, 1) == '1' then
-      redis.call('SET', key .. suffix, string.sub(content[i], 2))
-    end
+  if string.sub(content[1] or '', 1, 1) == '1' then
+    replace_payload(id, string.sub(content[1], 2))
+  end
+  if string.sub(content[2] or '', 1, 1) == '1' then
+    redis.call('SET', key .. ':out', string.sub(content[2], 2))
   end
   if fields.unique_key and not ENDED[state] and not unique_holder(id, fields.unique_key) then
     take_unique(id, fields.unique_key, fields.unique_ttl)

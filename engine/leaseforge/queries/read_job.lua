@@ -18,7 +18,7 @@ local function read_job(K, A)
   end
   local values, history = { false, false }, {}
   if A[2] ~= '0' then
-    values = redis.call('MGET', key .. ':in', key .. ':out')
+    values = { read_payload(id), redis.call('MGET', key .. ':out')[1] }
     history = redis.call('LRANGE', key .. ':history', 0, -1)
   end
   local state = redis.call('HGET', key, 'state')

@@ -39,7 +39,8 @@ PAYLOAD_SCHEMAS_PUBLISHED = "forms-published"
 TASK_DEFAULTS = "task-defaults"
 TASK_DEFAULTS_PUBLISHED = "task-defaults-published"
 
-LAYOUT_VERSION = 5
+LAYOUT_FIX = "use the matching release, or follow docs/upgrading.md"
+LAYOUT_VERSION = 6
 """Version of the stored data. Raise it when programs of the old and the new version cannot share a store."""
 
 
@@ -77,3 +78,13 @@ def worker_key(worker_id: str) -> str:
 def worker_command_key(worker_id: str) -> str:
     """The pending command for a worker."""
     return system_key(f"command:{worker_id}")
+
+
+def layout_problem(stored: bytes | None) -> str | None:
+    """Returns why this program cannot use data with the stored layout version, or None if it can."""
+    if stored is None or stored == b"%d" % LAYOUT_VERSION:
+        return None
+    return (
+        f"the data in Redis has layout version {stored.decode(errors='replace')} (key {system_key('schema')}), "
+        f"this program needs {LAYOUT_VERSION}"
+    )

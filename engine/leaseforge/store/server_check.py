@@ -9,7 +9,7 @@ import structlog
 from leaseforge.errors import ReplicasUnavailable, StoreUnsuitable
 from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, Replicated
-from leaseforge.store.keys import LAYOUT_VERSION, system_key
+from leaseforge.store.keys import LAYOUT_FIX, LAYOUT_VERSION, layout_problem, system_key
 from leaseforge.store.retry import is_retryable
 from leaseforge.store.scripts import ENGINE
 from leaseforge.store.server_report import software_name
@@ -122,16 +122,9 @@ def check_timing(latency_ms: float, clock_ahead_ms: float) -> Iterator[Finding]:
 
 def check_layout(stored: bytes | None) -> Finding:
     """Checks the stored layout version, which is None in an empty store."""
-    if stored is None:
-        return Finding("layout", "ok", "no version is stored yet")
-    version = stored.decode(errors="replace")
-    if version == str(LAYOUT_VERSION):
-        return Finding("layout", "ok", f"version {version}")
-    detail = (
-        f"the data in Redis has layout version {version} (key {system_key('schema')}), "
-        f"this program needs {LAYOUT_VERSION}"
-    )
-    return Finding("layout", "error", detail, "use the matching release, or an empty database")
+    if problem := layout_problem(stored):
+        return Finding("layout", "error", problem, LAYOUT_FIX)
+    return Finding("layout", "ok", f"version {LAYOUT_VERSION}" if stored else "no version is stored yet")
 
 
 def read_replicated(replies: Sequence[Any]) -> tuple[Any, int]:

@@ -41,7 +41,7 @@ local CLAIM_ENTRIES = 400
 -- the columns from 10 on stay in the script.
 local TOKEN, ATTEMPTS, PAYLOAD, TYPE, READY_AT, OPTIONALS, STATE, SEQ, REV, RECORD = 2, 3, 4, 5, 7, 8, 10, 11, 12, 13
 local COLUMNS = { token = TOKEN, attempts = ATTEMPTS, type = TYPE, created_at = 6, ready_at = READY_AT, state = STATE,
-  seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit' }
+  payload = PAYLOAD, seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit' }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true }
@@ -83,7 +83,7 @@ local function adopt(K, run_id, fence, ids, lease)
   for i, id in ipairs(ids) do
     local job = read_job(id)
     if job and job[STATE] == 'running' and job[TOKEN] == text(fence + i - 1) .. '.' .. run_id then
-      job[ATTEMPTS], job[PAYLOAD] = job[ATTEMPTS] or '1', redis.call('MGET', job[RECORD] .. ':in')[1] or ''
+      job[ATTEMPTS], job[PAYLOAD] = job[ATTEMPTS] or '1', read_payload(id) or ''
       if job.key_limit then
         add_optional(job, 'key_limit', job.key_limit)
       end
@@ -132,7 +132,10 @@ local function select_jobs(K, counters, limit)
         held_keys[job.key] = true
       else
         n, bytes = n + 1, bytes + size
-        jobs[n], payload_keys[n] = job, job[RECORD] .. ':in'
+        jobs[n] = job
+        if not job[PAYLOAD] then
+          payload_keys[#payload_keys + 1] = job[RECORD] .. ':in'
+        end
         if job.key_limit then
           add_optional(job, 'key_limit', job.key_limit)
         end
@@ -150,11 +153,15 @@ local function select_jobs(K, counters, limit)
       count_held(key)
     end
   end
-  local payloads = n > 0 and redis.call('MGET', unpack(payload_keys))
-  for i = n, 1, -1 do
-    jobs[i][PAYLOAD] = payloads[i]
-    if not payloads[i] then
-      corrupt[#corrupt + 1] = { table.remove(jobs, i)[1], 'payload_missing' }
+  if payload_keys[1] then
+    local payloads, last = redis.call('MGET', unpack(payload_keys)), #payload_keys
+    for i = n, 1, -1 do
+      if not jobs[i][PAYLOAD] then
+        jobs[i][PAYLOAD], last = payloads[last], last - 1
+      end
+      if not jobs[i][PAYLOAD] then
+        corrupt[#corrupt + 1] = { table.remove(jobs, i)[1], 'payload_missing' }
+      end
     end
   end
   return jobs, corrupt, used

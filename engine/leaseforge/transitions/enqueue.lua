@@ -84,6 +84,15 @@ local function store_extra(id, payload, priority, extra)
   return fields
 end
 
+-- Stores a large payload in its key, and returns the values of `fields`. A small payload is returned as one more field.
+local function store_payload(key, payload, fields)
+  if #payload <= SMALL_PAYLOAD then
+    return 'payload', payload, unpack(fields)
+  end
+  redis.call('SET', key .. ':in', payload)
+  return unpack(fields)
+end
+
 -- Returns the answer for a job and the id that it names. `taken` holds the ids, idempotency keys and unique keys of the
 -- jobs that this call creates.
 local function decide(id, extra, taken)
@@ -169,16 +178,15 @@ local function enqueue(K, A)
       local fields = is_plain and NO_FIELDS or store_extra(id, payload, priority, extra)
       if due then
         redis.call('HSET', key, 'state', 'scheduled', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
-          'scheduled_at', due, unpack(fields))
+          'scheduled_at', due, store_payload(key, payload, fields))
         redis.call('ZADD', K.scheduled, due, id)
       else
         seq = seq + 1
         local place = (extra.key or meta.turns_from) and take_turn(K, meta, id, seq, priority, extra.key) or seq
         redis.call('HSET', key, 'state', 'ready', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
-          'seq', text(place), 'ready_at', NOW_TEXT, unpack(fields))
+          'seq', text(place), 'ready_at', NOW_TEXT, store_payload(key, payload, fields))
         entries[last + 1], entries[last + 2], last = ready_score(priority), ready_member(place, id), last + 2
       end
-      redis.call('SET', key .. ':in', payload)
     end
   end
   if to_ready > 0 then

@@ -10,14 +10,14 @@ from typing import Any
 import msgspec
 
 from leaseforge import limits
-from leaseforge.errors import IdempotencyConflict, JournalFull, TooManyQueues
+from leaseforge.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
 from leaseforge.jobs import Durability, Enqueued, NewJob, ResultCode
 from leaseforge.journal.changes import adopt_journal_setting
 from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
 from leaseforge.observability import tracing
 from leaseforge.search.fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
 from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
-from leaseforge.store.keys import system_key
+from leaseforge.store.keys import LAYOUT_FIX, layout_problem, system_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import JSON, check_job
 
@@ -95,11 +95,18 @@ def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
 def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType | None]:
     return Call(
         ENGINE.load("register_queue"),
-        (("queues", system_key("queues")), FIELDS_KEY),
+        (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
         (("limit", limit), ("name", queue)),
-        lambda raw: None if raw == b"refused" else read_fields_by_type(raw),
+        _read_registration,
         registers="" if anew else queue,
     )
+
+
+def _read_registration(raw: Sequence[Any]) -> FieldsByType | None:
+    layout_version, fields = raw
+    if problem := layout_problem(layout_version):
+        raise StoreUnsuitable(f"{problem}: {LAYOUT_FIX}")
+    return None if fields == b"refused" else read_fields_by_type(fields)
 
 
 def enqueue_packed_call(queue: str, jobs: Iterable[PackedJob]) -> Call[EnqueueReply]:

@@ -1,22 +1,24 @@
 -- register_queue: adds a queue to the list of all queues
 --
--- Lists, lookups by job id and workers that serve all queues read this list. The reply has the published search fields,
--- so that a producer needs no second call for them.
+-- Lists, lookups by job id and workers that serve all queues read this list. The reply has the layout version and
+-- the published search fields, so that a producer needs no second call for them.
 --
 -- KEYS[1] queues zset names of all queues -> when first seen
 -- KEYS[2] fields zset field name, space, job type -> time of the first publication
+-- KEYS[3] schema string layout version of the stored data
 -- ARGV[1] limit int maximum number of queues
 -- ARGV[2] name  text the queue
--- returns the members and scores of `fields`, or refused if there are too many queues
+-- returns the layout version or nil; the members and scores of `fields`, or refused if there are too many queues
 -- flags allow-oom
 local function register_queue(K, A)
+  local version = redis.call('GET', K.schema)
   if not redis.call('ZSCORE', K.queues, A[2]) then
     if redis.call('ZCARD', K.queues) >= tonumber(A[1]) then
-      return 'refused'
+      return { version, 'refused' }
     end
     redis.call('ZADD', K.queues, NOW, A[2])
   end
   -- A damaged list of fields must not stop new jobs.
   local fields = redis.pcall('ZRANGE', K.fields, 0, -1, 'WITHSCORES')
-  return fields.err and {} or fields
+  return { version, fields.err and {} or fields }
 end

@@ -113,7 +113,7 @@ def test_a_job_whose_unique_key_is_taken_fails_alone(line: LiveQueue, runner: Ru
 
 def test_a_job_without_payload_fails_alone(line: LiveQueue, runner: Runner) -> None:
     broken, whole = bring(line, JobState.DEAD, 2)
-    line.raw.delete(line.record_key(broken, ":in"))
+    line.remove_payload(broken)
 
     counts = runner.do("retry", queue=line.name).counts()
 

@@ -154,3 +154,14 @@ def test_job_restored_over_a_kept_result_does_not_expire(line: LiveQueue) -> Non
     assert line.run(restore_jobs(line.name, copies, [100])) == ["restored"]
 
     assert {line.raw.pttl(key) for key in line.raw.keys(line.record_key(job_id, "*"))} == {-1}
+
+
+@pytest.mark.parametrize("payload", [b"", b"\xff" * 64, b"\xff" * 65])
+def test_a_payload_is_copied_apart_from_the_record_and_restored(line: LiveQueue, payload: bytes) -> None:
+    [record] = copy(line, line.add(payload=payload))
+    lose_everything(line, restored=1)
+
+    restore(line, [record])
+
+    assert "payload" not in record.fields
+    assert line.claim_one().payload == record.payload == payload

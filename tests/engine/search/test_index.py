@@ -28,7 +28,7 @@ def test_trimmed_job_with_a_kept_result_leaves_the_counts_once(line: LiveQueue, 
 
 def test_quarantined_job_is_counted_as_dead_and_keeps_its_tags(line: LiveQueue) -> None:
     job_id = line.add(tags=["vip"])
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
 
     assert line.claim() == ()
 

@@ -183,3 +183,26 @@ def test_the_longest_lease_that_was_used_is_remembered(line: LiveQueue) -> None:
     line.claim_one(lease_ms=1000)
 
     assert line.raw.hget(line.key("meta"), "lease_ms") == b"60000"
+
+
+def test_small_and_large_payloads_reach_their_jobs(line: LiveQueue) -> None:
+    payloads = [b"a" * 65, b"", b"\xff" * 64, b"lost" * 20, b"007", b"b" * 100, b"12"]
+    jobs = {line.add(payload=payload): payload for payload in payloads}
+    lost = list(jobs)[3]
+    line.remove_payload(lost)
+    del jobs[lost]
+
+    first, repeated = line.exchange(10), line.exchange(10, number=line.last_number)
+
+    assert {job.id: job.payload for job in first.claimed} == jobs
+    assert repeated.claimed == first.claimed
+    assert {job_id: line.job(job_id).payload for job_id in jobs} == jobs
+    assert {line.raw.object("encoding", line.record_key(job_id)) for job_id in jobs} == {b"listpack"}
+
+
+def test_a_small_payload_of_layout_5_is_read_from_its_key(line: LiveQueue) -> None:
+    job_id = line.add()
+    line.remove_payload(job_id)
+    line.raw.set(line.record_key(job_id, ":in"), b"[5]")
+
+    assert line.claim_one().payload == line.job(job_id).payload == b"[5]"

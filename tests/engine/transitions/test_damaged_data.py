@@ -22,11 +22,11 @@ def record_of_wrong_type(line: LiveQueue, job_id: str) -> None:
 
 
 def payload_missing(line: LiveQueue, job_id: str) -> None:
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
 
 
 def payload_of_wrong_type(line: LiveQueue, job_id: str) -> None:
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
     line.raw.rpush(line.record_key(job_id, ":in"), b"evidence")
 
 
@@ -103,14 +103,14 @@ def test_a_record_of_a_wrong_type_is_kept_as_evidence_until_the_job_is_erased(li
 
 
 def test_a_quarantined_job_whose_payload_is_still_there_can_be_replayed(line: LiveQueue) -> None:
-    job_id = line.add(payload=b"still here")
+    job_id = line.add(payload=b"still here" * 10)
     record_missing(line, job_id)
     line.claim(1)
 
     line.run(retry_job(job_id, action_id="op"))
 
     claimed = line.claim_one()
-    assert (claimed.id, claimed.payload, claimed.type) == (job_id, b"still here", "unknown")
+    assert (claimed.id, claimed.payload, claimed.type) == (job_id, b"still here" * 10, "unknown")
 
 
 @pytest.mark.parametrize("member", ["junk", "", "0000000000000001", "x" * 40, "0000000000000001" + "\u00e9" * 10])

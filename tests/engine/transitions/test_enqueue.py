@@ -36,7 +36,7 @@ def test_unset_fields_are_not_stored(line: LiveQueue) -> None:
 
     fields = line.snapshot().records[job_id].keys() - {"content_type"}
 
-    assert fields == {"type", "created_at", "rev", "state", "seq", "ready_at"}
+    assert fields == {"type", "created_at", "rev", "state", "seq", "ready_at", "payload"}
 
 
 def test_a_job_for_later_is_scheduled_and_wakes_nobody(line: LiveQueue) -> None:

@@ -45,7 +45,7 @@ def test_deaths_by_the_engine_s_own_hand_have_a_group_by_their_reason(line: Live
     line.claim_one()
     line.expire(poisoned)
     line.sweep(max_recoveries=0)
-    line.raw.delete(line.record_key(broken, ":in"))
+    line.remove_payload(broken)
     line.claim(1)
 
     kinds = {group.kind for group in line.run(list_error_groups(line.name)).items}

@@ -79,9 +79,10 @@ def test_the_same_action_again_is_already_done(line: LiveQueue) -> None:
     assert line.job(job_id).attempts_base == 2
 
 
-@pytest.mark.parametrize("size", [0, 3, 20_000, limits.MAX_PAYLOAD_BYTES])
-def test_a_replay_may_bring_another_payload(line: LiveQueue, size: int) -> None:
-    job_id = dead(line, payload=b"x" * 17_000)
+@pytest.mark.parametrize("size", [0, 64, 65, 20_000, limits.MAX_PAYLOAD_BYTES])
+@pytest.mark.parametrize("old_size", [3, 17_000])
+def test_a_replay_may_bring_another_payload(line: LiveQueue, old_size: int, size: int) -> None:
+    job_id = dead(line, payload=b"x" * old_size)
 
     line.run(retry_job(job_id, action_id="op-1", payload=b"y" * size))
 
@@ -126,7 +127,7 @@ def test_an_unknown_job_cannot_be_retried(line: LiveQueue) -> None:
 
 def test_a_job_without_its_payload_can_only_be_retried_with_another_one(line: LiveQueue) -> None:
     job_id = dead(line)
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
 
     with line.unchanged(), pytest.raises(InvalidTransition):
         line.run(retry_job(job_id, action_id="op-1"))

@@ -53,7 +53,7 @@ def is_poison(line: LiveQueue, job_id: str) -> None:
 
 
 def loses_its_payload(line: LiveQueue, job_id: str) -> None:
-    line.raw.delete(line.record_key(job_id, ":in"))
+    line.remove_payload(job_id)
     line.claim(1)
 
 

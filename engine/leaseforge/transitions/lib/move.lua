@@ -32,7 +32,7 @@ local function move(K, id, action_id, to_queue)
   if members then
     return { 'conflict', WAITS_FOR_BATCH }
   end
-  local payload = redis.call('GET', record_key(id) .. ':in')
+  local payload = read_payload(id)
   if not payload or redis.call('HEXISTS', K.outbox, id) == 1 then
     return { 'conflict', job.state }
   end

@@ -65,3 +65,22 @@ local function read_record(id, ...)
   end
   return values
 end
+
+-- A payload up to this size is a field of the record, which saves a key. Redis stores a hash compactly only if no value
+-- is longer, so other payloads are in the key `job:<id>:in`.
+local SMALL_PAYLOAD = 64
+
+-- Returns false if the payload is missing.
+local function read_payload(id)
+  return redis.call('HGET', record_key(id), 'payload') or redis.call('MGET', record_key(id) .. ':in')[1]
+end
+
+local function replace_payload(id, payload)
+  if #payload <= SMALL_PAYLOAD then
+    redis.call('HSET', record_key(id), 'payload', payload)
+    redis.call('UNLINK', record_key(id) .. ':in')
+  else
+    redis.call('SET', record_key(id) .. ':in', payload)
+    redis.call('HDEL', record_key(id), 'payload')
+  end
+end

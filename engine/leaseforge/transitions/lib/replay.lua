@@ -5,14 +5,14 @@
 local function replay(K, id, action_id, may_replay, payload, search)
   local key = record_key(id)
   local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'holds',
-    'traceparent', 'type', 'key')
+    'traceparent', 'type', 'key', 'payload')
   if not values then
     return { 'not_found', '', '' }
   end
   if values[2] == action_id then
     return { 'already_done', values[1], '' }
   end
-  if not may_replay[values[1]] or (not payload and redis.call('EXISTS', key .. ':in') == 0) then
+  if not may_replay[values[1]] or not (payload or values[13] or redis.call('EXISTS', key .. ':in') == 1) then
     return { 'conflict', values[1], '' }
   end
   local holder = values[8] and unique_holder(id, values[8])
@@ -36,7 +36,7 @@ local function replay(K, id, action_id, may_replay, payload, search)
     'attempts_base', text(int_or_zero(values[4])), 'replays', plus_one(values[5]),
     'rev', plus_one(values[6]))
   if payload then
-    redis.call('SET', key .. ':in', payload)
+    replace_payload(id, payload)
     unlist_job(id)
     if search == '' then
       redis.call('HDEL', key, 'search')

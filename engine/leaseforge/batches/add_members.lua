@@ -29,12 +29,11 @@ local function add_members(K, A)
     -- The key must be reported and expire even if all jobs were duplicates.
     count_member(A[1], nil, 'open', 0)
   end
-  local reply = { stored[1] }
-  for i = 1, repeated do
-    reply[2 * i], reply[2 * i + 1] = 'duplicate', jobs[6 * i - 5]
+  for i = 3, #stored do
+    stored[i][1] = stored[i][1] + repeated
   end
-  for i = 2, #stored do
-    reply[#reply + 1] = stored[i]
+  for position = 1, repeated do
+    stored[#stored + 1] = { position, 'duplicate', jobs[6 * position - 5] }
   end
-  return reply
+  return stored
 end

@@ -19,10 +19,11 @@ local function start_batch(K, A)
   local name, job = A[1], { unpack(A, 3) }
   local id = job[1]
   if redis.call('EXISTS', batch_key(name)) == 1 then
-    return { 0, 'duplicate', id, NOW }
+    return { 0, NOW, { 1, 'duplicate', id } }
   end
   local reply = enqueue(K, job)
-  if reply[2] == 'created' then
+  local status, _, exception = unpack(reply)
+  if status ~= 'journal_full' and not exception then
     redis.call('HSET', record_key(id), 'waits', 'batch', 'holds', '1', 'members', '0')
     redis.call('HSET', batch_key(name), 'is_started', '1', 'producer:' .. A[2], 'adding')
     count_member(name, nil, 'open')

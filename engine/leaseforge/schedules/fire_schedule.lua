@@ -60,7 +60,8 @@ local function fire_schedule(K, A)
       return { 'journal_full', 0 }
     end
     first = stored[1]
-    if stored[2] == 'created' then
+    local exception = stored[3]
+    if not exception then
       redis.call('HSET', record_key(id), 'schedule', name, 'scheduled_at', A[4], 'holds', '1')
       if is_busy and overlap == 'replace' then
         cancel(K, { last_id, id, '' })

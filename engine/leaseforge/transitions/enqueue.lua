@@ -15,7 +15,8 @@
 -- KEYS[6] scheduled zset id -> due time
 -- KEYS[7] wake      list one token at most, wakes one idle worker
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
--- returns 1 if the queue had never had a job, then per job: answer (created, duplicate, refused), id; last the time in ms; or only journal_full
+-- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
+-- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.
 -- uses queue
 -- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
 
@@ -132,18 +133,23 @@ local function enqueue(K, A)
   end
   local any_exists = size > 0 and redis.call('EXISTS', unpack(keys)) > 0
 
-  local replies, taken, extras, due_times = { 0 }, {}, {}, {}
+  local exceptions, taken, ids, extras, due_times = {}, {}, {}, {}, {}
   local created, to_ready = 0, 0
   for n = 1, size do
     local answer, id, delay, packed = 'created', A[6 * n - 5], A[6 * n - 1], A[6 * n]
-    local extra = packed ~= '' and cmsgpack.unpack(packed) or NO_FIELDS
+    local extra = NO_FIELDS
+    if packed ~= '' then
+      extra = cmsgpack.unpack(packed)
+      extras[n] = extra
+    end
     if any_exists or taken[id] or extra.idem or extra.unique then
       answer, id = decide(id, extra, taken)
-      keys[n] = RECORDS .. id
+      if answer ~= 'created' or id ~= A[6 * n - 5] then
+        exceptions[#exceptions + 1], keys[n] = { n, answer, id }, RECORDS .. id
+      end
     end
-    replies[2 * n], replies[2 * n + 1], extras[n] = answer, id, extra
     if answer == 'created' then
-      taken[id], created = true, created + 1
+      ids[n], taken[id], created = id, true, created + 1
       local due = extra.at_ms or (delay == '0' and NOW or NOW + tonumber(delay))
       if due > NOW then
         due_times[n] = text(due)
@@ -152,22 +158,20 @@ local function enqueue(K, A)
       end
     end
   end
-  replies[2 * size + 2] = NOW
   if created == 0 then
-    return replies
+    return { 0, NOW, unpack(exceptions) }
   end
-  if read_meta().journal and is_journal_full() then
+  local meta = read_meta()
+  if meta.journal and is_journal_full() then
     return { 'journal_full' }
   end
 
-  local meta = read_meta()
-  replies[1] = meta.seq and 0 or 1
   local seq = redis.call('HINCRBY', K.meta, 'seq', text(to_ready)) - to_ready
   local entries, last = {}, 0
   for n = 1, size do
-    if replies[2 * n] == 'created' then
+    if ids[n] then
       local job_type, payload, priority = A[6 * n - 4], A[6 * n - 3], A[6 * n - 2]
-      local id, key, extra, due = replies[2 * n + 1], keys[n], extras[n], due_times[n]
+      local id, key, extra, due = ids[n], keys[n], extras[n] or NO_FIELDS, due_times[n]
       if any_exists and redis.call('EXISTS', key) == 1 then
         ignore_damage(redis.pcall('ZREM', PREFIX .. 'deleted', id))
         delete_jobs({ id })
@@ -196,5 +200,5 @@ local function enqueue(K, A)
     end
   end
   count('enqueued', created)
-  return replies
+  return { meta.seq and 0 or 1, NOW, unpack(exceptions) }
 end

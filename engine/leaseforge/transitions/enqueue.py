@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from hashlib import sha256
-from itertools import chain
+from itertools import chain, repeat
 from typing import Any
 
 import msgspec
@@ -23,7 +23,6 @@ from leaseforge.validation import JSON, check_job
 
 _pack = msgspec.msgpack.Encoder().encode
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_ANSWERS = {code.encode(): code for code in ResultCode}
 PackedJob = tuple[str, str, bytes, Arg, Arg, bytes]
 """The arguments of the enqueue script for one job: id, type, payload, priority, delay_ms, extra."""
 
@@ -112,17 +111,21 @@ def _read_registration(raw: Sequence[Any]) -> FieldsByType | None:
 def enqueue_packed_call(queue: str, jobs: Iterable[PackedJob]) -> Call[EnqueueReply]:
     """Stores jobs that are validated and packed, such as follow-ups from an outbox."""
     keys = queue_keys(queue, "meta", "counts", "ready", "running", "scheduled", "wake")
-    return Call(ENGINE.load("enqueue"), keys, (), partial(_read_reply, queue), list(chain.from_iterable(jobs)))
+    arguments: list[Any] = list(chain.from_iterable(jobs))
+    return Call(ENGINE.load("enqueue"), keys, (), partial(_read_reply, queue, arguments[::6]), arguments)
 
 
-def _read_reply(queue: str, raw: Sequence[Any]) -> EnqueueReply:
+def _read_reply(queue: str, ids: Sequence[str], raw: Sequence[Any]) -> EnqueueReply:
     if raw[0] == b"journal_full":
         raise JournalFull(
             f"queue {queue} takes no new jobs: Postgres has not taken changes for a while. Start Postgres and "
             "`leaseforge journal run`, or turn the journal off"
         )
-    enqueued = [Enqueued(raw[i + 1].decode(), queue, _ANSWERS[raw[i]]) for i in range(1, len(raw) - 1, 2)]
-    return EnqueueReply(raw[0] == 1, enqueued, raw[-1])
+    is_first, as_of_ms, *exceptions = raw
+    enqueued = list(map(Enqueued, ids, repeat(queue), repeat(ResultCode.CREATED)))
+    for position, answer, job_id in exceptions:
+        enqueued[position - 1] = Enqueued(job_id.decode(), queue, ResultCode(answer.decode()))
+    return EnqueueReply(is_first == 1, enqueued, as_of_ms)
 
 
 def pack_job(job: NewJob) -> PackedJob:

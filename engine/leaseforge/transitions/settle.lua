@@ -157,10 +157,12 @@ local function store_follow_ups(K, families)
     end
   end
   are_follow_ups = true
-  local stored = #own > 0 and enqueue(K, own)
-  for i, parent in ipairs(parents) do
-    if stored[2 * i] == 'refused' then
-      refuse_follow_up(parent, 'follow-up ' .. own[6 * i - 5] .. ' refused: its idempotency key was used for another job')
+  local stored = #own > 0 and enqueue(K, own) or {}
+  for i = 3, #stored do
+    local position, answer = unpack(stored[i])
+    if answer == 'refused' then
+      refuse_follow_up(parents[position],
+        'follow-up ' .. own[6 * position - 5] .. ' refused: its idempotency key was used for another job')
     end
   end
 end

@@ -59,8 +59,8 @@ local function promote_due(K, only, limit)
       n = n + 1
       local place = waits and leave_key(id) and int_or_zero(redis.call('HGET', record, 'seq'))
         or take_turn(K, settings, id, seq + n, priority, key)
-      entries[2 * n - 1] = ready_score(priority)
-      entries[2 * n] = ready_member(place, id)
+      entries[2 * n - 1] = ready_member(place, id)
+      entries[2 * n] = ready_score(priority)
       redis.call('HSET', record, 'state', 'ready', 'seq', text(place), 'ready_at', NOW_TEXT, 'rev', plus_one(rev))
       if waits then
         redis.call('HDEL', record, 'waits')
@@ -72,6 +72,10 @@ local function promote_due(K, only, limit)
     end
   end
   if n > 0 then
+    -- Last job first, because Redis searches a small set from its start for the place of each entry.
+    for i = 1, n do
+      entries[i], entries[2 * n + 1 - i] = entries[2 * n + 1 - i], entries[i]
+    end
     redis.call('ZADD', K.ready, unpack(entries))
     redis.call('HSET', K.meta, 'seq', text(seq + n))
     count('promoted', n)

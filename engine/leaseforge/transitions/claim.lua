@@ -83,7 +83,7 @@ local function adopt(K, run_id, fence, ids, lease)
   for i, id in ipairs(ids) do
     local job = read_job(id)
     if job and job[STATE] == 'running' and job[TOKEN] == text(fence + i - 1) .. '.' .. run_id then
-      job[ATTEMPTS], job[PAYLOAD] = job[ATTEMPTS] or '1', read_payload(id) or ''
+      job[ATTEMPTS], job[PAYLOAD] = int_or_zero(job[ATTEMPTS] or '1'), read_payload(id) or ''
       if job.key_limit then
         add_optional(job, 'key_limit', job.key_limit)
       end

@@ -87,8 +87,7 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     release: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ExchangeResult:
+class ExchangeResult(msgspec.Struct, frozen=True):
     """The result of an exchange.
 
     `settled` (ok, fenced or already_done) and `states` (None unless ok) are in the order of the settlements.

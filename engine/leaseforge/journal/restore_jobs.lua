@@ -44,7 +44,7 @@ local function read_fields(packed)
   return fields
 end
 
--- Removes an older record from its place.
+-- Removes an older record from its place. Its payload stays, because the copy may have none.
 local function remove_older(K, id, state, seq, group)
   if K[state] then
     redis.call('ZREM', K[state], state == 'ready' and ready_member(seq, id) or id)
@@ -55,7 +55,11 @@ local function remove_older(K, id, state, seq, group)
   release_holds(id, state, 'moved')
   persist_job(id)
   unlist_job(id)
+  local payload = redis.call('HGET', record_key(id), 'payload')
   redis.call('UNLINK', record_key(id), record_key(id) .. ':out')
+  if payload then
+    replace_payload(id, payload)
+  end
 end
 
 -- Returns the state in which the job continues.

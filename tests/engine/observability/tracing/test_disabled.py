@@ -105,7 +105,7 @@ def test_a_worker_sends_the_same_commands_with_and_without(server: OwnServer) ->
 
     off, on = counted
     # What a job costs. Sweeps, renewals and waits depend on the time; so does HGETALL, which sums up the statistics.
-    for name in ("cmdstat_hset", "cmdstat_set", "cmdstat_mget", "cmdstat_rpush", "cmdstat_zrem"):
+    for name in ("cmdstat_hset", "cmdstat_set", "cmdstat_zremrangebyrank", "cmdstat_rpush", "cmdstat_zrem"):
         assert abs(on[name] - off[name]) <= 0.1 * off[name] + 6, (name, off[name], on[name])
     assert modules[0] == 0
     assert modules[1] > 0

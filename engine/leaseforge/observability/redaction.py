@@ -43,7 +43,7 @@ _DEEPEST = 6
 _SHORT_FIELD = 100
 
 _MAX_READ = 64 * 1024
-"""Characters of a text that `redact_and_cut` reads."""
+"""Characters of a text that `redact_and_cut` reads. Longer texts are not cached."""
 
 _ID = re.compile(r"[0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 """The id of a request or job. Most log lines have one, and no pattern below can match it."""
@@ -103,17 +103,21 @@ _FRAME = re.compile(r'^[ |]*+File "[^"\n]*+", line \d++[^\n]*+\n(?P<source>[^\n]
 
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Masks the secrets in a log line. A structlog processor."""
+    sensitive = _sensitive_names(tuple(event))
     for name, value in event.items():
-        kind = type(value)
-        is_short = len(name) + len(value) <= _SHORT_FIELD if kind is str else kind is int or kind is bool
-        event[name] = _redacted_short_field(name, value) if is_short else _redacted(name, value, 0)
+        if name in sensitive:
+            event[name] = _redacted(name, value, 0)
+        elif type(value) is str and (length := len(value)) <= _MAX_READ:
+            event[name] = _redacted_short_text(value) if length <= _SHORT_FIELD else _redacted_long_text(value)
+        elif type(value) not in _PLAIN:
+            event[name] = _redacted(name, value, 0)
     return event
 
 
-@lru_cache(512, typed=True)
-def _redacted_short_field(name: str, value: str | int) -> Any:
-    """Cached, because most fields repeat from line to line: event, level, route, queue."""
-    return _redacted(name, value, 0)
+@lru_cache(256)
+def _sensitive_names(names: tuple[str, ...]) -> frozenset[str]:
+    """Returns the fields that may be hidden because of their name. Cached, because each event has the same fields."""
+    return frozenset(name for name in names if is_secret(name, MASK) or name.lower() in _CONTENT)
 
 
 def redacted_text(text: str) -> str:
@@ -138,6 +142,11 @@ def redacted_text(text: str) -> str:
         parts += _without_named(text[place : frame.start()]), text[frame.start() : frame.start("source")], source
         place = frame.end()
     return "".join([*parts, _without_named(text[place:])])
+
+
+# Most fields repeat from line to line. Tracebacks have a separate cache, so that ids do not push them out.
+_redacted_short_text = lru_cache(512)(redacted_text)
+_redacted_long_text = lru_cache(32)(redacted_text)
 
 
 def redact_and_cut(text: str, max_bytes: int, *, keep_end: bool = False) -> str:

@@ -207,3 +207,14 @@ def test_a_child_is_told_the_level_only_if_the_log_is_ours() -> None:
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.INFO))
 
     assert (ours, configured_logging()) == (("info,worker=debug", "json"), ("", ""))
+
+
+def test_lines_with_the_same_fields_are_masked_by_their_own_values(capsys: pytest.CaptureFixture[str]) -> None:
+    configure_logging("info")
+
+    for pin, length in ((True, 1), (1, 1_000), (1, 1_000), ("", 100_000)):
+        structlog.get_logger().info("tried", pin=pin, error=" " * length + "password=hunter2")
+
+    written = lines(capsys)
+    assert [line["pin"] for line in written] == [True, MASK, MASK, ""]
+    assert {line["error"].strip() for line in written} == {f"password={MASK}"}

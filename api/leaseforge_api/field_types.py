@@ -1,6 +1,7 @@
 """Times, durations and reasons in requests and responses."""
 
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Annotated
 
 import msgspec
@@ -42,8 +43,9 @@ Reason = Annotated[
 ]
 
 
+@lru_cache(16)
 def instant_of(unix_s: float) -> Instant:
-    """Formats a Unix time for a response."""
+    """Formats a Unix time for a response. Cached, because jobs that are stored together have the same time."""
     return instant(datetime.fromtimestamp(unix_s, UTC))
 
 

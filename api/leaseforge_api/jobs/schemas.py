@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from msgspec import UNSET, Raw, Struct, UnsetType
+from msgspec import UNSET, Raw, Struct, UnsetType, structs
 from msgspec.structs import replace
 
 from leaseforge.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
@@ -270,47 +270,36 @@ def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
 
 
 def _from_request(asked: NewJob, job_id: str, status: str, scheduled_at: Instant | None) -> JobShown:
-    options = asked.options
-    return JobShown(
+    return replace(
+        _NEVER_RUN,
         id=job_id,
         queue=asked.queue,
         type=asked.type,
         status=status,
         priority=asked.priority,
-        attempts=0,
-        failures=0,
-        recoveries=0,
-        replays=0,
-        releases=0,
-        max_attempts=options.max_attempts,
-        timeout_seconds=seconds(options.timeout_ms),
-        retry_delay_seconds=None,
-        max_retry_delay_seconds=None,
-        keep_result_seconds=None,
-        created_at=None,
+        max_attempts=asked.options.max_attempts,
+        timeout_seconds=seconds(asked.options.timeout_ms),
         scheduled_at=scheduled_at,
-        due_at=None,
-        started_at=None,
-        finished_at=None,
-        payload_masked=False,
-        error=None,
-        reason=None,
-        progress=None,
         unique_key=asked.unique_key,
         key=asked.key,
         key_limit=asked.key_limit,
-        cancel_requested=False,
-        group=None,
         tags=list(asked.tags),
-        search=[],
-        parent=None,
-        root=None,
-        batch=None,
-        members=None,
-        waits_for=None,
-        follow_ups=0,
-        worker=None,
-        lease=None,
         traceparent=asked.traceparent,
         created_by=asked.created_by,
     )
+
+
+_NULLS: dict[str, Any] = {field.name: None for field in structs.fields(JobShown) if field.required}
+_NEVER_RUN = replace(
+    JobShown(**_NULLS),
+    attempts=0,
+    failures=0,
+    recoveries=0,
+    replays=0,
+    releases=0,
+    payload_masked=False,
+    cancel_requested=False,
+    search=[],
+    follow_ups=0,
+)
+"""The values that all new jobs share. Copying them is faster than passing each field."""

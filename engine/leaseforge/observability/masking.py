@@ -2,7 +2,6 @@
 
 import base64
 import json
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -10,8 +9,7 @@ import msgspec
 from leaseforge.observability.redaction import MASK, is_secret, redacted_text
 
 
-@dataclass(frozen=True, slots=True)
-class MaskedText:
+class MaskedText(msgspec.Struct, frozen=True):
     """A payload to show: JSON, or base64 for other content. Both are None if there is no payload."""
 
     json: bytes | None = None

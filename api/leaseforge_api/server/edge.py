@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Iterable, MutableMapping, Sequence
 from http import HTTPStatus
-from typing import Any, cast
+from typing import Any
 
 import structlog
 from litestar.enums import ScopeType
@@ -76,7 +76,7 @@ class Edge:
         if connection["type"] != ScopeType.HTTP:
             await self.app(connection, receive, send)
             return
-        scope = cast("MutableMapping[str, Any]", connection)
+        scope: Any = connection
         started = time.perf_counter()
         method = scope["method"]
         scope["root_path"] = ""
@@ -98,7 +98,7 @@ class Edge:
         self.meters.began()
         log_fields = structlog.contextvars.bind_contextvars(request_id=own_id)
         try:
-            await self.app(cast(Scope, scope), receive, response.send)
+            await self.app(scope, receive, response.send)
         except Exception:
             await response.fail()
             # For HEAD, the response is complete after its headers. Errors in the body do not matter.

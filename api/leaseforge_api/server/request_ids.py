@@ -4,8 +4,10 @@ import random
 import re
 from typing import Any
 
+from leaseforge_auth.access.headers import first_header
+
 HEADER = b"x-request-id"
-_VALID_ID = re.compile(rb"[A-Za-z0-9._-]{1,64}")
+_VALID_ID = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _SCOPE_KEY = "leaseforge_request_id"
 
 
@@ -13,8 +15,8 @@ def request_id(scope: Any) -> str:
     """The request's id: the valid `X-Request-Id` of the caller, or a new one."""
     known: str | None = scope.get(_SCOPE_KEY)
     if known is None:
-        sent = next((value for name, value in scope["headers"] if name == HEADER), b"")
+        sent = first_header(scope, HEADER)
         # An id is not a secret, so it needs no system call for random bytes.
-        known = sent.decode() if sent and _VALID_ID.fullmatch(sent) else random.randbytes(16).hex()
+        known = sent if sent and _VALID_ID.fullmatch(sent) else random.randbytes(16).hex()
         scope[_SCOPE_KEY] = known
     return known

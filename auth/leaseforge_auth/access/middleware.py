@@ -12,6 +12,7 @@ from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge_auth.access import route_access
 from leaseforge_auth.access.addresses import Network, request_address
+from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.audit import action as audit
@@ -63,27 +64,30 @@ class Authenticate:
         if scope["type"] != ScopeType.HTTP:
             raise NotPermitted("HTTP: other protocols are not supported")
         _check_address(scope)
-        request: Request[Any, Any, Any] = Request(scope, receive, send)
-        self._prepare_audit(request, opt)
+        is_audited = route_access.AUDIT in opt
+        if is_audited:
+            self._prepare_audit(Request(scope, receive, send), opt[route_access.AUDIT])
         if opt.get(route_access.AUTH) == "session":
-            await self._authenticate_session(request, opt)
-        else:
-            await self._authenticate_token(request, opt)
+            await self._authenticate_session(Request(scope, receive, send), opt)
+        elif not opt.get(route_access.PUBLIC):
+            identity = await self._authenticate_token(scope)
+            if is_audited:
+                await _authorize(Request(scope, receive, send), identity, opt)
+            else:
+                _check_permission(identity, opt)
         await next_app(scope, receive, send)
 
-    async def _authenticate_token(self, request: Request[Any, Any, Any], opt: Mapping[str, Any]) -> None:
-        if opt.get(route_access.PUBLIC):
-            return
-        scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    async def _authenticate_token(self, scope: Scope) -> Identity:
+        scheme, _, token = first_header(scope, b"authorization").partition(" ")
         if not scheme:
             raise NotAuthenticated("log in at /api/auth/login and send the token as `Authorization: Bearer ...`")
         if scheme.lower() != "bearer":
             raise NotAuthenticated("use `Authorization: Bearer ...` with a token", had_credential=True)
         token = token.strip()
         tokens = self.api_tokens if token.startswith(PREFIX) else self.tokens
-        identity, request.scope["auth"] = await tokens.identify(token)
-        request.scope["user"] = identity
-        await _authorize(request, identity, opt)
+        identity, scope["auth"] = await tokens.identify(token)
+        scope["user"] = identity
+        return identity
 
     async def _authenticate_session(self, request: Request[Any, Any, Any], opt: Mapping[str, Any]) -> None:
         is_change = request.method not in csrf.SAFE_METHODS
@@ -112,10 +116,7 @@ class Authenticate:
         request.scope["user"], request.scope["auth"] = identity, session_id
         await _authorize(request, identity, opt, checks_form=is_change)
 
-    def _prepare_audit(self, request: Request[Any, Any, Any], opt: Mapping[str, Any]) -> None:
-        action_name = opt.get(route_access.AUDIT)
-        if action_name is None:
-            return
+    def _prepare_audit(self, request: Request[Any, Any, Any], action_name: str) -> None:
         request.scope[audit.SCOPE_KEY] = audit.new_action(  # type: ignore[literal-required]  # open to additions
             self.trail,
             action_name,

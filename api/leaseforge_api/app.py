@@ -41,6 +41,7 @@ from leaseforge_api.jobs.history_routes import job_history_router
 from leaseforge_api.jobs.list_routes import job_lists_router
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.routes import jobs_router
+from leaseforge_api.jobs.shortcut import EnqueueShortcut
 from leaseforge_api.live.poller import Live
 from leaseforge_api.metrics.routes import metrics_router
 from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters
@@ -168,6 +169,7 @@ def create_app(
             return answer_problem(request, error)
         return pages.answer_error(request, error)
 
+    middleware = (decode_slashes, services.authenticate)
     app = Litestar(
         route_handlers=[
             Router(
@@ -205,7 +207,7 @@ def create_app(
             taskforge_router,
             *([pages.router] if pages else []),
         ],
-        middleware=[decode_slashes, services.authenticate],
+        middleware=middleware,
         exception_handlers={Exception: answer_error},
         dependencies={
             "store": _always(connected),
@@ -248,7 +250,9 @@ def create_app(
         logging_config=None,
     )
     is_https = settings.auth.is_https
-    routed = app.asgi_handler if recording is None else _name_request_spans(app.asgi_handler)
+    routed: ASGIApp = EnqueueShortcut(app, middleware)
+    if recording is not None:
+        routed = _name_request_spans(routed)
     app.asgi_handler = Edge(
         routed,
         root_path=root_path,

@@ -42,7 +42,7 @@ async def create(
         data.then,
         created_by=identity.username,
         idempotency_key=idempotency_key,
-        trace=trace_of(request),
+        trace=trace_of(request.scope),
         prefix="then.",
     )
     if data.member_of is not None:
@@ -89,7 +89,7 @@ async def _get_batch(store: Store, identity: Identity, batch_id: str) -> Job:
 
 
 async def _convert_members(data: MembersRequest, request: Request[Identity, Any, Any]) -> list[NewJob]:
-    trace = trace_of(request)
+    trace = trace_of(request.scope)
 
     def convert(index: int, item: JobRequest) -> NewJob:
         return job_from(item, created_by=request.user.username, trace=trace, prefix=f"jobs[{index}].")

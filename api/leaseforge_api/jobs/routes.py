@@ -6,7 +6,8 @@ from typing import Any
 
 import msgspec
 import structlog
-from litestar import Request, Router, get, post
+from litestar import Litestar, Request, Router, get, post
+from litestar.datastructures import Headers
 from litestar.di import NamedDependency
 from litestar.openapi import ResponseSpec
 from litestar.params import FromPath, JSONBody
@@ -43,6 +44,7 @@ from leaseforge_api.jobs.schemas import (
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_api.server.offload import run_sized
+from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -63,10 +65,16 @@ async def enqueue(
     data: JSONBody[JobRequest], request: Request[Identity, Any, Any], idempotency_key: IdempotencyKey = None
 ) -> ASGIApp:
     """Enqueues a job. A repeated request with the same key gets status 200 and the existing job."""
-    # The busiest route uses neither Litestar's dependencies nor its Response, which cost a tenth more CPU time.
-    identity, state = request.user, request.app.state
+    # Most requests skip this function: EnqueueShortcut calls `answer_enqueue` itself.
+    return await answer_enqueue(request.scope, data, idempotency_key)
+
+
+async def answer_enqueue(scope: Scope, data: JobRequest, idempotency_key: str | None) -> ASGIApp:
+    """Enqueues the job of an authorised request and returns the response."""
+    identity: Identity = scope["user"]
+    state = Litestar.from_scope(scope).state
     enqueuer: Enqueuer = state["enqueuer"]
-    job = job_from(data, created_by=identity.username, idempotency_key=idempotency_key, trace=trace_of(request))
+    job = job_from(data, created_by=identity.username, idempotency_key=idempotency_key, trace=trace_of(scope))
     accepted = await enqueuer.enqueue(job)
     stored = accepted.job
     if isinstance(stored, NewJob):
@@ -113,7 +121,7 @@ async def enqueue_many(
 ) -> BulkAnswer:
     """Enqueues up to 1,000 jobs and returns a result for each. An idempotency key covers all jobs by position."""
     # Validating 16 MB of payloads would block the event loop.
-    jobs = await asyncio.to_thread(_checked, data, identity, idempotency_key, trace_of(request))
+    jobs = await asyncio.to_thread(_checked, data, identity, idempotency_key, trace_of(request.scope))
     enqueued = await store.run(enqueue_jobs(jobs))
     results = [
         BulkResult(one.id, one.answer, _REFUSED if one.answer is ResultCode.REFUSED else None) for one in enqueued
@@ -170,13 +178,12 @@ def _checked(data: EnqueueManyRequest, identity: Identity, key: str | None, trac
     return convert_jobs(data.jobs, convert)
 
 
-def trace_of(request: Request[Any, Any, Any]) -> TraceContext | None:
+def trace_of(scope: Scope) -> TraceContext | None:
     """The trace for new jobs: this request's span if it is recorded, else the caller's trace headers."""
-    headers = request.headers
     span = tracing.current_span()
-    if span is not None or "traceparent" not in headers:
+    if span is not None or not (traceparent := first_header(scope, b"traceparent")):
         return span
-    return read_headers(headers["traceparent"], ",".join(headers.getall("tracestate", [])))
+    return read_headers(traceparent, ",".join(Headers.from_scope(scope).getall("tracestate", [])))
 
 
 jobs_router = Router("/jobs", route_handlers=[enqueue, enqueue_many, show, log_lines], tags=["jobs"])

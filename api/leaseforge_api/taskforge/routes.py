@@ -70,7 +70,7 @@ async def enqueue(
         data.job_request(),
         created_by=request.user.username,
         idempotency_key=idempotency_key,
-        trace=trace_of(request),
+        trace=trace_of(request.scope),
     )
     accepted = await enqueuer.enqueue(job)
     headers = {"Location": f"{request.app.state.root_path}/jobs/{accepted.id}", "X-Job-Id": accepted.id}

@@ -22,6 +22,8 @@ Client = Any
 
 _SENTINEL_TIMEOUTS = {"socket_timeout": 0.5, "socket_connect_timeout": 0.5}
 """Shorter than the timeout of a call, which must reach the next Sentinel if one hangs."""
+_DRIVER = redis.DriverInfo(lib_version=redis.__version__)
+"""Without this, each new client searches the installed packages for the version of redis-py."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +63,13 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
         "socket_connect_timeout": timeout_s or 5.0,
         "retry": classes.retry(NoBackoff(), 0),
         "max_connections": connections,
+        "driver_info": _DRIVER,
     }
     if address.kind == "cluster":
         nodes = [classes.node(host, port) for host, port in address.hosts]
         return classes.cluster(startup_nodes=nodes, **options)
     if address.kind == "sentinel":
-        sentinel_options = {**_SENTINEL_TIMEOUTS, **address.sentinel_options()}
+        sentinel_options = {**_SENTINEL_TIMEOUTS, **address.sentinel_options(), "driver_info": _DRIVER}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return _pack_in_c(classes, sentinel.master_for(address.service))
     if address.path is not None:

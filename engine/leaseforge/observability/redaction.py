@@ -39,6 +39,7 @@ LEFT_OUT = "[left out]"
 _CONTENT = frozenset({"payload", "payloads", "result", "body"})
 """Fields with the content of jobs and requests, which are never logged."""
 _PLAIN = (int, float, bool, type(None))
+_MAX_CHECKED_BY_LINE = 8 * 1024
 _DEEPEST = 6
 _SHORT_FIELD = 100
 
@@ -56,6 +57,7 @@ _COMMON_PREFIXES = ("sk-", "hf_", "npm_", "pypi-", "hvs.", "lf_")
 """OpenAI, Hugging Face, npm, PyPI, Vault, Leaseforge. Normal words can start like this too."""
 _SIGNS = ("bearer", "basic", "eyj", "private key", "akia", "asia", "aiza", "sg.", *_PREFIXES, *_COMMON_PREFIXES)
 """Each match of `_BY_LOOK` contains one of these, so that most texts can skip the slow pattern."""
+_ANY_SIGN = re.compile("|".join(map(re.escape, _SIGNS)))
 _BY_LOOK = re.compile(
     r"(?P<scheme>\b(?:bearer|basic)\s++)(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
     r"|(?<![\w-])eyJ[\w-]{8,}+\.[\w-]++(?:\.[\w-]*+)++"  # a signed or encrypted token
@@ -127,8 +129,9 @@ def redacted_text(text: str) -> str:
     if "://" in text:
         scheme, *addresses = text.split("://")
         text = "://".join([scheme, *map(_without_login, addresses)])
-    folded = text.casefold()
-    if any([sign in folded for sign in _SIGNS]):  # noqa: C419 -- a generator takes thrice as long
+    if len(text) <= _MAX_CHECKED_BY_LINE and not any(map(_may_have_secret, text.split("\n"))):
+        return text
+    if _ANY_SIGN.search(text.casefold()):
         text = _BY_LOOK.sub(lambda found: f"{found['scheme'] or ''}{MASK}", text)
     text = _CARD.sub(lambda found: MASK if _is_card(found[0]) else found[0], text)
     if "=" not in text and ":" not in text:
@@ -179,6 +182,16 @@ def _redacted(name: str, value: Any, depth: int) -> Any:
     return redacted_text(str(value))
 
 
+@lru_cache(1024)
+def _may_have_secret(line: str) -> bool:
+    """Cached, because tracebacks with different messages share all their other lines."""
+    for sign in _SIGN.finditer(line):
+        before, name = _name_before(sign)
+        if not before or is_secret(name, MASK):  # the name may stand on the line above
+            return True
+    return bool(_ANY_SIGN.search(line.casefold()) or _CARD.search(line))
+
+
 def _without_login(address: str) -> str:
     found = _LOGIN.match(address)
     return f"{MASK}@{address[found.end() :]}" if found else address
@@ -197,9 +210,7 @@ def _without_named(text: str, *, is_source: bool = False) -> str:
     for sign in _SIGN.finditer(text):
         if sign.start() < place:
             continue  # inside a masked value
-        before = text[max(place, sign.start() - _MAX_NAME) : sign.start()].rstrip()
-        word = before.rstrip("\\\"')")
-        name = word[len(word.rstrip(_NAME_CHARACTERS)) :]
+        before, name = _name_before(sign, place)
         if not is_secret(name, MASK):
             continue
         if is_source:
@@ -212,6 +223,13 @@ def _without_named(text: str, *, is_source: bool = False) -> str:
             parts += text[place : value.start()], MASK
             place = value.end()
     return "".join([*parts, text[place:]]) if parts else text
+
+
+def _name_before(sign: re.Match[str], start: int = 0) -> tuple[str, str]:
+    """Returns the text in front of a separator, and the name at its end."""
+    before = sign.string[max(start, sign.start() - _MAX_NAME) : sign.start()].rstrip()
+    word = before.rstrip("\\\"')")
+    return before, word[len(word.rstrip(_NAME_CHARACTERS)) :]
 
 
 def _value_in_prose(name: str, text: str, start: int) -> re.Match[str] | None:

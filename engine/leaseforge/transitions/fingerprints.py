@@ -16,13 +16,15 @@ _ERRORS_ABOUT_NAMES = frozenset(
 _SENTENCE_WORDS = 4
 _VARYING = re.compile(
     r"""
-      (?P<kept> \b(?i:status|code|http|errno)[ :=]{1,2}\d{1,3}\b | \b(?:constraint|column)\ [A-Za-z_]\w* )
-    | (?<![\w.+-])[\w.+-]+@[\w-]+(?:\.[\w-]+)+                       # mail address
+    (?<!\w) (?:                                                      # only where a word can start:
+        (?P<kept> (?i:status|code|http|errno)[ :=]{1,2}\d{1,3}\b | (?:constraint|column)\ [A-Za-z_]\w* )
+      | (?<![.+-])[\w.+-]++@[\w-]+(?:\.[\w-]+)+                      # mail address
+      | 0x[0-9a-fA-F]+\b
+      | [a-z]{2,5}_(?=\w*[A-Z])[A-Za-z0-9]{8,}\b                     # id with a prefix: req_AbCdEfGh
+    )
     | [0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}           # UUID
-    | \b0x[0-9a-fA-F]+\b
-    | (?:/[^\s/'"(),]+){2,}/?                                        # path, also of a URL
-    | \b[a-z]{2,5}_(?=\w*[A-Z])[A-Za-z0-9]{8,}\b                     # id with a prefix: req_AbCdEfGh
-    | \b(?=\w*\d)\w{8,}\b                                            # long word with a digit: id, hash, token
+    | /[^\s/'"(),]+(?:/[^\s/'"(),]+)+/?                              # path, also of a URL
+    | \b(?=\w{8})\w*\d\w*                                            # long word with a digit: id, hash, token
     | \d+(?:[.,:]\d+)*
     """,
     re.VERBOSE,
@@ -61,5 +63,6 @@ def _fold_quoted(kind: str, line: str) -> str:
     return _QUOTED.sub(replace, line)
 
 
+@lru_cache(256)
 def _digest(text: str) -> str:
     return sha256(text.encode("utf-8", "replace")).hexdigest()[:8]

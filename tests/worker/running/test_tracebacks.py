@@ -22,6 +22,11 @@ def divide(number: int) -> float:
     [
         "raise ValueError(number)",
         "divide(number)",
+        "import json; json.loads('[' * number)",
+        "__name__ = '__main__'\nclass Outer:\n class Inner(Exception): pass\nraise Outer.Inner(number)",
+        "class Unreadable(Exception): __str__ = None\nraise Unreadable",
+        "number.rael",
+        "from json import laods",
         "numbre",
         "1 +",
         "error = ValueError('a\\nb'); error.add_note(str(number)); raise error",

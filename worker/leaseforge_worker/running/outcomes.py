@@ -1,8 +1,8 @@
 """Decides what happens to a job when an attempt ends: see `settlement_for`."""
 
 import sys
-import traceback
 from collections.abc import Awaitable
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -73,7 +73,7 @@ def settlement_for(
         return None
     if failure is None:  # a handler that returns has done its work, even if it was asked to stop
         body = encode_result(result)
-        if not isinstance(body, Failure):
+        if isinstance(body, bytes):
             follow_ups = () if job.follow_ups is None else job.follow_ups.take()
             if follow_ups and search_fields:
                 follow_ups = tuple(with_search_tags(follow_up, search_fields) for follow_up in follow_ups)
@@ -147,8 +147,9 @@ def failure_from(error: BaseException, task: AnyTask | None = None) -> Failure:
         delay_ms = None if error.after is None else round(error.after * 1000)
         return msgspec.structs.replace(failure, delay_ms=delay_ms, counts=error.counts)
     is_unlisted = task is not None and task.retry_on is not None and not isinstance(error, task.retry_on)
-    permanent = PERMANENT if is_unlisted or isinstance(error, PermanentFailure) else ""
-    return msgspec.structs.replace(failure, permanent=permanent)
+    if is_unlisted or isinstance(error, PermanentFailure):
+        return msgspec.structs.replace(failure, permanent=PERMANENT)
+    return failure
 
 
 def bad_payload(error: BadPayload) -> Failure:
@@ -161,6 +162,8 @@ def encode_result(result: Any) -> bytes | Failure:
 
     Returns a Failure if the result cannot be encoded or is larger than 256 KiB.
     """
+    if result is None:
+        return b""
     try:
         body = _encoded(result)
     except (TypeError, ValueError, OverflowError, RecursionError, msgspec.MsgspecError) as error:
@@ -171,8 +174,6 @@ def encode_result(result: Any) -> bytes | Failure:
 
 
 def _encoded(result: Any) -> bytes:
-    if result is None:
-        return b""
     if isinstance(result, bytes | bytearray | memoryview):
         return bytes(result)
     if isinstance(result, Awaitable):
@@ -191,16 +192,23 @@ def _message(error: BaseException) -> str:
 
 
 def _own_frame(error: BaseException, task: AnyTask | None) -> str:
-    """The innermost frame in the application's code as `module:function:line`, or ''.
+    """The innermost frame in the application's code as `module:function:line`, or ''."""
+    task_module = task.__module__ if task else None
+    found, entry = "", error.__traceback__
+    while entry is not None:
+        module, code = str(entry.tb_frame.f_globals.get("__name__", "")), entry.tb_frame.f_code
+        if _is_application_code(module, code.co_filename, task_module):
+            found = f"{module}:{code.co_qualname}:{entry.tb_lineno}"
+        entry = entry.tb_next
+    return found
 
-    The package of the task is the application's code even if it is installed in site-packages.
-    """
-    own_package = task.__module__.partition(".")[0] if task and task.__module__ else ""
-    for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
-        module, code = str(frame.f_globals.get("__name__", "")), frame.f_code
-        package = module.partition(".")[0]
-        is_installed = "site-packages" in code.co_filename or "dist-packages" in code.co_filename
-        is_library = is_installed or package in sys.stdlib_module_names or code.co_filename.startswith("<")
-        if module and package not in ("leaseforge", "leaseforge_worker") and (package == own_package or not is_library):
-            return f"{module}:{code.co_qualname}:{line}"
-    return ""
+
+@lru_cache(1024)
+def _is_application_code(module: str, filename: str, task_module: str | None) -> bool:
+    """The package of the task is the application's code even if it is installed in site-packages."""
+    package = module.partition(".")[0]
+    if not module or package in ("leaseforge", "leaseforge_worker"):
+        return False
+    is_installed = "site-packages" in filename or "dist-packages" in filename
+    is_library = is_installed or package in sys.stdlib_module_names or filename.startswith("<")
+    return not is_library or package == (task_module or "").partition(".")[0]

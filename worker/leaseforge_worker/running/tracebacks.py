@@ -12,6 +12,8 @@ _MAX_FRAMES = 30
 _MAX_CACHED_STACKS = 256
 _CAUSE = "\nThe above exception was the direct cause of the following exception:\n\n"
 _CONTEXT = "\nDuring handling of the above exception, another exception occurred:\n\n"
+_WITH_HINTS = (SyntaxError, NameError, AttributeError, ImportError)
+"""Python adds a source line or a suggestion to the message of these errors."""
 
 _cached_stacks: dict[tuple[object, ...], str] = {}
 
@@ -30,19 +32,33 @@ def _summarise(error: BaseException, stack: TracebackType | None, frames: int) -
 
 
 def _format_chain(error: BaseException, stack: TracebackType | None) -> str | None:
-    """Returns None if the chain contains an exception group, which has a nested layout."""
-    summary = _summarise(error, stack, frames=0)  # its chain has no cycles and no suppressed contexts
+    """Returns None if the chain contains a cycle, or an exception group, which has a nested layout."""
     text = ""
-    while not isinstance(error, BaseExceptionGroup):
-        text = "".join([_format_stack(stack), *summary.format_exception_only(), text])
-        if summary.__cause__ and error.__cause__ is not None:
-            summary, error, text = summary.__cause__, error.__cause__, _CAUSE + text
-        elif summary.__context__ and error.__context__ is not None:
-            summary, error, text = summary.__context__, error.__context__, _CONTEXT + text
+    seen = set()
+    while id(error) not in seen and not isinstance(error, BaseExceptionGroup):
+        seen.add(id(error))
+        text = _format_stack(stack) + _format_message(error, stack) + text
+        if error.__cause__ is not None:
+            error, text = error.__cause__, _CAUSE + text
+        elif error.__context__ is not None and not error.__suppress_context__:
+            error, text = error.__context__, _CONTEXT + text
         else:
             return text
         stack = error.__traceback__
     return None
+
+
+def _format_message(error: BaseException, stack: TracebackType | None) -> str:
+    """Writes the usual `Kind: message` itself, and leaves all other forms to Python."""
+    try:
+        message = str(error)
+    except Exception:
+        message = ""
+    if not message or isinstance(error, _WITH_HINTS) or hasattr(error, "__notes__"):
+        return "".join(_summarise(error, stack, frames=0).format_exception_only())
+    kind = type(error)
+    module = "" if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}."
+    return f"{module}{kind.__qualname__}: {message}\n"
 
 
 def _format_stack(stack: TracebackType | None) -> str:

@@ -13,6 +13,7 @@ from leaseforge.tasks import AnyTask, task
 from leaseforge.validation import new_job
 from tests.support.raw_client import raw_client
 from tests.worker import isolated_tasks
+from tests.worker.builders import held
 from tests.worker.workers import a_worker, ended, enqueue
 
 
@@ -54,3 +55,9 @@ def _stored(url: str) -> dict[bytes, str]:
             b"stream": client.xrange,
         }
         return {key: repr(read[client.type(key)](key)) for key in client.scan_iter(count=1000)}
+
+
+def test_the_repr_of_a_claimed_job_shows_no_payload() -> None:
+    job = held(lambda: 0.0)
+
+    assert repr(job) == f"<ClaimedJob {job.claim.id}>"

@@ -21,9 +21,9 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
+import msgspec
 import structlog
 
 from leaseforge.errors import ScriptFault, StoreError
@@ -59,20 +59,20 @@ class Runs(Protocol):
         ...
 
 
-@dataclass(slots=True)
-class Exchange:
+class Exchange(msgspec.Struct):
     """One call to Redis, with the ended attempts that it settles."""
 
     lane: int
     call: Call[ExchangeResult]
     ended: Sequence[ClaimedJob]
+    settlements: Sequence[Settlement]
     claim_limit: int
     reserved: int
     """Room that `Slots` keeps free for the claimed jobs."""
     sent_at: float = 0.0
     sent_ns: int = 0
-    sending: asyncio.Event | None = None
-    """Exists while the call waits for its reply. Set when that wait ends."""
+    is_sending: bool = False
+    """True while the call waits for its reply."""
     faults: int = 0
 
 
@@ -99,6 +99,7 @@ class ClaimLoop:
         clock: Clock = time.monotonic,
     ) -> None:
         self.queue = queue
+        self._name = f"claim:{queue}"
         self._run_id = run_id
         self._lease_ms = lease_ms
         self._store = store
@@ -112,6 +113,8 @@ class ClaimLoop:
         self._ended: deque[ClaimedJob] = deque()
         self._unanswered: dict[int, Exchange] = {}
         """The call under way in each lane."""
+        self._call_ended = asyncio.Event()
+        """Set when a call gets its reply or fails."""
         self._backlog = asyncio.Event()
         """Set from a full claim until the queue has no more jobs to claim."""
         self._must_send = False
@@ -133,7 +136,7 @@ class ClaimLoop:
     @property
     def has_token(self) -> bool:
         """True if a wake token was taken and Redis has not answered the call that follows it."""
-        return self._must_send or any(exchange.sending for exchange in self._unanswered.values())
+        return self._must_send or any(exchange.is_sending for exchange in self._unanswered.values())
 
     def settle(self, job: ClaimedJob) -> None:
         """Settles an ended attempt with the next call."""
@@ -152,22 +155,26 @@ class ClaimLoop:
             if lane not in self._unanswered:
                 await self._wait_for_turn(lane)
             try:
-                await self._sweep_before_first_claim()
+                if self._first_sweep is not None:
+                    await self._sweep_before_first_claim(self._first_sweep)
                 await self.run_once(lane)
             except StoreError as error:
-                self._redis_status.failed(f"claim:{self.queue}", error)
+                self._redis_status.failed(self._name, error)
                 await asyncio.sleep(self._delays.next_s())
                 self._must_send = self._must_send or lane not in self._unanswered
 
     async def run_once(self, lane: int = 0) -> None:
         """Sends one call, or the lane's unanswered one again. Raises StoreError."""
         exchange = self._unanswered.get(lane) or self._compose(lane)
-        if exchange is not None:
-            earlier_replies = [other.sending for other in self._unanswered.values() if other.sending]
-            answer = await self._send(exchange)
-            for reply in earlier_replies:
-                await reply.wait()  # Redis may reply in another order, but jobs must start in the order claimed
-            self._apply(exchange, answer)
+        if exchange is None:
+            return
+        other = self._unanswered.get(1 - lane)
+        answer = await self._send(exchange)
+        if other is not None and other.is_sending and other.sent_at <= exchange.sent_at:
+            # Redis may reply in another order, but jobs must start in the order claimed.
+            self._call_ended.clear()
+            await self._call_ended.wait()
+        self._apply(exchange, answer)
 
     async def _wait_for_turn(self, lane: int) -> None:
         """Waits until a call is due and this lane may send it."""
@@ -208,16 +215,14 @@ class ClaimLoop:
             return True
         return self._must_send or self._slots.should_claim(self.queue)
 
-    async def _sweep_before_first_claim(self) -> None:
+    async def _sweep_before_first_claim(self, sweep: Call[SweepResult]) -> None:
         """Sweeps the queue once.
 
         After an outage, sweeps spare the jobs of live workers. They can tell an outage only by an earlier sweep.
         """
-        if self._first_sweep is None:
-            return
         sent_ns = time.time_ns()
         try:
-            result = await self._store.run(self._first_sweep)
+            result = await self._store.run(sweep)
             self._recorder.moved(result.moves, since_ns=sent_ns)
         except ScriptFault:
             pass  # QueueSweeper sweeps from now on, and logs the error
@@ -229,7 +234,7 @@ class ClaimLoop:
     def _compose(self, lane: int) -> Exchange | None:
         """The next call, or None if there is nothing to settle, to claim or to answer."""
         claim_limit = 0 if self._settle_singly else self._slots.reserve(self.queue)
-        ended = take_batch(self._ended, 1 if self._settle_singly else CHUNK)
+        ended, settlements = take_batch(self._ended, 1 if self._settle_singly else CHUNK)
         if not (ended or claim_limit or self._must_send):
             return None
         self._must_send = False
@@ -241,14 +246,14 @@ class ClaimLoop:
             number=self._number,
             lease_ms=self._lease_ms,
             want=claim_limit,
-            settlements=[settlement_of(job) for job in ended],
+            settlements=settlements,
         )
-        return Exchange(lane, call, ended, claim_limit, reserved=claim_limit)
+        return Exchange(lane, call, ended, settlements, claim_limit, reserved=claim_limit)
 
     async def _send(self, exchange: Exchange) -> ExchangeResult:
         """Sends a call. It stays in `_unanswered` until its answer is applied. Raises StoreError."""
         self._unanswered[exchange.lane] = exchange
-        sending = exchange.sending = asyncio.Event()
+        exchange.is_sending = True
         exchange.sent_at, exchange.sent_ns = self._clock(), time.time_ns()
         try:
             answer = await self._store.run(exchange.call)
@@ -259,8 +264,8 @@ class ClaimLoop:
                 self._handle_script_fault(exchange)
             raise
         finally:
-            exchange.sending = None
-            sending.set()
+            exchange.is_sending = False
+            self._call_ended.set()
         took_s = self._clock() - exchange.sent_at
         if exchange.ended:
             self._recorder.metrics.called("ack", took_s)
@@ -268,19 +273,21 @@ class ClaimLoop:
             self._recorder.metrics.called("claim", took_s)
         if exchange.claim_limit:
             self._redis_status.claim_answered()
-        self._redis_status.worked(f"claim:{self.queue}")
+        self._redis_status.worked(self._name)
         self._delays.reset()
         return answer
 
     def _apply(self, exchange: Exchange, answer: ExchangeResult) -> None:
         """Forgets settled jobs and starts claimed ones. Applying an answer twice starts nothing twice."""
-        self._apply_settlements(exchange.ended, answer)
-        self._recorder.moved(answer.moves, since_ns=exchange.sent_ns)
-        jobs = [
-            ClaimedJob(claim, confirmed_at=exchange.sent_at, lease_s=self._lease_ms / 1000, clock=self._clock)
-            for claim in answer.claimed
-        ]
-        jobs = [job for job in jobs if self._claimed_jobs.add(job)]
+        if exchange.ended:
+            self._apply_settlements(exchange, answer)
+        if answer.moves:
+            self._recorder.moved(answer.moves, since_ns=exchange.sent_ns)
+        jobs, lease_s = [], self._lease_ms / 1000
+        for claim in answer.claimed:
+            job = ClaimedJob(claim, exchange.sent_at, lease_s, self._clock)
+            if self._claimed_jobs.add(job):
+                jobs.append(job)
         self._recorder.claimed(jobs, since_ns=exchange.sent_ns)
         reserved, exchange.reserved = exchange.reserved, 0
         self._slots.admit(self.queue, jobs, reserved=reserved, has_more=self._has_more(exchange, answer))
@@ -290,17 +297,17 @@ class ClaimLoop:
             self._backlog.clear()
         del self._unanswered[exchange.lane]
 
-    def _apply_settlements(self, ended: Sequence[ClaimedJob], answer: ExchangeResult) -> None:
+    def _apply_settlements(self, exchange: Exchange, answer: ExchangeResult) -> None:
         has_follow_ups_elsewhere = False
-        for job, code, state in zip(ended, answer.settled, answer.states, strict=True):
-            settlement = settlement_of(job)
+        for job, settlement, code in zip(exchange.ended, exchange.settlements, answer.settled, strict=True):
             self._claimed_jobs.discard(job)
-            self._recorder.settled(job, settlement, code, state)
             if code is ResultCode.FENCED:
                 self._claimed_jobs.refused = (*self._claimed_jobs.refused, job)[-CHUNK:]
             elif settlement.follow_ups and any(follow_up.queue != self.queue for follow_up in settlement.follow_ups):
                 has_follow_ups_elsewhere = True
-        self._settle_singly = max(0, self._settle_singly - len(ended))
+        self._recorder.settled(exchange.ended, exchange.settlements, answer)
+        if self._settle_singly:
+            self._settle_singly = max(0, self._settle_singly - len(exchange.ended))
         if has_follow_ups_elsewhere:
             self._forward(self.queue)
 
@@ -337,13 +344,16 @@ class ClaimLoop:
             self._settle_singly += len(exchange.ended)
 
 
-def take_batch(ended: deque[ClaimedJob], limit: int) -> list[ClaimedJob]:
+def take_batch(ended: deque[ClaimedJob], limit: int) -> tuple[list[ClaimedJob], list[Settlement]]:
     """Removes the attempts that ended first, as many as one call may carry: in number, follow-ups and bytes."""
     batch: list[ClaimedJob] = []
+    settlements: list[Settlement] = []
     size = 0
     follow_ups = 0
     while ended and len(batch) < limit:
-        settlement = settlement_of(ended[0])
+        settlement = ended[0].settlement
+        if settlement is None:
+            raise ValueError(f"job {ended[0].claim.id} has no settlement: it has not ended, or its lease is lost")
         size += len(settlement.result)
         if settlement.follow_ups:
             size += sum(len(job.payload) for job in settlement.follow_ups)
@@ -351,11 +361,5 @@ def take_batch(ended: deque[ClaimedJob], limit: int) -> list[ClaimedJob]:
         if batch and (size > MAX_BYTES or follow_ups > MAX_FOLLOW_UPS):
             break
         batch.append(ended.popleft())
-    return batch
-
-
-def settlement_of(job: ClaimedJob) -> Settlement:
-    """The settlement of an ended attempt."""
-    if job.settlement is None:
-        raise ValueError(f"job {job.claim.id} has no settlement: it has not ended, or its lease is lost")
-    return job.settlement
+        settlements.append(settlement)
+    return batch, settlements

@@ -4,13 +4,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import structlog
+from structlog.typing import FilteringBoundLogger
 
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability import log_events
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.worker import Outcome, Settlement
+from leaseforge.transitions.worker import ExchangeResult, Outcome, Settlement
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.job import ClaimedJob
 
@@ -60,21 +61,24 @@ class JobRecorder:
             for job in jobs:
                 log.debug(log_events.JOB_CLAIMED, attempt=job.claim.attempt, **job.facts)
 
-    def settled(self, job: ClaimedJob, settlement: Settlement, code: ResultCode, state: JobState | None) -> None:
-        """Redis answered a settlement. `state`: the job's new state, if the settlement was accepted."""
-        if self._traces is not None:
-            self._traces.settled(job, settlement, code, state)
-        if code is ResultCode.FENCED:
-            self.metrics.fenced += 1
-            log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
-        elif state is not None:
-            self.metrics.ended(state)
-            if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
-                self._log_failure(job, settlement, state)
-            if self._verbose and state in _DEBUG_EVENTS:
-                _log_end(job, settlement, state)
+    def settled(self, jobs: Sequence[ClaimedJob], settlements: Sequence[Settlement], answer: ExchangeResult) -> None:
+        """Redis answered the settlements of a call."""
+        logger = None
+        for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
+            if self._traces is not None:
+                self._traces.settled(job, settlement, code, state)
+            if state is not None:
+                self.metrics.ended(state)
+                if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
+                    logger = logger or log.bind()  # by default, structlog creates a logger for each line
+                    self._log_failure(logger, job, settlement, state)
+                if self._verbose and state in _DEBUG_EVENTS:
+                    _log_end(job, settlement, state)
+            elif code is ResultCode.FENCED:
+                self.metrics.fenced += 1
+                log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
 
-    def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
+    def _log_failure(self, log: FilteringBoundLogger, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.
         facts = {
             **job.facts,

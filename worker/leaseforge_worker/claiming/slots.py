@@ -55,7 +55,7 @@ class PrefetchEstimate:
         """Number of jobs that may be claimed beyond the free slots. 0 until the first handler has ended."""
         if not self._has_samples:
             return 0
-        return int(slots * PREFETCH_S / max(self._mean + _MARGIN * self._spread, 1e-6))
+        return int(slots * PREFETCH_S / (self._mean + _MARGIN * self._spread + 1e-6))
 
 
 class Slots:
@@ -89,7 +89,8 @@ class Slots:
         self.is_accepting = True
         self._count = count
         self.batch_size = batch_size
-        self._selection = selection
+        self._is_strict = not selection.every and selection.weights is None
+        self._weights = selection.weights or {}
         self._ranks = {name: rank for rank, name in enumerate(selection.names)}
         self._claimed_jobs = claimed_jobs
         self._start = start
@@ -138,15 +139,15 @@ class Slots:
 
         Never with one slot, where jobs must run strictly in order, or while other queues wait for their weighted share.
         """
-        if self._count == 1 or self._room() < self.batch_size or self._next_queue() != queue:
+        if self._count == 1 or self._room(self._depth()) < self.batch_size or self._next_queue() != queue:
             return False
-        return self._drawn is None or len(self._with_work) == 1
+        return self._is_strict or len(self._with_work) == 1
 
     def reserve(self, queue: str) -> int:
         """Returns how many jobs this queue may claim now. Reserves room for them until `admit` or `release`."""
         if self._next_queue() not in (None, queue):
             return 0
-        count = min(self._room(), self.batch_size)
+        count = min(self._room(self._depth()), self.batch_size)
         self.reserved += count
         return count
 
@@ -169,11 +170,12 @@ class Slots:
         elif has_more is not None:
             self._with_work.pop(queue, None)
         if jobs:
-            self._has_key_limits = any(job.claim.has_key_limit for job in jobs)
-        now = self._clock()
-        for job in jobs:
-            job.waiting_since = now
-        self._waiting.extend(jobs)
+            now = self._clock()
+            self._has_key_limits = False
+            for job in jobs:
+                job.waiting_since = now
+                self._has_key_limits |= job.claim.has_key_limit
+            self._waiting.extend(jobs)
         self._start_jobs()
         if self._waiting and self._stall_timer is None:
             self._watch_for_stall()
@@ -181,7 +183,7 @@ class Slots:
 
     def has_free_slot(self) -> bool:
         """Returns whether a slot is free that no claimed or requested job will fill."""
-        return self.is_accepting and self._used < self._count
+        return self.is_accepting and self._free_slots() > 0
 
     def pause(self) -> None:
         """Stops claiming. Claimed jobs still run."""
@@ -205,8 +207,9 @@ class Slots:
         self.running.discard(job)
         if job.started_at:
             self._prefetch.observe(self._clock() - job.started_at)
-        self._start_jobs()
-        if self.has_free_slot():
+        if self._waiting:
+            self._start_jobs()
+        if len(self.running) < self._count and self.has_free_slot():
             self._wake_next()
 
     def leases_renewed(self) -> None:
@@ -241,34 +244,40 @@ class Slots:
         if self._stall_timer is not None:
             self._stall_timer.cancel()
 
-    @property
-    def _used(self) -> int:
-        return len(self.running) + self.buffered + self.reserved
+    def _free_slots(self) -> int:
+        """Slots that no claimed or requested job will fill. Negative while jobs are claimed ahead."""
+        return self._count - len(self.running) - len(self._waiting) - len(self._to_renew) - self.reserved
 
-    @property
     def _depth(self) -> int:
-        return 0 if self._has_key_limits else min(self._prefetch.depth(self._count), 2 * self.batch_size)
-
-    def _room(self) -> int:
-        """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""
-        if not self.is_accepting:
+        """Number of jobs that may be claimed ahead."""
+        if self._has_key_limits:
             return 0
-        unsettled = len(self._claimed_jobs) + self.reserved
-        return max(0, min(self._count + self._depth - self._used, self._count + 4 * self.batch_size - unsettled))
+        depth, limit = self._prefetch.depth(self._count), 2 * self.batch_size
+        return depth if depth < limit else limit
+
+    def _room(self, depth: int) -> int:
+        """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""
+        to_start = self._free_slots() + depth
+        if to_start <= 0 or not self.is_accepting:
+            return 0
+        to_settle = self._count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
+        return to_start if to_start <= to_settle else max(0, to_settle)
 
     def _has_room_for_claim(self) -> bool:
-        return (self._used < self._count or self.buffered * 2 <= self._depth) and self._room() > 0
+        depth = self._depth()
+        return (self._free_slots() > 0 or self.buffered * 2 <= depth) and self._room(depth) > 0
 
     def _next_queue(self) -> str | None:
         """The queue that claims next: the first one in strict order, else one drawn by weight until it has claimed."""
         queues = self._with_work
         if not queues:
             return None
-        if not self._selection.every and self._selection.weights is None:
+        if len(queues) == 1:
+            [self._drawn] = queues
+        elif self._is_strict:
             return min(queues, key=self._ranks.__getitem__)
-        if self._drawn not in queues:
-            weights = self._selection.weights or {}
-            [self._drawn] = random.choices(list(queues), [weights.get(queue, 1) for queue in queues])
+        elif self._drawn not in queues:
+            [self._drawn] = random.choices(list(queues), [self._weights.get(queue, 1) for queue in queues])
         return self._drawn
 
     def _wake_next(self) -> None:
@@ -277,7 +286,7 @@ class Slots:
             self.idle.set()
             return
         self.idle.clear()
-        if self._has_room_for_claim() and (queue := self._next_queue()) is not None:
+        if self._with_work and self._has_room_for_claim() and (queue := self._next_queue()) is not None:
             self._wakeups[queue].set()
 
     def _start_jobs(self) -> None:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from contextvars import copy_context
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -36,6 +36,7 @@ GRACE_S = 1.0
 
 _NO_OPTIONS = Options.decode(None)
 """The options of every job that sets none: always this object."""
+_with_options = lru_cache(256)(RetryPolicy.with_options)
 
 
 class Attempts:
@@ -95,8 +96,10 @@ class Attempts:
 
     def start(self, job: ClaimedJob) -> None:
         """Starts the attempt. It may end before this returns, for example if the type of the job is unknown."""
-        task = self._resolve(job)
+        task = self._tasks.get(job.claim.type)
         if task is None:
+            message = f"no task of this worker is named {job.claim.type!r}"
+            self._fail(job, outcomes.Failure(outcomes.UNKNOWN_TYPE, message))
             return
         if self._traces is not None:
             self._traces.started(job)
@@ -178,20 +181,12 @@ class Attempts:
         self._children.close()
         self._threads.close()
 
-    def _resolve(self, job: ClaimedJob) -> AnyTask | None:
-        """Returns the task for the type of the job. Without one the attempt fails, and is retried."""
-        task = self._tasks.get(job.claim.type)
-        if task is None:
-            message = f"no task of this worker is named {job.claim.type!r}"
-            self._fail(job, outcomes.Failure(outcomes.UNKNOWN_TYPE, message))
-        return task
-
     def _policy(self, job: ClaimedJob) -> RetryPolicy:
         """The retry policy of a job: its own options first, then those of its task, then the defaults."""
         if job.policy is None:
             policy = self._policies.get(job.claim.type, self._defaults)
             options = job.claim.options
-            job.policy = policy if options is _NO_OPTIONS else policy.with_options(options)
+            job.policy = policy if options is _NO_OPTIONS else _with_options(policy, options)
         return job.policy
 
     def _begin(self, job: ClaimedJob, task: AnyTask) -> None:
@@ -217,6 +212,7 @@ class Attempts:
             self._fail(job, outcomes.failure_from(error, task))
         else:
             self._complete(job, result)
+        job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
 
     def _from_thread(self, job: ClaimedJob, result: Any, error: BaseException | None) -> None:
         """A `def` handler has ended. Runs on the event loop."""

@@ -3,11 +3,13 @@
 import asyncio
 import threading
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
+
+import msgspec
 
 from leaseforge.errors import AttemptEnded, TooManyFollowUps
 from leaseforge.jobs import NewJob
@@ -136,6 +138,8 @@ class FollowUps:
 Clock = Callable[[], float]
 Key = tuple[str, str]
 """(id, token). If the same job is claimed twice, the token tells the two claims apart."""
+_CREATING_BUFFER = threading.Lock()
+"""Several threads of one handler may report its first progress or follow-up at the same time."""
 
 
 class Stop(StrEnum):
@@ -150,24 +154,28 @@ class Stop(StrEnum):
     """The worker stops and returns the job to its queue."""
 
 
-class ClaimedJob:
+class ClaimedJob(msgspec.Struct, eq=False):
     """One claimed job. Written by the event loop, and `confirmed_at` by the renewal thread too.
 
     `confirmed_at` is the local monotonic time just before the claim or the last successful renewal was sent. The lease
     lasts at least `lease_s` from there.
     """
 
-    # Defaults are class attributes, because a worker creates thousands of jobs a second.
-    started_at = 0.0
-    ended_at = 0.0
-    deadline = 0.0
-    entered = False
+    claim: Claim
+    confirmed_at: float
+    lease_s: float
+    clock: Clock = time.monotonic
+    waiting_since: float = 0.0
+    started_at: float = 0.0
+    ended_at: float = 0.0
+    deadline: float = 0.0
+    entered: bool = False
     """True if a coroutine handler took its first step."""
-    isolated = False
+    isolated: bool = False
     """True if it runs in a child process."""
-    ended = False
-    abandoned = False
-    thread_done = False
+    ended: bool = False
+    abandoned: bool = False
+    thread_done: bool = False
     stop: Stop | None = None
     task: asyncio.Task[None] | None = None
     policy: RetryPolicy | None = None
@@ -177,13 +185,14 @@ class ClaimedJob:
     trace: "JobTrace | None" = None
     """Its spans, if traces are recorded."""
 
-    def __init__(self, claim: Claim, *, confirmed_at: float, lease_s: float, clock: Clock = time.monotonic) -> None:
-        self.claim = claim
-        self.key: Key = (claim.id, claim.token)
-        self.confirmed_at = confirmed_at
-        self.waiting_since = confirmed_at
-        self.lease_s = lease_s
-        self.clock = clock
+    def __repr__(self) -> str:
+        """Leaves out payload and result, which may hold secrets."""
+        return f"<ClaimedJob {self.claim.id}>"
+
+    @property
+    def key(self) -> Key:
+        """Identifies this claim within its queue."""
+        return self.claim.id, self.claim.token
 
     @property
     def facts(self) -> dict[str, str]:
@@ -214,8 +223,8 @@ class ClaimedJob:
 
     def follow_up(self, job: NewJob) -> None:
         """See RunState."""
-        # `setdefault` is atomic: several threads of one handler may call this at the same time.
-        follow_ups: FollowUps = self.follow_ups or self.__dict__.setdefault("follow_ups", FollowUps())
+        with _CREATING_BUFFER:
+            follow_ups = self.follow_ups = self.follow_ups or FollowUps()
         if self.ended:
             raise AttemptEnded(f"the attempt has ended: {job.type!r} cannot follow it any more")
         follow_ups.add(job)
@@ -229,7 +238,8 @@ class ClaimedJob:
         self._progress_buffer().add_log_line(line)
 
     def _progress_buffer(self) -> ProgressBuffer:
-        buffer: ProgressBuffer = self.progress or self.__dict__.setdefault("progress", ProgressBuffer())
+        with _CREATING_BUFFER:
+            buffer = self.progress = self.progress or ProgressBuffer()
         return buffer
 
 
@@ -239,7 +249,7 @@ class ClaimedJobs:
     def __init__(self) -> None:
         self.refused: tuple[ClaimedJob, ...] = ()
         """Jobs whose settlement was refused since the last renewal, because their lease was lost."""
-        self._queues: dict[str, dict[Key, ClaimedJob]] = {}
+        self._queues: defaultdict[str, dict[Key, ClaimedJob]] = defaultdict(dict)
         self._count = 0
 
     def __len__(self) -> int:
@@ -251,16 +261,18 @@ class ClaimedJobs:
 
     def add(self, job: ClaimedJob) -> bool:
         """Adds a job. Returns False if this claim is already known."""
-        jobs = self._queues.setdefault(job.claim.queue, {})
-        if job.key in jobs:
+        claim = job.claim
+        jobs, key = self._queues[claim.queue], (claim.id, claim.token)
+        if key in jobs:
             return False
-        jobs[job.key] = job
+        jobs[key] = job
         self._count += 1
         return True
 
     def discard(self, job: ClaimedJob) -> None:
         """Removes a job after its settlement, or after its lease is lost."""
-        if self._queues.get(job.claim.queue, {}).pop(job.key, None) is not None:
+        claim = job.claim
+        if self._queues[claim.queue].pop((claim.id, claim.token), None) is not None:
             self._count -= 1
 
     def queues(self) -> list[str]:

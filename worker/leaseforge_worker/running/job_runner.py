@@ -54,15 +54,6 @@ class JobRunner:
         traces: "JobTraces | None",
     ) -> None:
         self.claimed_jobs = ClaimedJobs()
-        self.slots = Slots(
-            count=settings.concurrency,
-            batch_size=settings.batch_size,
-            selection=settings.queues,
-            claimed_jobs=self.claimed_jobs,
-            start=lambda job: self.attempts.start(job),
-            renew_soon=renew_soon,
-            give_back=self._give_back,
-        )
         self.attempts = Attempts(
             tasks,
             settings.policy,
@@ -74,6 +65,15 @@ class JobRunner:
             meters=meters,
             verbose=verbose,
             traces=traces,
+        )
+        self.slots = Slots(
+            count=settings.concurrency,
+            batch_size=settings.batch_size,
+            selection=settings.queues,
+            claimed_jobs=self.claimed_jobs,
+            start=self.attempts.start,
+            renew_soon=renew_soon,
+            give_back=self._give_back,
         )
         self.progress = ProgressReporter(
             store=store,

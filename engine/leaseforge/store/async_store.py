@@ -10,6 +10,7 @@ from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
+from leaseforge.store.call_timeouts import CallTimeouts
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.keys import queue_key
@@ -171,6 +172,7 @@ class Store:
             raise LeaseforgeError("an AsyncClient or Store works in one event loop at a time: create one for each loop")
         self._loop = loop
         self._slots = asyncio.Semaphore(self._max_connections)
+        self._timeouts = CallTimeouts(loop)
         self._client = self._open_client(self.address)
         self._kept = KeptConnections(self._client)
         self._waiting = self._open_client(self.address)
@@ -292,22 +294,24 @@ class Store:
 
     async def _send(self, call: Call[Any]) -> Any:
         self._open()
-        command = call.command()
-        sender = self._kept if self.address.kind == "single" else self._client
         # Repeats `_connection`, to save the cost of that context manager in every script call.
         slots = self._slots
         await slots.acquire()
         try:
-            async with asyncio.timeout(self.timeout_s):
-                try:
-                    return await sender.execute_command("EVALSHA", call.script.sha, *command)
-                except NoScriptError:
-                    return await sender.execute_command("EVAL", call.script.text, *command)
+            return await self._timeouts.wait_for(self._evaluate(call), self.timeout_s)
         except TimeoutError:
             await self._reset_after_timeout(call.keys[0][1] if call.keys else None)
             raise
         finally:
             slots.release()
+
+    async def _evaluate(self, call: Call[Any]) -> Any:
+        command = call.command()
+        sender = self._kept if self.address.kind == "single" else self._client
+        try:
+            return await sender.execute_command("EVALSHA", call.script.sha, *command)
+        except NoScriptError:
+            return await sender.execute_command("EVAL", call.script.text, *command)
 
     async def _pipeline(self, calls: Sequence[Call[T]]) -> list[T]:
         try:

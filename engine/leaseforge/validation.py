@@ -5,6 +5,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any, cast
 
 import msgspec
@@ -25,6 +26,8 @@ _ENCODED = (*_BINARY, msgspec.Raw)
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'[]{}"'))
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+_UUID_VARIANTS = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
+_UNSET_OPTIONS = (None,) * 5
 _QUEUE_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}", re.ASCII)
 
 
@@ -104,14 +107,14 @@ def new_job(
         delay_ms,
         at,
         idempotency_key,
-        NO_OPTIONS if options.count(None) == len(options) else Options(*options),
+        NO_OPTIONS if options == _UNSET_OPTIONS else Options(*options),
         tuple(tags) if isinstance(tags, list) else tags,
         traceparent,
         created_by,
         unique_key,
         unique_ttl_ms,
         tracestate,
-        _parse_durability(durability),
+        durability if isinstance(durability, Durability) else _parse_durability(durability),
         key,
         key_limit,
     )
@@ -121,15 +124,13 @@ def new_job(
 def _random_id() -> str:
     """Returns the same as `str(uuid.uuid4())`, but faster."""
     digits = os.urandom(16).hex()
-    variant = "89ab"[int(digits[16], 16) % 4]
+    variant = _UUID_VARIANTS[digits[16]]
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 
 
 def check_job(job: NewJob) -> NewJob:
     """Returns the job if all fields are valid. Raises BadInput with all invalid fields, or PayloadTooLarge."""
-    if isinstance(job.payload, bytes):
-        _check_size(job.payload)
-    problems = list(_job_problems(job))
+    problems = _job_problems(job)
     if problems:
         raise BadInput(problems)
     return job
@@ -187,46 +188,63 @@ def _check_size(payload: bytes) -> None:
         raise PayloadTooLarge([FieldProblem("payload", message)])
 
 
-def _parse_durability(durability: Durability | str) -> Durability:
-    if isinstance(durability, Durability):
-        return durability
+def _parse_durability(durability: str) -> Durability:
     try:
         return Durability(durability)
     except ValueError:
         raise BadInput([FieldProblem("durability", f"must be one of {', '.join(Durability)}")]) from None
 
 
-def _job_problems(job: NewJob) -> Iterator[FieldProblem]:
+def _job_problems(job: NewJob) -> list[FieldProblem]:
+    problems = []
     if not is_job_id(job.id):
-        yield FieldProblem("id", "must be a UUID in lower-case hex with hyphens")
-    if message := queue_name_problem(job.queue):
-        yield FieldProblem("queue", message)
-    if not isinstance(job.payload, bytes):
-        yield FieldProblem("payload", "must be bytes")
-    yield from _name_problems("type", job.type, limits.MAX_TYPE_BYTES)
-    if job.content_type != JSON:
-        yield from _name_problems("content_type", job.content_type, limits.MAX_CONTENT_TYPE_BYTES)
-    yield from _integer_problems("priority", job.priority, limits.MIN_PRIORITY, limits.MAX_PRIORITY)
-    yield from _integer_problems("delay_ms", job.delay_ms, 0, limits.MAX_DELAY_MS)
+        problems.append(FieldProblem("id", "must be a UUID in lower-case hex with hyphens"))
+    if isinstance(job.payload, bytes):
+        _check_size(job.payload)
+    else:
+        problems.append(FieldProblem("payload", "must be bytes"))
+    try:
+        _check_common_fields(job.queue, job.type, job.content_type, job.priority)
+    except (BadInput, TypeError):  # the cache raises TypeError for a list or another unhashable value
+        problems += _common_problems(job.queue, job.type, job.content_type, job.priority)
+    problems += _integer_problems("delay_ms", job.delay_ms, 0, limits.MAX_DELAY_MS)
     if job.at is not None:
-        yield from _start_time_problems(job)
+        problems += _start_time_problems(job)
     if job.idempotency_key is not None:
-        yield from _key_problems("idempotency_key", job.idempotency_key, limits.MAX_KEY_BYTES)
+        problems += _key_problems("idempotency_key", job.idempotency_key, limits.MAX_KEY_BYTES)
     if job.unique_key is not None:
-        yield from _name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
-        yield from _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
+        problems += _name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
+        problems += _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
     if job.key is not None or job.key_limit is not None:
-        yield from _fairness_problems(job)
+        problems += _fairness_problems(job)
     if job.created_by is not None:
-        yield from _name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
+        problems += _name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
     if job.traceparent is not None and not is_traceparent(job.traceparent):
-        yield FieldProblem("traceparent", "must be a W3C traceparent")
+        problems.append(FieldProblem("traceparent", "must be a W3C traceparent"))
     if job.tracestate is not None and not is_tracestate(job.tracestate):
-        yield FieldProblem("tracestate", f"must be a W3C tracestate of at most {limits.MAX_TRACESTATE_BYTES} bytes")
+        problems.append(
+            FieldProblem("tracestate", f"must be a W3C tracestate of at most {limits.MAX_TRACESTATE_BYTES} bytes")
+        )
     if job.options is not NO_OPTIONS:
-        yield from _option_problems(job.options)
+        problems += _option_problems(job.options)
     if job.tags != ():
-        yield from _tag_problems(job)
+        problems += _tag_problems(job)
+    return problems
+
+
+@lru_cache(maxsize=4096, typed=True)
+def _check_common_fields(queue: str, job_type: str, content_type: str, priority: int) -> None:
+    """Checks the fields that many jobs share. It raises BadInput, so that the cache holds only valid, short values."""
+    if problems := list(_common_problems(queue, job_type, content_type, priority)):
+        raise BadInput(problems)
+
+
+def _common_problems(queue: str, job_type: str, content_type: str, priority: int) -> Iterator[FieldProblem]:
+    if message := queue_name_problem(queue):
+        yield FieldProblem("queue", message)
+    yield from _name_problems("type", job_type, limits.MAX_TYPE_BYTES)
+    yield from _name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
+    yield from _integer_problems("priority", priority, limits.MIN_PRIORITY, limits.MAX_PRIORITY)
 
 
 def _tag_problems(job: NewJob) -> Iterator[FieldProblem]:

@@ -218,3 +218,12 @@ def test_generated_ids_are_distinct_uuids_of_version_4() -> None:
     ids = {uuid.UUID(new_job("work").id) for _ in range(100)}
 
     assert [job_id.version for job_id in ids] == [4] * 100
+
+
+@pytest.mark.parametrize(("field", "value"), [("priority", True), ("priority", 1.0), ("queue", ["a"]), ("type", "")])
+def test_a_job_that_is_changed_after_its_check_is_refused(field: str, value: Any) -> None:
+    job = new_job("work", priority=1)
+    setattr(job, field, value)
+
+    with pytest.raises(BadInput, match=field):
+        check_job(job)

@@ -26,6 +26,11 @@ def named_job(name: str, payload: object = None, /, **options: Unpack[JobOptions
 
     Raises BadInput with all invalid options, or PayloadTooLarge.
     """
+    return job_from_options(name, payload, options)
+
+
+def job_from_options(name: str, payload: object, options: Mapping[str, Any]) -> NewJob[Any]:
+    """`named_job` for callers that have the options in a dictionary."""
     arguments: dict[str, Any] = {}
     problems: list[FieldProblem] = []
     for option, value in options.items():

@@ -1,7 +1,6 @@
 """Jobs, their states and options, and the result codes of actions on them."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -32,8 +31,10 @@ def to_ms(duration: object, field: str = "duration") -> int | None:
         return None
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if isinstance(seconds, int | float) and not isinstance(seconds, bool):
-        with suppress(ValueError, OverflowError):  # NaN and infinity
+        try:
             return round(seconds * 1000)
+        except (ValueError, OverflowError):  # NaN and infinity
+            pass
     raise BadInput([FieldProblem(field, f"must be a number of seconds or a timedelta, not {duration!r}")])
 
 
@@ -241,7 +242,7 @@ class NewJob(Generic[Out]):
         return self.delay_ms / 1000
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class JobRef(Generic[Out]):
     """An enqueued job. If `created` is False, the request was a duplicate and `id` is the id of the first job."""
 
@@ -250,6 +251,11 @@ class JobRef(Generic[Out]):
     created: bool
     task: Any = field(default=None, compare=False, repr=False)
     """The `Task` that decodes the result, or None for a job enqueued by name."""
+
+    def __init__(self, id: str, queue: str, created: bool, task: Any = None) -> None:
+        # The generated method of a frozen dataclass is slower: it calls `object.__setattr__` for each field.
+        fields = self.__dict__
+        fields["id"], fields["queue"], fields["created"], fields["task"] = id, queue, created, task
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack
 from leaseforge import payloads
 from leaseforge.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.isolation import Isolation
-from leaseforge.job_options import named_job
+from leaseforge.job_options import job_from_options, named_job
 from leaseforge.jobs import JobOptions, NewJob, Options, Out, Seconds, to_ms
 from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
@@ -132,7 +132,7 @@ class Task(Generic[In, Out]):
         if options.get("priority") is None:
             options["priority"] = self.priority
         key, key_limit = options.pop("key", None), options.pop("key_limit", None)
-        job = named_job(self.name, payload, **options)
+        job = job_from_options(self.name, payload, options)
         self.prepare()
         try:
             decoded = self.decode(job.payload)
@@ -230,7 +230,7 @@ def build_job(
         )
     if options.get("queue") is None:
         options = {**options, "queue": default_queue}
-    return named_job(target, payload, **options)
+    return job_from_options(target, payload, options)
 
 
 class TaskDecorator(Protocol):

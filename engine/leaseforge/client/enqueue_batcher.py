@@ -8,7 +8,8 @@ import asyncio
 from collections import deque
 from collections.abc import Sequence
 from contextvars import Context
-from dataclasses import dataclass
+
+import msgspec
 
 from leaseforge.errors import ScriptFault, StoreUnavailable
 from leaseforge.jobs import Enqueued, NewJob
@@ -24,8 +25,7 @@ _MIN_HALF = 24
 _STOPPED = "the program was stopped before Redis had answered"
 
 
-@dataclass(slots=True)
-class _Request:
+class _Request(msgspec.Struct):
     job: NewJob
     answer: "asyncio.Future[tuple[Enqueued, int]]"
 

@@ -1,5 +1,6 @@
 """Stores new jobs: registers their queue, packs them for the script and reads its reply."""
 
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -223,7 +224,7 @@ def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> 
         check_job(job)
     if not jobs:
         return []
-    journaled = {job.queue for job in jobs if job.durability is Durability.JOURNAL}
+    journaled = _queues_with(Durability.JOURNAL, jobs)
     if journaled:
         yield from check_journal_is_on()
     with tracing.trace_enqueue(jobs) as call:
@@ -234,29 +235,32 @@ def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> 
     return enqueued
 
 
+def _queues_with(durability: Durability, jobs: Sequence[NewJob]) -> set[str]:
+    return {job.queue for job in jobs if job.durability is durability}
+
+
 def _enqueue_by_queue(jobs: Sequence[NewJob], make_call: MakeCall) -> Plan[list[Enqueued]]:
-    by_queue: dict[str, list[int]] = {}
-    for position, job in enumerate(jobs):
-        by_queue.setdefault(job.queue, []).append(position)
-    results: dict[int, Enqueued] = {}
-    for queue, positions in by_queue.items():
-        for chunk in _chunks(jobs, positions):
-            chunk_jobs = [jobs[position] for position in chunk]
-            is_replicated = any(job.durability is Durability.REPLICATED for job in chunk_jobs)
-            stored = yield from store_jobs(queue, chunk_jobs, replicated=is_replicated, make_call=make_call)
-            results.update(zip(chunk, stored.jobs, strict=True))
-    return [results[position] for position in range(len(jobs))]
+    by_queue: dict[str, list[NewJob]] = defaultdict(list)
+    for job in jobs:
+        by_queue[job.queue].append(job)
+    results: dict[str, deque[Enqueued]] = defaultdict(deque)
+    for queue, queue_jobs in by_queue.items():
+        for chunk in _chunks(queue_jobs):
+            is_replicated = queue in _queues_with(Durability.REPLICATED, chunk)
+            stored = yield from store_jobs(queue, chunk, replicated=is_replicated, make_call=make_call)
+            results[queue] += stored.jobs
+    return [results[job.queue].popleft() for job in jobs]
 
 
-def _chunks(jobs: Sequence[NewJob], positions: Sequence[int]) -> Iterator[list[int]]:
-    """Splits positions of `jobs` into chunks that fit into one call."""
-    chunk: list[int] = []
+def _chunks(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:
+    """Splits jobs into chunks that fit into one call."""
+    chunk: list[NewJob] = []
     size = 0
-    for position in positions:
-        size += len(jobs[position].payload)
+    for job in jobs:
+        size += len(job.payload)
         if chunk and (len(chunk) == limits.MAX_BULK or size > limits.MAX_BULK_BYTES):
             yield chunk
-            chunk, size = [], len(jobs[position].payload)
-        chunk.append(position)
+            chunk, size = [], len(job.payload)
+        chunk.append(job)
     if chunk:
         yield chunk

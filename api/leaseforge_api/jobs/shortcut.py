@@ -12,10 +12,9 @@ from leaseforge_api.errors import answer_problem
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.routes import answer_enqueue
 from leaseforge_api.server.bodies import check_content_type, read_json
+from leaseforge_auth.access.headers import first_header
 
 _PATH = "/api/jobs"
-_HEADERS = "leaseforge.headers"
-"""Scope key: the first value of each header."""
 _PLAIN_HOST = re.compile(rb"[\w.:\[\]-]*")
 _SMALL_LENGTH = re.compile(rb"[1-9]\d{0,4}")
 
@@ -36,7 +35,7 @@ class EnqueueShortcut:
     def __call__(self, scope: Any, receive: Receive, send: Send) -> Awaitable[None]:
         """Handles one request."""
         if scope["path"] == _PATH and scope.get("method") == "POST" and not scope["query_string"]:
-            headers = scope[_HEADERS] = dict(reversed(scope["headers"]))
+            headers = dict(reversed(scope["headers"]))  # the first value of a header counts
             if _is_ordinary(headers):
                 return self._serve(scope, receive, send)
         return self._router(scope, receive, send)
@@ -61,10 +60,9 @@ def _is_ordinary(headers: Mapping[bytes, bytes]) -> bool:
 
 
 async def _enqueue(scope: Any, receive: Receive, send: Send) -> None:
-    headers = scope[_HEADERS]
-    body = await _read_body(scope, receive, int(headers[b"content-length"]))
-    check_content_type(headers.get(b"content-type", b"").decode("latin-1"))
-    key = headers.get(b"idempotency-key", b"").decode("latin-1") or None
+    body = await _read_body(scope, receive, int(first_header(scope, b"content-length")))
+    check_content_type(first_header(scope, b"content-type"))
+    key = first_header(scope, b"idempotency-key") or None
     respond = await answer_enqueue(scope, read_json(body, JobRequest), key)
     await respond(scope, receive, send)
 

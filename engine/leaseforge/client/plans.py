@@ -135,10 +135,9 @@ def _check_new_jobs(jobs: Iterable[NewJob[Out]], field: str = "jobs") -> Iterato
 
 def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
     """Returns the reference to a stored job. Raises IdempotencyConflict if the job was refused."""
-    is_created = reply.answer is ResultCode.CREATED
-    if not is_created and reply.answer is ResultCode.REFUSED:
+    if reply.answer is ResultCode.REFUSED:
         raise IdempotencyConflict(job.idempotency_key or "", reply.id)
-    return JobRef(reply.id, reply.queue, is_created, job.task)
+    return JobRef(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)
 
 
 def read_job(job: JobRef | str) -> Plan[Job]:

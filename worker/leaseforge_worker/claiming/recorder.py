@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import structlog
-from structlog.typing import FilteringBoundLogger
 
 from leaseforge.jobs import JobState, ResultCode
 from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
@@ -63,22 +62,20 @@ class JobRecorder:
 
     def settled(self, jobs: Sequence[ClaimedJob], settlements: Sequence[Settlement], answer: ExchangeResult) -> None:
         """Redis answered the settlements of a call."""
-        logger = None
         for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
             if state is not None:
                 self.metrics.ended(state)
                 if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
-                    logger = logger or log.bind()  # by default, structlog creates a logger for each line
-                    self._log_failure(logger, job, settlement, state)
+                    self._log_failure(job, settlement, state)
                 if self._verbose and state in _DEBUG_EVENTS:
                     _log_end(job, settlement, state)
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
 
-    def _log_failure(self, log: FilteringBoundLogger, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
+    def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.
         facts = {
             **job.facts,

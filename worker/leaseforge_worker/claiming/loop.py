@@ -306,8 +306,7 @@ class ClaimLoop:
             elif settlement.follow_ups and any(follow_up.queue != self.queue for follow_up in settlement.follow_ups):
                 has_follow_ups_elsewhere = True
         self._recorder.settled(exchange.ended, exchange.settlements, answer)
-        if self._settle_singly:
-            self._settle_singly = max(0, self._settle_singly - len(exchange.ended))
+        self._settle_singly = max(0, self._settle_singly - len(exchange.ended))
         if has_follow_ups_elsewhere:
             self._forward(self.queue)
 

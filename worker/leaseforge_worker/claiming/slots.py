@@ -246,22 +246,19 @@ class Slots:
 
     def _free_slots(self) -> int:
         """Slots that no claimed or requested job will fill. Negative while jobs are claimed ahead."""
-        return self._count - len(self.running) - len(self._waiting) - len(self._to_renew) - self.reserved
+        return self._count - len(self.running) - self.buffered - self.reserved
 
     def _depth(self) -> int:
         """Number of jobs that may be claimed ahead."""
-        if self._has_key_limits:
-            return 0
-        depth, limit = self._prefetch.depth(self._count), 2 * self.batch_size
-        return depth if depth < limit else limit
+        return 0 if self._has_key_limits else min(self._prefetch.depth(self._count), 2 * self.batch_size)
 
     def _room(self, depth: int) -> int:
         """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""
-        to_start = self._free_slots() + depth
-        if to_start <= 0 or not self.is_accepting:
+        if not self.is_accepting:
             return 0
+        to_start = self._free_slots() + depth
         to_settle = self._count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
-        return to_start if to_start <= to_settle else max(0, to_settle)
+        return max(0, min(to_start, to_settle))
 
     def _has_room_for_claim(self) -> bool:
         depth = self._depth()

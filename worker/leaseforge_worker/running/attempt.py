@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import structlog
 
 from leaseforge.context import NO_STATE, Context
-from leaseforge.jobs import Options
+from leaseforge.jobs import NO_OPTIONS
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import current_job
 from leaseforge.registry import Registry
@@ -34,8 +34,6 @@ log = structlog.get_logger()
 GRACE_S = 1.0
 """After a stop request an attempt may clean up for this long. Then other jobs get its slot."""
 
-_NO_OPTIONS = Options.decode(None)
-"""The options of every job that sets none: always this object."""
 _with_options = lru_cache(256)(RetryPolicy.with_options)
 
 
@@ -186,7 +184,7 @@ class Attempts:
         if job.policy is None:
             policy = self._policies.get(job.claim.type, self._defaults)
             options = job.claim.options
-            job.policy = policy if options is _NO_OPTIONS else _with_options(policy, options)
+            job.policy = policy if options is NO_OPTIONS else _with_options(policy, options)
         return job.policy
 
     def _begin(self, job: ClaimedJob, task: AnyTask) -> None:

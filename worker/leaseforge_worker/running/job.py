@@ -261,8 +261,7 @@ class ClaimedJobs:
 
     def add(self, job: ClaimedJob) -> bool:
         """Adds a job. Returns False if this claim is already known."""
-        claim = job.claim
-        jobs, key = self._queues[claim.queue], (claim.id, claim.token)
+        jobs, key = self._queues[job.claim.queue], job.key
         if key in jobs:
             return False
         jobs[key] = job
@@ -271,8 +270,7 @@ class ClaimedJobs:
 
     def discard(self, job: ClaimedJob) -> None:
         """Removes a job after its settlement, or after its lease is lost."""
-        claim = job.claim
-        if self._queues[claim.queue].pop((claim.id, claim.token), None) is not None:
+        if self._queues[job.claim.queue].pop(job.key, None) is not None:
             self._count -= 1
 
     def queues(self) -> list[str]:

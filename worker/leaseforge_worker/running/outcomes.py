@@ -1,6 +1,7 @@
 """Decides what happens to a job when an attempt ends: see `settlement_for`."""
 
 import sys
+import traceback
 from collections.abc import Awaitable
 from functools import lru_cache
 from typing import Any
@@ -194,13 +195,11 @@ def _message(error: BaseException) -> str:
 def _own_frame(error: BaseException, task: AnyTask | None) -> str:
     """The innermost frame in the application's code as `module:function:line`, or ''."""
     task_module = task.__module__ if task else None
-    found, entry = "", error.__traceback__
-    while entry is not None:
-        module, code = str(entry.tb_frame.f_globals.get("__name__", "")), entry.tb_frame.f_code
+    for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+        module, code = str(frame.f_globals.get("__name__", "")), frame.f_code
         if _is_application_code(module, code.co_filename, task_module):
-            found = f"{module}:{code.co_qualname}:{entry.tb_lineno}"
-        entry = entry.tb_next
-    return found
+            return f"{module}:{code.co_qualname}:{line}"
+    return ""
 
 
 @lru_cache(1024)

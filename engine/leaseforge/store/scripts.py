@@ -6,6 +6,7 @@ header comment lists them, and tests compare it with the code. The loader puts t
 
 Redis creates every function and variable of a script again at each call. So the loader leaves out those that the
 script does not use. A header can also name functions that few calls need, after `defers`: they are created on demand.
+A function named after `tries` is a fast path. It runs before the others are created, and its reply, if any, is final.
 """
 
 import hashlib
@@ -21,6 +22,7 @@ _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
 _DEFERS = re.compile(r"^-- defers (.+)$", re.MULTILINE)
+_TRIES = re.compile(r"^-- tries (\w+)$", re.MULTILINE)
 _STATEMENT_START = re.compile(r"\n(?=local |do\n)")
 _DEFINED_NAME = re.compile(r"local (?:function )?(\w+)(?:\(| =|$)")
 _SEPARATORS = str.maketrans(dict.fromkeys(set(string.punctuation) - set("_'."), " "))
@@ -49,6 +51,7 @@ class Header:
     uses: tuple[str, ...]
     flags: str
     defers: tuple[str, ...]
+    tries: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,7 @@ def parse_header(text: str) -> Header:
         raise ValueError("only the last ARGV may repeat")
     uses = _USES.search(text)
     flags = _FLAGS.search(text)
+    tries = _TRIES.search(text)
     return Header(
         keys=tuple(name for _, name in keys),
         key_types=tuple(kind for _, _, kind, _ in _KEY.findall(text)),
@@ -82,6 +86,7 @@ def parse_header(text: str) -> Header:
         uses=tuple(part.strip() for part in uses[1].split(",")) if uses else (),
         flags=flags[1].strip() if flags else "",
         defers=tuple(name.strip() for line in _DEFERS.findall(text) for name in line.split(",")),
+        tries=tries[1] if tries else "",
     )
 
 
@@ -151,12 +156,19 @@ class ScriptLibrary:
         if "flush(K)" in ending and "counts" not in header.keys:
             raise ValueError(f"{name} counts, so its header must name the key counts")
         ending.append("return reply\n")
+        fast_path: list[str] = []
+        if header.tries:
+            attempt = f"do local reply = {header.tries}(K, ARGV) if reply then return reply end end"
+            fast_path, statements = _split_by_use(statements, [attempt])
+            fast_path.append(attempt)
         used, _ = _split_by_use(statements, ending)
         shebang = f"#!lua flags={header.flags}\n" if header.flags else "#!lua\n"
         if header.flags == "optional-writes":
             # While Redis rejects writes, it rejects a whole script with a shebang. Without one, only the writes fail.
             shebang = "-- no shebang\n"
-        text = shebang + "\n".join(_defer(used, ending, header.defers) if header.defers else used + ending)
+        text = shebang + "\n".join(
+            fast_path + (_defer(used, ending, header.defers) if header.defers else used + ending)
+        )
         return Script(name, text, hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), header)
 
 

@@ -7,7 +7,7 @@ from typing import Any, Unpack
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobOptions, NewJob, to_ms
-from leaseforge.validation import new_job
+from leaseforge.validation import new_job, plain_job
 
 _DURATIONS: Mapping[str, tuple[str, int, int]] = {
     "delay": ("delay_ms", 0, limits.MAX_DELAY_MS),
@@ -18,6 +18,7 @@ _DURATIONS: Mapping[str, tuple[str, int, int]] = {
     "unique_for": ("unique_ttl_ms", 1000, limits.MAX_UNIQUE_TTL_MS),
 }
 """The argument of `new_job` for each duration, with its lowest and highest value in milliseconds."""
+_PLAIN = frozenset({"queue", "priority"})
 _UNCHANGED = JobOptions.__annotations__.keys() - {*_DURATIONS, "tags", "unique"}
 
 
@@ -29,9 +30,13 @@ def named_job(name: str, payload: object = None, /, **options: Unpack[JobOptions
     return job_from_options(name, payload, options)
 
 
-def job_from_options(name: str, payload: object, options: Mapping[str, Any]) -> NewJob[Any]:
-    """`named_job` for callers that have the options in a dictionary."""
-    arguments: dict[str, Any] = {}
+def job_from_options(
+    name: str, payload: object, options: Mapping[str, Any], queue: str = "default", priority: int = 0
+) -> NewJob[Any]:
+    """`named_job` for callers that have the options in a dictionary. They override `queue` and `priority`."""
+    if _PLAIN.issuperset(options) and None not in options.values():
+        return plain_job(name, payload, options.get("queue", queue), options.get("priority", priority))
+    arguments: dict[str, Any] = {"queue": queue, "priority": priority}
     problems: list[FieldProblem] = []
     for option, value in options.items():
         if option in _UNCHANGED and value is not None:

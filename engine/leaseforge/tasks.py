@@ -127,12 +127,8 @@ class Task(Generic[In, Out]):
         """
         if payload is not None and not self.takes_payload:
             raise BadInput([FieldProblem("payload", f"must be left out: task '{self.name}' takes none")])
-        if options.get("queue") is None:
-            options["queue"] = self.queue
-        if options.get("priority") is None:
-            options["priority"] = self.priority
         key, key_limit = options.pop("key", None), options.pop("key_limit", None)
-        job = job_from_options(self.name, payload, options)
+        job = job_from_options(self.name, payload, options, self.queue, self.priority)
         self.prepare()
         try:
             decoded = self.decode(job.payload)
@@ -218,19 +214,17 @@ def build_job(
     target: AnyTask | NewJob | str, payload: object, options: JobOptions, *, default_queue: str = "default"
 ) -> NewJob:
     """Returns the job for the arguments of an `enqueue` method. `default_queue` applies to a task given by name."""
+    if isinstance(target, str):
+        return job_from_options(target, payload, options, default_queue)
     if isinstance(target, Task):
         return target.job(payload, **options)
-    if isinstance(target, NewJob):
-        if payload is not None or options:
-            raise BadInput([FieldProblem("job", "is complete: pass the payload and options when you create it")])
-        return target
-    if not isinstance(target, str):
+    if not isinstance(target, NewJob):
         raise BadInput(
             [FieldProblem("task", f"must be a function with @task or its name, not {type(target).__name__}")]
         )
-    if options.get("queue") is None:
-        options = {**options, "queue": default_queue}
-    return job_from_options(target, payload, options)
+    if payload is not None or options:
+        raise BadInput([FieldProblem("job", "is complete: pass the payload and options when you create it")])
+    return target
 
 
 class TaskDecorator(Protocol):

@@ -121,6 +121,16 @@ def new_job(
     return check_job(job)
 
 
+def plain_job(type: str, payload: Any, queue: str, priority: int) -> NewJob:
+    """Does the same as `new_job` without other options, but faster: it does not check the default values."""
+    body = encode_payload(payload)
+    content_type = BYTES if isinstance(payload, _BINARY) else JSON
+    job: NewJob = NewJob(_random_id(), type, body, content_type, queue, priority)
+    if len(body) <= limits.MAX_PAYLOAD_BYTES and _has_valid_common_fields(job):
+        return job
+    return check_job(job)
+
+
 def _random_id() -> str:
     """Returns the same as `str(uuid.uuid4())`, but faster."""
     digits = os.urandom(16).hex()
@@ -203,9 +213,7 @@ def _job_problems(job: NewJob) -> list[FieldProblem]:
         _check_size(job.payload)
     else:
         problems.append(FieldProblem("payload", "must be bytes"))
-    try:
-        _check_common_fields(job.queue, job.type, job.content_type, job.priority)
-    except (BadInput, TypeError):  # the cache raises TypeError for a list or another unhashable value
+    if not _has_valid_common_fields(job):
         problems += _common_problems(job.queue, job.type, job.content_type, job.priority)
     problems += _integer_problems("delay_ms", job.delay_ms, 0, limits.MAX_DELAY_MS)
     if job.at is not None:
@@ -230,6 +238,14 @@ def _job_problems(job: NewJob) -> list[FieldProblem]:
     if job.tags != ():
         problems += _tag_problems(job)
     return problems
+
+
+def _has_valid_common_fields(job: NewJob) -> bool:
+    try:
+        _check_common_fields(job.queue, job.type, job.content_type, job.priority)
+    except (BadInput, TypeError):  # the cache raises TypeError for a list or another unhashable value
+        return False
+    return True
 
 
 @lru_cache(maxsize=4096, typed=True)

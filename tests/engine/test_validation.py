@@ -11,7 +11,7 @@ import pytest
 from leaseforge import limits
 from leaseforge.errors import BadInput, PayloadTooLarge
 from leaseforge.jobs import NewJob, Options
-from leaseforge.validation import BYTES, JSON, check_job, is_job_id, new_job
+from leaseforge.validation import BYTES, JSON, check_job, is_job_id, new_job, plain_job
 
 SOON = datetime.now(UTC) + timedelta(hours=1)
 TRACEPARENT = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
@@ -227,3 +227,25 @@ def test_a_job_that_is_changed_after_its_check_is_refused(field: str, value: Any
 
     with pytest.raises(BadInput, match=field):
         check_job(job)
+
+
+@pytest.mark.parametrize("payload", [None, {"a": 1}, b"raw", msgspec.Raw(b"1")], ids=of_kind)
+def test_plain_job_creates_the_same_job_as_new_job(payload: object) -> None:
+    job = plain_job("work", payload, "mail", 3)
+
+    assert job == new_job("work", payload, queue="mail", priority=3, id=job.id)
+
+
+@pytest.mark.parametrize(
+    "invalid",
+    [{"type": ""}, {"queue": ["mail"]}, {"priority": False}, {"payload": b"x" * (limits.MAX_PAYLOAD_BYTES + 1)}],
+)
+def test_plain_job_raises_the_same_error_as_new_job(invalid: dict[str, Any]) -> None:
+    arguments: dict[str, Any] = {"type": "work", "payload": None, "queue": "mail", "priority": 0} | invalid
+    with pytest.raises(BadInput) as expected:
+        new_job(**arguments)
+
+    with pytest.raises(expected.type) as raised:
+        plain_job(**arguments)
+
+    assert raised.value.problems == expected.value.problems

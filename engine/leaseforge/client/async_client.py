@@ -100,9 +100,12 @@ class AsyncClient:
             return await self.run(plans.enqueue(job, None, {}))
         if job is task:  # `build_job` checks only the jobs that it creates
             check_job(job)
-        with tracing.trace_enqueue([job]) as span:
-            enqueued, _ = await self._batcher().enqueue(span.jobs[0])
-            span.stored([enqueued])
+        if tracing.is_on():
+            with tracing.trace_enqueue([job]) as span:
+                enqueued, _ = await self._batcher().enqueue(span.jobs[0])
+                span.stored([enqueued])
+        else:
+            enqueued, _ = await self._batcher().enqueue(job)
         return plans.job_ref(job, enqueued)
 
     async def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

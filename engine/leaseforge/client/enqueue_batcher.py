@@ -6,7 +6,7 @@ goes to Redis at once. Under load, batches grow and Redis gets fewer calls.
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextvars import Context
 
 import msgspec
@@ -58,15 +58,16 @@ class EnqueueBatcher:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def enqueue(self, job: NewJob, *, expects_more: bool = False) -> tuple[Enqueued, int]:
+    def enqueue(self, job: NewJob, *, expects_more: bool = False) -> Awaitable[tuple[Enqueued, int]]:
         """Stores one validated job, and returns its result and the Redis time in ms. Ignores `job.durability`.
 
         With `expects_more`, the first job of a batch waits for others until the next turn of the event loop.
+        Await the result at once.
         """
         line = self._lines.get(job.queue)
         if line is None and not expects_more:
-            return await self._store_alone(job)
-        request = _Request(job, asyncio.get_running_loop().create_future())
+            return self._store_alone(job)
+        request = _Request(job, asyncio.Future())
         self.waiting_jobs += 1
         self.waiting_bytes += len(job.payload)
         if line is None:
@@ -74,11 +75,7 @@ class EnqueueBatcher:
             self._serve_later(job.queue)
         else:
             line.append(request)
-        try:
-            return await request.answer
-        finally:
-            # Breaks a reference cycle: the future's error has a traceback, and this frame is part of it.
-            del request
+        return request.answer
 
     async def _store_alone(self, job: NewJob) -> tuple[Enqueued, int]:
         """Sends this job without a batch. Jobs that arrive meanwhile form the next batch."""
@@ -169,7 +166,8 @@ class EnqueueBatcher:
         else:
             _resolve(requests, stored)
         finally:
-            del requests  # as above
+            # Breaks a reference cycle: each future's error has a traceback, and this frame is part of it.
+            del requests
 
 
 def _resolve(requests: Sequence[_Request], stored: EnqueueReply) -> None:

@@ -83,11 +83,10 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
     """Builds and stores one job."""
     job = build_job(task, payload, options)
-    if job is task or job.durability is not Durability.LOCAL:  # `build_job` checks only the jobs that it creates
+    # `build_job` checks only the jobs that it creates.
+    if job is task or job.durability is not Durability.LOCAL or tracing.is_on():
         return job_ref(job, (yield from enqueue_job(job)))
-    with tracing.trace_enqueue([job]) as span:
-        stored = yield from store_jobs(job.queue, span.jobs)
-        span.stored(stored.jobs)
+    stored = yield from store_jobs(job.queue, [job])
     return job_ref(job, stored.jobs[0])
 
 

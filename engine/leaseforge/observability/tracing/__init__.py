@@ -53,6 +53,15 @@ class _Untraced(AbstractContextManager["_Untraced"]):
         pass
 
 
+def is_on() -> bool:
+    """Returns whether the program has a tracer provider.
+
+    It is not enough to check whether OpenTelemetry is loaded, because redis-py loads it too.
+    """
+    api = sys.modules.get(_API)
+    return api is not None and not isinstance(api.get_tracer_provider(), api.ProxyTracerProvider)
+
+
 def trace_enqueue(jobs: Sequence[NewJob]) -> AbstractContextManager[Enqueueing]:
     """Returns a context manager that records the span `task.enqueue`.
 
@@ -117,12 +126,8 @@ def start_tracing(
 
 
 def _spans_module() -> ModuleType | None:
-    """Returns the module that creates spans, or None if the program has no tracer provider.
-
-    It is not enough to check whether OpenTelemetry is loaded, because redis-py loads it too.
-    """
-    api = sys.modules.get(_API)
-    if api is None or isinstance(api.get_tracer_provider(), api.ProxyTracerProvider):
+    """Returns the module that creates spans, or None if the program has no tracer provider."""
+    if not is_on():
         return None
     from leaseforge.observability.tracing import spans
 

@@ -10,9 +10,8 @@ import structlog
 
 from bench.peers.programs import protocol
 from bench.peers.programs.protocol import Command, Payload
-from leaseforge import App, AsyncClient, Client, Context, task
+from leaseforge import App, AsyncClient, Client, Context, JobOptions, named_job, task
 from leaseforge.registry import Registry
-from leaseforge.validation import new_job
 from leaseforge_worker.main import run_worker
 from leaseforge_worker.settings import program_settings
 
@@ -35,11 +34,9 @@ def _enqueue(command: Command) -> None:
         return
     with Client(URL) as client:
         if command.name == "in_bulk":
-            delay_ms = int(command.delay * 1000)
+            options = JobOptions(queue="bench", delay=command.delay) if command.delay else JobOptions(queue="bench")
             for chunk in command.chunks():
-                client.enqueue_many(
-                    new_job(command.task, payload, queue="bench", delay_ms=delay_ms) for payload in chunk
-                )
+                client.enqueue_many(named_job(command.task, payload, **options) for payload in chunk)
         else:
             for payload in command.payloads():
                 client.enqueue(command.task, payload, queue="bench")

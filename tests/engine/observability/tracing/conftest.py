@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
+from tests.cluster.topologies import running_databases
 from tests.engine.observability.tracing.collector import Collector, Seen, a_collector
-from tests.support import OwnServer, Process, eventually_sync
+from tests.support import Process, eventually_sync
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import start_api_server, start_worker
 from tests.support.processes import ProcessGroup, StartProcess
@@ -91,10 +92,12 @@ class Installation:
 
 @pytest.fixture(scope="session")
 def installation(
-    server: OwnServer, collector: Collector, fork_server: ForkServer, tmp_path_factory: pytest.TempPathFactory
+    collector: Collector, fork_server: ForkServer, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Installation]:
-    with ProcessGroup(tmp_path_factory.mktemp("tracing"), fork_server) as start:
-        made = Installation(server.clean_database(), collector, start)
+    """It has a separate Redis: it runs until the session ends, and later tests count commands and connections."""
+    folder = tmp_path_factory.mktemp("tracing")
+    with running_databases(folder / "redis") as databases, ProcessGroup(folder, fork_server) as start:
+        made = Installation(databases.clean_database(), collector, start)
         yield made
         made.http.close()
 

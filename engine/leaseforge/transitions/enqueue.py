@@ -18,7 +18,7 @@ from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgr
 from leaseforge.observability import tracing
 from leaseforge.search.fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
 from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
-from leaseforge.store.keys import LAYOUT_FIX, layout_problem, system_key
+from leaseforge.store.keys import LAYOUT_FIX, LAYOUT_VERSION, layout_problem, system_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import JSON, check_job
 
@@ -96,7 +96,7 @@ def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType |
     return Call(
         ENGINE.load("register_queue"),
         (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
-        (("limit", limit), ("name", queue)),
+        (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION)),
         _read_registration,
         registers="" if anew else queue,
     )

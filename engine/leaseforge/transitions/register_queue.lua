@@ -6,12 +6,16 @@
 -- KEYS[1] queues zset names of all queues -> when first seen
 -- KEYS[2] fields zset field name, space, job type -> time of the first publication
 -- KEYS[3] schema string layout version of the stored data
--- ARGV[1] limit int maximum number of queues
--- ARGV[2] name  text the queue
--- returns the layout version or nil; the members and scores of `fields`, or refused if there are too many queues
+-- ARGV[1] limit   int maximum number of queues
+-- ARGV[2] name    text the queue
+-- ARGV[3] version int layout version of the caller
+-- returns the layout version or nil; the members and scores of `fields`, or refused (too many queues, other layout)
 -- flags allow-oom
 local function register_queue(K, A)
   local version = redis.call('GET', K.schema)
+  if version and version ~= A[3] then
+    return { version, 'refused' }
+  end
   if not redis.call('ZSCORE', K.queues, A[2]) then
     if redis.call('ZCARD', K.queues) >= tonumber(A[1]) then
       return { version, 'refused' }

@@ -102,13 +102,13 @@ async def test_an_empty_server_is_marked_and_found_suitable_again(kind: str, own
     await door.aclose()
 
 
-def test_no_job_is_stored_for_workers_of_another_layout(own_line: LiveQueue) -> None:
+def test_a_producer_writes_nothing_to_data_of_another_layout(own_line: LiveQueue) -> None:
     own_line.raw.set("lf:{sys}:schema", 5)
 
     with pytest.raises(StoreUnsuitable, match=r"layout version 5 .* docs/upgrading\.md"):
         own_line.add()
 
-    assert own_line.ready() == []
+    assert own_line.raw.keys() == [b"lf:{sys}:schema"]
 
 
 @pytest.mark.parametrize("version", [b"1", b"0", b"", b"\xff"])

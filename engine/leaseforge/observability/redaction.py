@@ -44,7 +44,7 @@ _DEEPEST = 6
 _SHORT_FIELD = 100
 
 _MAX_READ = 64 * 1024
-"""Characters of a text that `redact_and_cut` reads. Longer texts are not cached."""
+"""Characters of a text that `redact_and_cut` reads."""
 
 _ID = re.compile(r"[0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 """The id of a request or job. Most log lines have one, and no pattern below can match it."""
@@ -105,21 +105,15 @@ _FRAME = re.compile(r'^[ |]*+File "[^"\n]*+", line \d++[^\n]*+\n(?P<source>[^\n]
 
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Masks the secrets in a log line. A structlog processor."""
-    sensitive = _sensitive_names(tuple(event))
     for name, value in event.items():
-        if name in sensitive:
+        is_secret_name, _ = _classify_short_name(name)
+        if is_secret_name or name.lower() in _CONTENT:
             event[name] = _redacted(name, value, 0)
-        elif type(value) is str and (length := len(value)) <= _MAX_READ:
-            event[name] = _redacted_short_text(value) if length <= _SHORT_FIELD else _redacted_long_text(value)
+        elif type(value) is str and len(value) <= _SHORT_FIELD:
+            event[name] = _redacted_short_text(value)
         elif type(value) not in _PLAIN:
             event[name] = _redacted(name, value, 0)
     return event
-
-
-@lru_cache(256)
-def _sensitive_names(names: tuple[str, ...]) -> frozenset[str]:
-    """Returns the fields that may be hidden because of their name. Cached, because each event has the same fields."""
-    return frozenset(name for name in names if is_secret(name, MASK) or name.lower() in _CONTENT)
 
 
 def redacted_text(text: str) -> str:
@@ -147,9 +141,8 @@ def redacted_text(text: str) -> str:
     return "".join([*parts, _without_named(text[place:])])
 
 
-# Most fields repeat from line to line. Tracebacks have a separate cache, so that ids do not push them out.
 _redacted_short_text = lru_cache(512)(redacted_text)
-_redacted_long_text = lru_cache(32)(redacted_text)
+"""Cached, because most fields repeat from line to line."""
 
 
 def redact_and_cut(text: str, max_bytes: int, *, keep_end: bool = False) -> str:

@@ -14,7 +14,11 @@ UNKNOWN = "unknown"
 def request_address(request: "Request[Any, Any, Any]", trusted: Sequence[Network]) -> str:
     """Returns the client address of a request, see `client_address`."""
     peer = request.client.host if request.client else None
-    return client_address(peer, request.headers.getall("x-forwarded-for", []), trusted)
+    forwarded_for = request.headers.getall("x-forwarded-for", [])
+    if len(forwarded_for) > 1 and "transfer-encoding" in request.headers:
+        # uvicorn appends the trailers of a chunked body to the headers, so the client may have written the last value.
+        forwarded_for = []
+    return client_address(peer, forwarded_for, trusted)
 
 
 def client_address(peer: str | None, forwarded_for: Iterable[str], trusted: Sequence[Network]) -> str:

@@ -1,10 +1,12 @@
 """Who is behind a request: proxies we trust are believed, headers of clients are not."""
 
 import ipaddress
+from typing import Any
 
 import pytest
+from litestar import Request
 
-from leaseforge_auth.access.addresses import UNKNOWN, client_address
+from leaseforge_auth.access.addresses import UNKNOWN, client_address, request_address
 
 PROXIES = (ipaddress.ip_network("10.0.0.0/8"), ipaddress.ip_network("fd00::/8"))
 
@@ -34,3 +36,20 @@ def test_client_address(peer: str | None, forwarded: list[str], expected: str) -
 
 def test_without_trusted_proxies_nobody_can_pretend_to_be_another() -> None:
     assert client_address("127.0.0.1", ["198.51.100.1"], ()) == "127.0.0.1"
+
+
+@pytest.mark.parametrize(
+    ("framing", "forwarded", "expected"),
+    [
+        ((b"transfer-encoding", b"chunked"), [b"198.51.100.1", b"203.0.113.9"], "10.0.0.1"),
+        ((b"transfer-encoding", b"chunked"), [b"203.0.113.9, 198.51.100.1"], "198.51.100.1"),
+        ((b"content-length", b"2"), [b"203.0.113.9", b"198.51.100.1"], "198.51.100.1"),
+    ],
+)
+def test_a_trailer_cannot_forge_the_address(
+    framing: tuple[bytes, bytes], forwarded: list[bytes], expected: str
+) -> None:
+    headers = [framing, *((b"x-forwarded-for", value) for value in forwarded)]
+    scope: Any = {"type": "http", "client": ("10.0.0.1", 4000), "headers": headers}
+
+    assert request_address(Request(scope), PROXIES) == expected

@@ -99,10 +99,12 @@ class Store:
 
     async def _wait(self, queues: Sequence[str], timeout_s: float) -> str | None:
         names = {queue_key(queue, "wake").encode(): queue for queue in queues}
+        sender = self._kept_waiting if self.address.kind == "single" else self._waiting
         try:
             # This timeout ends the wait if the connection is dead.
-            async with asyncio.timeout(timeout_s + self.timeout_s):
-                popped = await self._waiting.blpop(list(names), timeout=timeout_s)
+            popped = await self._timeouts.wait_for(
+                sender.execute_command("BLPOP", *names, timeout_s), timeout_s + self.timeout_s
+            )
         except CLIENT_ERRORS as error:
             if isinstance(error, TimeoutError):
                 await self._refresh_slots(self._waiting, queue_key(queues[0], "wake"))
@@ -176,6 +178,7 @@ class Store:
         self._client = self._open_client(self.address)
         self._kept = KeptConnections(self._client)
         self._waiting = self._open_client(self.address)
+        self._kept_waiting = KeptConnections(self._waiting)
         self._nodes: dict[RedisUrl, Client] = {}
 
     def _open_client(self, address: RedisUrl) -> Client:

@@ -88,6 +88,19 @@ async def test_a_lost_connection_is_told_and_the_next_wait_works(waiter: Store, 
     assert await waiter.wait([line.name], timeout_s=30.0) == line.name
 
 
+async def test_closing_the_store_closes_the_connection_that_waits_share(waiter: Store, line: LiveQueue) -> None:
+    def count_connections() -> int:
+        return sum(client["cmd"] == "blpop" for client in line.raw.client_list())
+
+    for _ in range(2):
+        await waiter.wait([line.name], timeout_s=0.05)
+    await eventually(lambda: count_connections() == 1)
+
+    await waiter.aclose()
+
+    await eventually(lambda: count_connections() == 0)
+
+
 async def test_a_server_that_unblocks_its_clients_in_a_failover_counts_as_away(waiter: Store, line: LiveQueue) -> None:
     waiting = asyncio.create_task(waiter.wait([line.name], timeout_s=30.0))
     await blocked(line)

@@ -57,7 +57,7 @@ def other_queues(environment: Path) -> dict[str, Peer]:
             "BullMQ",
             ["node", "bench/peers/programs/with_bullmq.js"],
             bull_keys,
-            features=("async", "bulk", "delay"),
+            features=("async", "bulk", "delay", "batch"),  # for the ratio only: it always claims one job
             env={"NODE_PATH": str(environment / "node_modules")},
         ),
         python(

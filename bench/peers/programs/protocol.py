@@ -1,4 +1,4 @@
-"""The common part of the Python programs. It uses only the standard library, because peers have their own environment.
+"""The common part of the Python programs. It uses only the standard library and uvloop.
 
 A program gets the Redis URL as its argument. It reads one JSON command a line and prints one JSON reply for each:
 
@@ -20,6 +20,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
+
+import uvloop
 
 Payload = dict[str, Any]
 
@@ -106,7 +108,7 @@ def serve(enqueue: Callable[[Command], object], work: Callable[[Command], object
 
 def _finish(result: object) -> None:
     if asyncio.iscoroutine(result):
-        asyncio.run(result)
+        uvloop.run(result)
 
 
 def _report_runs() -> None:

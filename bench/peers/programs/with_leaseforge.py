@@ -1,6 +1,5 @@
 """Leaseforge with default settings. The worker runs as in `leaseforge worker`."""
 
-import asyncio
 import logging
 import sys
 from collections.abc import AsyncIterator
@@ -28,10 +27,12 @@ async def _fail(_ctx: Context, payload: Payload) -> None:
     protocol.fail(payload)
 
 
-def _enqueue(command: Command) -> None:
-    if command.name == "concurrently":
-        asyncio.run(_enqueue_concurrently(command))
-        return
+def _enqueue(command: Command) -> object:
+    enqueue = _enqueue_concurrently if command.name == "concurrently" else _enqueue_blocking
+    return enqueue(command)
+
+
+def _enqueue_blocking(command: Command) -> None:
     with Client(URL) as client:
         if command.name == "in_bulk":
             options = JobOptions(queue="bench", delay=command.delay) if command.delay else JobOptions(queue="bench")

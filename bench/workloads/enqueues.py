@@ -138,7 +138,7 @@ def _loaded(bench: Bench) -> str:
     """Loads the script, registers the queue, and returns the SHA of the script."""
     with Client(bench.url) as client:
         client.run(register_queue(QUEUE))
-    script = ENGINE.load("enqueue")
+    script = ENGINE.load("enqueue_plain")
     bench.raw.script_load(script.text)
     return script.sha
 

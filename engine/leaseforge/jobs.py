@@ -435,7 +435,7 @@ class Job:
     is_in_journal: bool = False
 
 
-class Enqueued(msgspec.Struct, frozen=True):
+class Enqueued(msgspec.Struct, frozen=True, gc=False):
     """Result of enqueueing a job.
 
     `answer` is created, duplicate (`id` is the id of the earlier job) or refused (the idempotency key was used for a

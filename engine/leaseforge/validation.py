@@ -172,7 +172,8 @@ def encode_payload(payload: Any) -> bytes:
     try:
         body = encode_json(payload)
         # The encoder writes NaN and infinity as null, so that the task would get another value.
-        if b"null" in body and _has_nan_or_infinity(msgspec.to_builtins(payload, enc_hook=dump_model)):
+        # On bytes, `find` is faster than `in`.
+        if body.find(b"null") >= 0 and _has_nan_or_infinity(msgspec.to_builtins(payload, enc_hook=dump_model)):
             raise ValueError("it contains NaN or infinity")
     except (TypeError, ValueError, OverflowError, RecursionError) as error:
         raise BadInput([FieldProblem("payload", f"cannot be encoded as JSON: {error}")]) from error

@@ -17,7 +17,14 @@ CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_read", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
-MAY_REFUSE_ON_A_FULL_SERVER = {"enqueue", "start_batch", "add_members", "fire_schedule", "restore_jobs"}
+MAY_REFUSE_ON_A_FULL_SERVER = {
+    "enqueue",
+    "enqueue_plain",
+    "start_batch",
+    "add_members",
+    "fire_schedule",
+    "restore_jobs",
+}
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}
 _HEADER_KEY = re.compile(r"^-- KEYS\[\d+\] +(\w+) +(\w+) ", re.MULTILINE)
 _FUNCTION = re.compile(r"^local function (\w+)\(([^)]*)\)\n(.*?)^end$", re.MULTILINE | re.DOTALL)

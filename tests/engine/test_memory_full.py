@@ -116,7 +116,11 @@ def test_workers_register_and_everything_can_be_looked_at(line: LiveQueue) -> No
 
 @pytest.mark.parametrize(
     "name",
-    sorted(set(ENGINE.names()) - PARTS - {"enqueue", "start_batch", "add_members", "fire_schedule", "restore_jobs"}),
+    sorted(
+        set(ENGINE.names())
+        - PARTS
+        - {"enqueue", "enqueue_plain", "start_batch", "add_members", "fire_schedule", "restore_jobs"}
+    ),
 )
 def test_every_script_that_stores_no_new_jobs_runs_without_memory_though_the_server_never_saw_it(
     line: LiveQueue, name: str

@@ -33,6 +33,7 @@ KINDS: dict[str, Condition] = {
             "remove_forwarded",
             "register_queue",
             "enqueue",
+            "enqueue_plain",
         )
     },
     "wait": lambda request: b"BLPOP" in request,

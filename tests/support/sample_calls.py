@@ -128,6 +128,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
     return {
         "layout_version": layout_call(),
         "enqueue": enqueue_call(queue, [new_job("work", queue=queue), new_job("work", queue=queue, delay_ms=1000)]),
+        "enqueue_plain": enqueue_call(queue, [new_job("work", queue=queue), new_job("work", queue=queue)]),
         "exchange": exchange_call(
             queue, run_id="w1", number=1, lease_ms=10_000, want=2, settlements=[settlement, settlement]
         ),

@@ -28,7 +28,7 @@ class Call(Generic[T]):
     """One script call: its keys and arguments in the header's order, and how to read its reply.
 
     `rest` holds the values of the header's repeated last group. `registers` names the queue that the call registers:
-    a store reuses its result for 30 seconds, unless that is None.
+    a store reuses its result for 30 seconds.
     """
 
     script: Script

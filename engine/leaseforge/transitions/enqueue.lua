@@ -5,6 +5,8 @@
 -- then names the first job. An idempotency key that was used for another request is refused. A deleted job with the
 -- same id is erased.
 --
+-- enqueue_plain.lua writes the same records for jobs without options. Change both scripts together.
+--
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
@@ -18,13 +20,13 @@
 -- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
 -- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.
 -- uses queue
--- tries enqueue_plain
 -- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from' }
 local NO_FIELDS = {}
 -- Larger payloads have their size in the record. A claim uses it to limit its reply before it reads any payload.
+-- enqueue.py has the same number.
 local LARGE_PAYLOAD = 16384
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,
@@ -202,45 +204,4 @@ local function enqueue(K, A)
   end
   count('enqueued', created)
   return { meta.seq and 0 or 1, NOW, unpack(exceptions) }
-end
-
--- The fast path for new jobs of one type without options, in a queue without limits, keys or journal. It writes exactly
--- what `enqueue` and the flushes would write. For any other call it writes nothing and returns nil.
-local function enqueue_plain(K, A)
-  local size, keys, seen, job_type = #A / 6, {}, {}, nil
-  for n = 1, size do
-    local id, own_type, payload, priority, delay, extra = unpack(A, 6 * n - 5, 6 * n)
-    local is_plain = extra == '' and priority == '0' and delay == '0' and #payload <= LARGE_PAYLOAD
-    job_type = job_type or own_type
-    if not is_plain or own_type ~= job_type or seen[id] then
-      return nil
-    end
-    keys[n], seen[id] = RECORDS .. id, true
-  end
-  local last_seq, paused, rate, max_running, turns_from, journal =
-    unpack(redis.call('HMGET', K.meta, 'seq', 'paused', 'rate', 'max_running', 'turns_from', 'journal'))
-  if size == 0 or not last_seq or paused == '1' or rate or max_running or turns_from or journal
-      or redis.call('EXISTS', unpack(keys)) > 0 then
-    return nil
-  end
-
-  redis.call('ZCARD', K.ready) -- raises before the first write if the key has the wrong type
-  local added, entries = text(size), {}
-  local seq = redis.call('HINCRBY', K.meta, 'seq', added) - size
-  for n = 1, size do
-    local place = text(seq + n)
-    redis.call('HSET', keys[n], 'state', 'ready', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
-      'seq', place, 'ready_at', NOW_TEXT, store_payload(keys[n], A[6 * n - 3], NO_FIELDS))
-    entries[2 * n - 1], entries[2 * n] = '0', string.sub('0000000000000000', #place + 1) .. place .. A[6 * n - 5]
-  end
-  redis.call('ZADD', K.ready, unpack(entries))
-  wake(K)
-
-  local bucket = PREFIX .. 'stats:10:' .. string.sub(NOW_TEXT, 1, -5)
-  ignore_damage(redis.pcall('HINCRBY', K.counts, 'enqueued', added))
-  ignore_damage(redis.pcall('HINCRBY', PREFIX .. 'type_counts', 'ready:' .. job_type, added))
-  if ignore_damage(redis.pcall('HINCRBY', bucket, 'enqueued', added)) == size then
-    redis.call('PEXPIRE', bucket, '7200000')
-  end
-  return { 0, NOW }
 end

@@ -12,7 +12,7 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
-from leaseforge.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.jobs import NO_OPTIONS, Durability, Enqueued, NewJob, ResultCode
 from leaseforge.journal.changes import adopt_journal_setting
 from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
 from leaseforge.observability import tracing
@@ -23,6 +23,9 @@ from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import JSON, check_job
 
 _pack = msgspec.msgpack.Encoder().encode
+_KEYS = ("meta", "counts", "ready", "running", "scheduled", "wake")
+_MAX_PLAIN_BYTES = 16 * 1024
+"""The same as LARGE_PAYLOAD in enqueue.lua."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 PackedJob = tuple[str, str, bytes, Arg, Arg, bytes]
 """The arguments of the enqueue script for one job: id, type, payload, priority, delay_ms, extra."""
@@ -50,7 +53,26 @@ def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
     """
     if not 0 < len(jobs) <= limits.MAX_BULK:
         raise ValueError(f"enqueue takes 1 to {limits.MAX_BULK} jobs, not {len(jobs)}")
-    return enqueue_packed_call(queue, map(pack_job, jobs))
+    return _plain_call(queue, jobs) or enqueue_packed_call(queue, map(pack_job, jobs))
+
+
+def _plain_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply] | None:
+    """Returns a call of enqueue_plain.lua, or None if the jobs do not meet the conditions in its header."""
+    job_type, created_by = jobs[0].type, jobs[0].created_by
+    plain_extra = _pack({"created_by": created_by}) if created_by else b""
+    arguments: list[Any] = []
+    for job in jobs:
+        # The idempotency key is checked here, because `_extra` hashes the payload of such a job.
+        if job.type != job_type or job.priority or job.delay_ms or job.idempotency_key:
+            return None
+        if len(job.payload) > _MAX_PLAIN_BYTES or _extra(job) != plain_extra:
+            return None
+        arguments += job.id, job.payload
+    ids = arguments[::2]
+    if len(set(ids)) < len(ids):
+        return None
+    keys, shared = queue_keys(queue, *_KEYS), (("type", job_type), ("created_by", created_by or ""))
+    return Call(ENGINE.load("enqueue_plain"), keys, shared, partial(_read_reply, queue, ids), arguments)
 
 
 def store_jobs(
@@ -58,11 +80,11 @@ def store_jobs(
 ) -> Plan[EnqueueReply]:
     """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
     # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
-    fields = yield from register_queue(queue)
+    fields: FieldsByType = yield _register_call(queue, limits.MAX_QUEUES)
     if fields:
         jobs = [with_search_tags(job, fields) for job in jobs]
     call = make_call(queue, jobs)
-    stored = yield from (Replicated(call) if replicated else call)
+    stored: EnqueueReply = yield Replicated(call) if replicated else call
     if stored.first:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
         yield from register_queue(queue, anew=True)
@@ -84,34 +106,34 @@ def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
     gets the setting of the journal: call it so after the first job of a queue.
     """
     fields = yield from _register_call(queue, limits.MAX_QUEUES, anew=anew)
-    if fields is None:
-        raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
     if anew:
         yield from adopt_journal_setting(queue)
     return fields
 
 
 @lru_cache(maxsize=1024)
-def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType | None]:
+def _register_call(queue: str, limit: int, *, anew: bool = False) -> Call[FieldsByType]:
     return Call(
         ENGINE.load("register_queue"),
         (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
         (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION)),
-        _read_registration,
+        partial(_read_registration, queue),
         registers="" if anew else queue,
     )
 
 
-def _read_registration(raw: Sequence[Any]) -> FieldsByType | None:
+def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
     layout_version, fields = raw
     if problem := layout_problem(layout_version):
         raise StoreUnsuitable(f"{problem}: {LAYOUT_FIX}")
-    return None if fields == b"refused" else read_fields_by_type(fields)
+    if fields == b"refused":
+        raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
+    return read_fields_by_type(fields)
 
 
 def enqueue_packed_call(queue: str, jobs: Iterable[PackedJob]) -> Call[EnqueueReply]:
     """Stores jobs that are validated and packed, such as follow-ups from an outbox."""
-    keys = queue_keys(queue, "meta", "counts", "ready", "running", "scheduled", "wake")
+    keys = queue_keys(queue, *_KEYS)
     arguments: list[Any] = list(chain.from_iterable(jobs))
     return Call(ENGINE.load("enqueue"), keys, (), partial(_read_reply, queue, arguments[::6]), arguments)
 
@@ -139,7 +161,7 @@ def _extra(job: NewJob) -> bytes:
     extra: dict[str, Any] = {}
     if job.content_type != JSON:
         extra["content_type"] = job.content_type
-    if options := job.options.encode():
+    if job.options is not NO_OPTIONS and (options := job.options.encode()):
         extra["options"] = options
     if job.tags:
         extra["tags"] = msgspec.json.encode(job.tags).decode()

@@ -39,8 +39,8 @@ class WatchedStore(Store):
         self.error_once: Exception | None = None
 
     async def _call(self, call: Call[Any]) -> Any:
-        if call.script.name == "enqueue":
-            self.sent.append((call.keys[0][1], len(call.rest) // 6))
+        if call.script.name in ("enqueue", "enqueue_plain"):
+            self.sent.append((call.keys[0][1], len(call.rest) // len(call.script.header.repeated)))
             await self.gate.wait()
             error, self.error_once = self.error_once or self.error, None
             if error is not None:

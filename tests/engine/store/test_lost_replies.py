@@ -40,6 +40,16 @@ async def enqueue(door: AnyStore, line: LiveQueue) -> None:
     assert await door.run(list_queue_names()) == [line.name]
 
 
+async def enqueue_plain(door: AnyStore, line: LiveQueue) -> None:
+    first, jobs = line.add(), [new_job("work", queue=line.name) for _ in range(3)]
+
+    stored = await door.run(enqueue_jobs(jobs))
+
+    assert {one.answer for one in stored} == {ResultCode.DUPLICATE}
+    assert line.ready() == [first, *(job.id for job in jobs)]
+    assert line.count("enqueued") == 4
+
+
 async def enqueue_by_key(door: AnyStore, line: LiveQueue) -> None:
     job = new_job("work", queue=line.name, idempotency_key="k")
 
@@ -184,6 +194,7 @@ async def check(door: AnyStore, line: LiveQueue) -> None:
 
 SCENARIOS: dict[Scenario, set[str]] = {
     enqueue: {"register_queue", "enqueue"},
+    enqueue_plain: {"enqueue_plain"},
     enqueue_by_key: {"register_queue", "enqueue"},
     exchange: {"exchange"},
     renew: {"renew"},

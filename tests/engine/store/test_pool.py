@@ -204,7 +204,7 @@ def test_a_bulk_travels_in_calls_of_bounded_count_and_bytes(sizes: list[int], ch
     step: Any = next(plan)
     with pytest.raises(StopIteration) as ended:  # noqa: PT012  # a plan says by this that it is through
         while True:
-            count = len(step.rest) // 6
+            count = len(step.rest) // len(step.script.header.repeated) if step.rest else 0
             if count:
                 sent.append(count)
             step = plan.send(step.read((0, 1_700_000_000_000) if count else (None, [])))

@@ -55,7 +55,7 @@ async def test_slow_calls_are_named_by_their_script_and_nothing_of_them_is_shown
         own_line.raw.delete("foreign")
 
     assert report.slow is not None
-    assert {"enqueue", "SET", "another script"} <= {call.what for call in report.slow}
+    assert {"enqueue_plain", "SET", "another script"} <= {call.what for call in report.slow}
     assert "canary" not in repr(report)
     assert all(call.took_ms >= 0 for call in report.slow)
 

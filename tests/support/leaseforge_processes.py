@@ -70,7 +70,8 @@ class SharedServer:
         with raw_client(self.redis_url) as client:
             client.flushdb()
             for key, ttl_ms, value in self._accounts:
-                client.restore(key, ttl_ms, value)
+                # The server keeps running, and may have written the key again since the flush.
+                client.restore(key, ttl_ms, value, replace=True)
 
 
 def start_api_server(

@@ -9,7 +9,7 @@ from typing import Any, Self, TypeVar, cast, overload
 from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
 from leaseforge.store.call_timeouts import CallTimeouts
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
@@ -61,7 +61,7 @@ class Store:
             step = next(work)
             while True:
                 try:
-                    reply: Any = await (self._call(step) if isinstance(step, Call) else self._step(step))
+                    reply: Any = await self._step(step)
                 except LeaseforgeError as error:
                     step = work.throw(error)
                 else:
@@ -186,7 +186,9 @@ class Store:
         # One connection more than `_slots` allows, because the pool raises an error instead of waiting.
         return open_client(ASYNCIO, address, timeout_s=None, connections=self._max_connections + 1)
 
-    async def _step(self, step: Batch[Any] | Replicated[Any] | Pause) -> Any:
+    async def _step(self, step: Step) -> Any:
+        if isinstance(step, Call):
+            return await self._call(step)
         if isinstance(step, Batch):
             return await self.run_many(step.calls)
         if isinstance(step, Replicated):

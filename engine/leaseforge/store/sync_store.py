@@ -8,7 +8,7 @@ from typing import Any, Self, TypeVar, cast, overload
 from redis.exceptions import NoScriptError
 
 from leaseforge.errors import LeaseforgeError, ScriptFault
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Pause, Plan, Replicated
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
@@ -52,7 +52,7 @@ class SyncStore:
             step = next(work)
             while True:
                 try:
-                    reply: Any = self._call(step) if isinstance(step, Call) else self._step(step)
+                    reply: Any = self._step(step)
                 except LeaseforgeError as error:
                     step = work.throw(error)
                 else:
@@ -102,7 +102,9 @@ class SyncStore:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _step(self, step: Batch[Any] | Replicated[Any] | Pause) -> Any:
+    def _step(self, step: Step) -> Any:
+        if isinstance(step, Call):
+            return self._call(step)
         if isinstance(step, Batch):
             return self.run_many(step.calls)
         if isinstance(step, Replicated):

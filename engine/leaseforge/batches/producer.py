@@ -17,7 +17,7 @@ from leaseforge.errors import BadInput, BatchOver, FieldProblem, IdempotencyConf
 from leaseforge.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.store.call import Call, Plan, queue_keys, read_result_code
 from leaseforge.store.scripts import ENGINE
-from leaseforge.transitions.enqueue import EnqueueReply, enqueue_jobs, enqueue_packed_call, pack_job
+from leaseforge.transitions.enqueue import EnqueueReply, enqueue_jobs, enqueue_packed_call, pack_jobs
 from leaseforge.validation import check_job, check_queue_name
 
 DEFAULT_WITHIN_MS = 30 * 86_400_000
@@ -112,13 +112,13 @@ class _Producer:
 def start_batch_call(then: NewJob, producer_id: str) -> Call[EnqueueReply]:
     """Stores the `then` job of a batch. Its delay is the deadline."""
     args = (("batch", batch_name(then.queue, then.id)), ("producer", producer_id))
-    return replace(enqueue_packed_call(then.queue, [pack_job(then)]), script=ENGINE.load("start_batch"), args=args)
+    return replace(enqueue_packed_call(then.queue, pack_jobs([then])), script=ENGINE.load("start_batch"), args=args)
 
 
 def add_members_call(batch: str, producer_id: str, offset: int, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
     """Stores members in one queue. `offset` counts the jobs that this producer has sent there before."""
     args = (("batch", batch), ("producer", producer_id), ("offset", offset))
-    call = enqueue_packed_call(jobs[0].queue, map(pack_job, jobs))
+    call = enqueue_packed_call(jobs[0].queue, pack_jobs(jobs))
     return replace(call, script=ENGINE.load("add_members"), args=args)
 
 

@@ -12,7 +12,7 @@ import msgspec
 
 from leaseforge import limits
 from leaseforge.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
-from leaseforge.jobs import NO_OPTIONS, Durability, Enqueued, NewJob, ResultCode
+from leaseforge.jobs import Durability, Enqueued, NewJob, ResultCode
 from leaseforge.journal.changes import adopt_journal_setting
 from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
 from leaseforge.observability import tracing
@@ -51,23 +51,20 @@ def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
 
     Raises ValueError for another number.
     """
-    if not 0 < len(jobs) <= limits.MAX_BULK:
-        raise ValueError(f"enqueue takes 1 to {limits.MAX_BULK} jobs, not {len(jobs)}")
-    return _plain_call(queue, jobs) or enqueue_packed_call(queue, map(pack_job, jobs))
+    packed = pack_jobs(jobs)
+    return _plain_call(queue, packed, jobs[0].type, jobs[0].created_by) or enqueue_packed_call(queue, packed)
 
 
-def _plain_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply] | None:
+def _plain_call(
+    queue: str, jobs: Sequence[PackedJob], job_type: str, created_by: str | None
+) -> Call[EnqueueReply] | None:
     """Returns a call of enqueue_plain.lua, or None if the jobs do not meet the conditions in its header."""
-    job_type, created_by = jobs[0].type, jobs[0].created_by
     plain_extra = _pack({"created_by": created_by}) if created_by else b""
     arguments: list[Any] = []
-    for job in jobs:
-        # The idempotency key is checked here, because `_extra` hashes the payload of such a job.
-        if job.type != job_type or job.priority or job.delay_ms or job.idempotency_key:
+    for job_id, own_type, payload, priority, delay_ms, extra in jobs:
+        if own_type != job_type or priority or delay_ms or extra != plain_extra or len(payload) > _MAX_PLAIN_BYTES:
             return None
-        if len(job.payload) > _MAX_PLAIN_BYTES or _extra(job) != plain_extra:
-            return None
-        arguments += job.id, job.payload
+        arguments += job_id, payload
     ids = arguments[::2]
     if len(set(ids)) < len(ids):
         return None
@@ -80,11 +77,11 @@ def store_jobs(
 ) -> Plan[EnqueueReply]:
     """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
     # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
-    fields: FieldsByType = yield _register_call(queue, limits.MAX_QUEUES)
+    fields = yield from register_queue(queue)
     if fields:
         jobs = [with_search_tags(job, fields) for job in jobs]
     call = make_call(queue, jobs)
-    stored: EnqueueReply = yield Replicated(call) if replicated else call
+    stored = yield from (Replicated(call) if replicated else call)
     if stored.first:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
         yield from register_queue(queue, anew=True)
@@ -112,7 +109,7 @@ def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
 
 
 @lru_cache(maxsize=1024)
-def _register_call(queue: str, limit: int, *, anew: bool = False) -> Call[FieldsByType]:
+def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType]:
     return Call(
         ENGINE.load("register_queue"),
         (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
@@ -151,6 +148,13 @@ def _read_reply(queue: str, ids: Sequence[str], raw: Sequence[Any]) -> EnqueueRe
     return EnqueueReply(is_first == 1, enqueued, as_of_ms)
 
 
+def pack_jobs(jobs: Sequence[NewJob]) -> list[PackedJob]:
+    """Packs the 1 to 1,000 jobs of one call. Raises ValueError for another number."""
+    if not 0 < len(jobs) <= limits.MAX_BULK:
+        raise ValueError(f"enqueue takes 1 to {limits.MAX_BULK} jobs, not {len(jobs)}")
+    return list(map(pack_job, jobs))
+
+
 def pack_job(job: NewJob) -> PackedJob:
     """Converts a job to the arguments of the enqueue script."""
     return job.id, job.type, job.payload, job.priority, job.delay_ms, _extra(job)
@@ -161,7 +165,7 @@ def _extra(job: NewJob) -> bytes:
     extra: dict[str, Any] = {}
     if job.content_type != JSON:
         extra["content_type"] = job.content_type
-    if job.options is not NO_OPTIONS and (options := job.options.encode()):
+    if options := job.options.encode():
         extra["options"] = options
     if job.tags:
         extra["tags"] = msgspec.json.encode(job.tags).decode()

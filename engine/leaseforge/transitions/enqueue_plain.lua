@@ -38,7 +38,7 @@ local function store_new_jobs(K, A)
 
   local added, places, entries = text(size), {}, {}
   for n = 1, size do
-    local place = string.format('%d', seq + n)
+    local place = text(seq + n)
     local member = string.sub('0000000000000000', #place + 1) .. place .. A[2 * n + 1]
     places[n], entries[2 * n - 1], entries[2 * n] = place, '0', member
   end

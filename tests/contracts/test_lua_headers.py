@@ -10,21 +10,13 @@ from leaseforge.jobs import JobState
 from leaseforge.store.keys import QUEUE_KEYS, SYSTEM, queue_key
 from leaseforge.store.scripts import ENGINE, Header, ScriptLibrary, parse_header
 from leaseforge_auth.accounts.store import SCRIPTS as AUTH
-from tests.support.sample_calls import PARTS, QUEUE, sample_calls
+from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls
 
 SCRIPTS = [(library, name) for library in (ENGINE, AUTH) for name in library.names()]
 CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_read", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
-MAY_REFUSE_ON_A_FULL_SERVER = {
-    "enqueue",
-    "enqueue_plain",
-    "start_batch",
-    "add_members",
-    "fire_schedule",
-    "restore_jobs",
-}
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}
 _HEADER_KEY = re.compile(r"^-- KEYS\[\d+\] +(\w+) +(\w+) ", re.MULTILINE)
 _FUNCTION = re.compile(r"^local function (\w+)\(([^)]*)\)\n(.*?)^end$", re.MULTILINE | re.DOTALL)

@@ -20,7 +20,7 @@ from leaseforge.workers.queries import list_workers
 from leaseforge.workers.registration import deregister_worker, register_worker
 from tests.support import OwnServer, start_server
 from tests.support.live_queue import LiveQueue
-from tests.support.sample_calls import PARTS, REPORT, sample_calls
+from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
 
 
 @pytest.fixture(scope="module")
@@ -114,14 +114,7 @@ def test_workers_register_and_everything_can_be_looked_at(line: LiveQueue) -> No
         assert line.run(deregister_worker("w1", REPORT.queues))
 
 
-@pytest.mark.parametrize(
-    "name",
-    sorted(
-        set(ENGINE.names())
-        - PARTS
-        - {"enqueue", "enqueue_plain", "start_batch", "add_members", "fire_schedule", "restore_jobs"}
-    ),
-)
+@pytest.mark.parametrize("name", sorted(set(ENGINE.names()) - PARTS - MAY_REFUSE_ON_A_FULL_SERVER))
 def test_every_script_that_stores_no_new_jobs_runs_without_memory_though_the_server_never_saw_it(
     line: LiveQueue, name: str
 ) -> None:

@@ -106,6 +106,9 @@ JOB = "00000000-0000-4000-8000-000000000001"
 
 PARTS = frozenset({"claim", "settle", "promote", "recover", "trim"})
 """Transitions that only travel inside a composed script."""
+MAY_REFUSE_ON_A_FULL_SERVER = frozenset(
+    {"enqueue", "enqueue_plain", "start_batch", "add_members", "fire_schedule", "restore_jobs"}
+)
 
 REPORT = WorkerReport(
     id="w1",

@@ -7,11 +7,8 @@ BIN := .venv/bin
 # wait less. Files keep their order: the long ones are not at the end, where one would run alone.
 PROCESSES ?= 3
 BROWSERS ?= 2
-# What failed beside others is tried once more by itself, and stands in the log as failed: to be mended, not to be lived with.
 # $(call pytest,files at a time,what)
-pytest = $(BIN)/pytest -m "not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(2) || \
-    { [ $$? -eq 1 ] && echo "Once more, one by one, what failed above:" && \
-    $(BIN)/pytest -m "not soak" -x --last-failed --last-failed-no-failures none $(2); }
+pytest = $(BIN)/pytest -m "not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(2)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Folders that start servers and workers by the dozen, for `make test-fast` to leave out.

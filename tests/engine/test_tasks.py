@@ -185,7 +185,7 @@ def test_bytes_reach_the_handler_raw_and_all_else_is_json() -> None:
     @task
     def raw(ctx: Context, payload: bytes) -> None: ...
     @task
-    def untyped(ctx, payload) -> None: ...  # type: ignore[no-untyped-def] # noqa: ANN001 - authors may leave them out
+    def untyped(ctx, payload) -> None: ...  # type: ignore[no-untyped-def]
     @task
     def typed(ctx: Context, payload: Mail) -> None: ...
     @task

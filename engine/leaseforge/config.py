@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.store.url import parse_redis_url
+from leaseforge.times import parse_duration
 
 S = TypeVar("S")
 _TRUE = frozenset({"1", "true", "yes", "on"})
@@ -98,19 +99,13 @@ def whole_number(low: int, high: int) -> Callable[[str], int]:
 
 
 def seconds(low: float, high: float) -> Callable[[str], float]:
-    """Returns a parser for a time such as 30, 90s, 5m, 12h or 7d. The value is in seconds."""
-    units = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86_400.0}
+    """Returns a parser for a duration such as 30, 90s or 15 min. The value is in seconds."""
 
     def parse(text: str) -> float:
-        text = text.strip()
-        factor = units.get(text[-1:], 0.0)
         try:
-            value = float(text[:-1] if factor else text) * (factor or 1.0)
-        except ValueError:
-            value = float("nan")
-        if not low <= value <= high:
-            raise ValueError(f"must be from {low:g} to {high:g} seconds, such as 30 or 12h")
-        return value
+            return parse_duration(text, low=low, high=high)
+        except BadInput as error:
+            raise ValueError(error.problems[0].message) from None
 
     return parse
 

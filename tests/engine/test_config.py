@@ -73,7 +73,7 @@ def test_seconds_may_have_a_unit(text: str, value: float) -> None:
 
 @pytest.mark.parametrize("text", ["", "x", "s", "2h", "-1", "nan", "inf", "1 2", "1w"])
 def test_other_seconds_are_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="must be from 0 to 3600 seconds"):
+    with pytest.raises(ValueError, match="must be a duration from 0 s to 1 h, such as 15 min"):
         seconds(0, 3600)(text)
 
 

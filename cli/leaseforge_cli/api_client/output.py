@@ -10,6 +10,8 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
+from leaseforge.errors import BadInput
+from leaseforge.times import parse_local_time
 from leaseforge_cli.api_client.client import printable
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
@@ -184,6 +186,6 @@ class SettingType(click.ParamType[Any]):
 def parse_time(text: str) -> str:
     """Converts a time, by default local, to RFC 3339."""
     try:
-        return datetime.fromisoformat(text).astimezone().isoformat()
-    except (ValueError, OverflowError):
-        raise ValueError("must be a time such as 2030-01-31 or 2030-01-31T08:00Z") from None
+        return parse_local_time(text, None).isoformat()
+    except BadInput as error:
+        raise ValueError(error.problems[0].message) from None

@@ -12,6 +12,7 @@ from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
+    SettingType,
     ago,
     confirm,
     count_of,
@@ -19,6 +20,7 @@ from leaseforge_cli.api_client.output import (
     for_each,
     json_option,
     limit_option,
+    parse_time,
     print_fields,
     print_json,
     print_page,
@@ -27,6 +29,7 @@ from leaseforge_cli.api_client.output import (
     search_options,
     yes_option,
 )
+from leaseforge_cli.commands.enqueue import DELAY
 
 COLUMNS: Columns = {
     "id": lambda job: job["id"],
@@ -38,7 +41,9 @@ COLUMNS: Columns = {
     "error": lambda job: error_text(job),
 }
 ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
-at_option = click.option("--at", metavar="TIME", help="new due time with a time zone, such as 2030-01-31T08:00:00Z")
+at_option = click.option(
+    "--at", type=SettingType(parse_time), metavar="TIME", help="new due time, by default local time"
+)
 
 
 @click.group()
@@ -185,7 +190,7 @@ def reprioritise(ids: tuple[str, ...], priority: int, reason: str | None) -> int
 @jobs.command()
 @ids_argument
 @at_option
-@click.option("--delay", type=click.FloatRange(0), metavar="SECONDS", help="time from now; 0 runs the jobs now")
+@click.option("--delay", type=DELAY, metavar="DURATION", help="time from now, such as 5m; 0 runs the jobs now")
 @reason_option
 def reschedule(ids: tuple[str, ...], at: str | None, delay: float | None, reason: str | None) -> int:
     """Hold waiting jobs until a time."""

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.times import parse_local_time
 from leaseforge.validation import truncate
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
@@ -77,11 +78,7 @@ class AuditQuery:
     def _time_ms(self, name: str) -> int | None:
         if not self.values[name]:
             return None
-        try:
-            at = datetime.fromisoformat(self.values[name])
-            return round(at.replace(tzinfo=at.tzinfo or TIME_ZONE.get()).astimezone(UTC).timestamp() * 1000)
-        except (ValueError, OverflowError) as error:
-            raise BadInput([FieldProblem(name, "must be a date and time, such as 2026-11-30T08:15")]) from error
+        return round(parse_local_time(self.values[name], TIME_ZONE.get(), field=name).timestamp() * 1000)
 
 
 @dataclass(frozen=True, slots=True)

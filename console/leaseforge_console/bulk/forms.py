@@ -1,7 +1,5 @@
 """Reads the two forms of an operation: which jobs to change, and how to run it."""
 
-from datetime import datetime
-
 from leaseforge import limits
 from leaseforge.bulk.model import (
     REPLAY_ACTIONS,
@@ -15,6 +13,7 @@ from leaseforge.bulk.model import (
 )
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery, parse_query
+from leaseforge.times import parse_local_time
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 
@@ -53,16 +52,13 @@ def _read_group(text: str) -> BulkGroup:
 
 def read_change(name: str, text: str) -> BulkChange:
     """Reads the new queue, priority or time. Raises BadInput."""
-    try:
-        if name == "priority":
+    if name == "at":
+        return BulkChange(at=parse_local_time(text, TIME_ZONE.get(), field=name))
+    if name == "priority":
+        try:
             return BulkChange(priority=int(text))
-        if name == "at":
-            at = datetime.fromisoformat(text)
-            return BulkChange(at=at.replace(tzinfo=at.tzinfo or TIME_ZONE.get()))
-    except ValueError as error:
-        raise BadInput(
-            [FieldProblem(name, "enter a date and time" if name == "at" else "enter a whole number")]
-        ) from error
+        except ValueError as error:
+            raise BadInput([FieldProblem(name, "enter a whole number")]) from error
     return BulkChange(to_queue=text)
 
 

@@ -4,11 +4,12 @@ import re
 import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import Job, NewJob
 from leaseforge.observability.masking import is_json
+from leaseforge.times import parse_duration, parse_local_time
 from leaseforge.validation import JSON, is_job_id, new_job
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.filters import TIME_ZONE, size
@@ -30,7 +31,6 @@ TEXTS = (
 )
 # The engine's names and what the form calls them.
 _FIELDS = {"delay_ms": "delay", "timeout_ms": "timeout", "idempotency_key": "key"}
-_SECONDS = re.compile(r"\d{1,9}(\.\d{1,3})?")
 _INTEGER = re.compile(r"-?\d{1,12}")
 
 
@@ -191,10 +191,11 @@ def _ms(draft: Draft, name: str, problems: list[FieldProblem]) -> int | None:
     text = draft[name].strip()
     if not text:
         return None
-    if _SECONDS.fullmatch(text):
-        return round(float(text) * 1000)
-    problems.append(FieldProblem(name, "must be a number of seconds, as in 90 or 1.5"))
-    return None
+    try:
+        return round(parse_duration(text, field=name) * 1000)
+    except BadInput as error:
+        problems += error.problems
+        return None
 
 
 def _moment(text: str, problems: list[FieldProblem]) -> datetime | None:
@@ -202,8 +203,7 @@ def _moment(text: str, problems: list[FieldProblem]) -> datetime | None:
     if not text.strip():
         return None
     try:
-        at = datetime.fromisoformat(text.strip())
-        return at.replace(tzinfo=at.tzinfo or TIME_ZONE.get()).astimezone(UTC)
-    except (ValueError, OverflowError):
-        problems.append(FieldProblem("at", "must be a date and time, as in 2026-11-30T08:15"))
+        return parse_local_time(text, TIME_ZONE.get(), field="at")
+    except BadInput as error:
+        problems += error.problems
         return None

@@ -12,6 +12,7 @@ from litestar.params import FromPath
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo, get_queue
+from leaseforge.times import parse_local_time
 from leaseforge_api.actions import queues as actions
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -53,7 +54,7 @@ async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]
     """Pauses the queue, or changes the end of its pause."""
     text = (await ctx.form()).text("until")
     try:
-        until = _parse_until(text) if text else None
+        until = parse_local_time(text, TIME_ZONE.get(), field="until") if text else None
         is_new = await actions.pause_queue(ctx.action, queue, until)
     except BadInput as error:
         return await _render_pause(ctx, queue, text, " ".join(by_field(error).values()))
@@ -131,14 +132,6 @@ async def change_settings(ctx: NamedDependency[RequestContext], queue: FromPath[
         return await _render_review(ctx, info, changes, error)
     await actions.configure_queue(ctx.action, queue, changes)
     return ctx.redirect(f"{HOME}/queues/{queue}", f"Saved the settings of {queue}.")
-
-
-def _parse_until(text: str) -> datetime:
-    try:
-        until = datetime.fromisoformat(text)
-    except ValueError as error:
-        raise BadInput([FieldProblem("until", "enter a date and a time")]) from error
-    return until if until.tzinfo else until.replace(tzinfo=TIME_ZONE.get())
 
 
 def _return_path(ctx: RequestContext, queue: str) -> str:

@@ -8,13 +8,13 @@ from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
+from leaseforge.times import format_duration, parse_duration
 from leaseforge.validation import LIMIT_BOUNDS, check_limits
 from leaseforge_console.filters import duration, number, plural
 from leaseforge_console.forms import FormData
 
 Values = Mapping[str, float | None]
-_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1}
-_VALUE = re.compile(r"((?:[1-9]\d{0,2}(?:,\d{3}){1,3}|\d{1,12})(?:\.\d+)?) *([a-z]*)", re.ASCII)
+_NUMBER = re.compile(r"(?:[1-9]\d{0,2}(?:,\d{3}){1,3}|\d{1,12})(?:\.\d+)?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,19 +44,18 @@ class Setting:
         if value is None:
             return ""
         if self.is_duration:
-            return next(f"{int(value // size)} {unit}" for unit, size in _UNITS_MS.items() if value % size == 0)
+            return format_duration(value / 1000)
         return str(value).removesuffix(".0")
 
     def parse(self, text: str) -> float | None:
-        """Reads a form field. Raises ValueError."""
+        """Reads a form field. Raises BadInput or ValueError."""
         if not text.strip():
             return None
-        match = _VALUE.fullmatch(text.strip().lower())
-        if not match or match[2] not in (_UNITS_MS if self.is_duration else [""]):
-            raise ValueError(text)
-        digits = match[1].replace(",", "")
         if self.is_duration:
-            return round(float(digits) * _UNITS_MS[match[2]])
+            return round(parse_duration(text) * 1000)
+        if not _NUMBER.fullmatch(text.strip()):
+            raise ValueError(text)
+        digits = text.replace(",", "")
         return float(digits) if self.name == "rate" else int(digits)
 
 
@@ -103,8 +102,8 @@ def read_values(form: FormData, prefix: str = "") -> Values:
             check_limits({setting.name: values[setting.name]})
         except (BadInput, ValueError):
             low, high = map(setting.format, LIMIT_BOUNDS[setting.name])
-            unit = ", with the unit min, h or d" if setting.is_duration else ""
-            problems.append(FieldProblem(setting.name, f"must be {low} to {high}{unit}"))
+            example = ", such as 12 h" if setting.is_duration else ""
+            problems.append(FieldProblem(setting.name, f"must be {low} to {high}{example}"))
     if problems:
         raise BadInput(problems)
     return values

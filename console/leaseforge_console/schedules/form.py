@@ -1,6 +1,5 @@
 """The form that creates and edits a schedule."""
 
-import re
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Self, cast
@@ -12,12 +11,11 @@ from leaseforge.jobs import NewJob, Seconds, to_ms
 from leaseforge.observability.masking import is_json, shown
 from leaseforge.schedules.model import ScheduleInfo
 from leaseforge.schedules.timing import Missed, Overlap, Schedule
+from leaseforge.times import format_duration, parse_duration, parse_local_time
 from leaseforge.validation import new_job
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 from leaseforge_console.schedules.views import MISSED, OVERLAP, ScheduleView
-
-_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
 
 
 @dataclass(slots=True)
@@ -105,23 +103,13 @@ class ScheduleForm:
         return when.description, when.next_runs(name=self.values["name"])
 
     def _seconds(self, name: str) -> float | None:
-        if not self.values[name]:
-            return None
-        match = re.fullmatch(r"([0-9]{1,11}) *(d|h|min|s|ms)", self.values[name])
-        if match is None:
-            raise BadInput([FieldProblem(name, "must be a duration such as 30 s, 15 min, 2 h or 1 d")])
-        return int(match[1]) * _UNITS_MS[match[2]] / 1000
+        return parse_duration(self.values[name], field=name) if self.values[name] else None
 
 
 def _format_duration(seconds: Seconds | None) -> str:
-    ms = to_ms(seconds or 0)
-    return next(f"{ms // size} {unit}" for unit, size in _UNITS_MS.items() if ms % size == 0) if ms else ""
+    return format_duration(to_ms(seconds) / 1000) if seconds else ""
 
 
 def parse_until(text: str) -> datetime:
     """Reads the end of a pause in the user's time zone. Raises BadInput."""
-    try:
-        until = datetime.fromisoformat(text)
-    except ValueError:
-        raise BadInput([FieldProblem("until", "must be a date and time, such as 2030-01-31 06:00")]) from None
-    return until if until.tzinfo else until.replace(tzinfo=TIME_ZONE.get())
+    return parse_local_time(text, TIME_ZONE.get(), field="until")

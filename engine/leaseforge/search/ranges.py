@@ -5,13 +5,13 @@ from datetime import UTC, datetime, timedelta
 
 from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.times import parse_duration, parse_local_time
 
 RANGE_NAMES = frozenset({"priority", "created", "finished"})
 UNBOUNDED = 2**53
 """The open end of a range. Lua's numbers are exact up to here."""
 
-_UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
-_DURATION = re.compile(r"-?([0-9]{1,6})([smhd])")
+_DAY_MS = 86_400_000
 _MILLISECOND = timedelta(milliseconds=1)
 
 
@@ -21,7 +21,7 @@ def parse_range(name: str, text: str, *, now_ms: int) -> tuple[int, int]:
     def read(value: str) -> tuple[int, int]:
         return _read_priority(value) if name == "priority" else _read_time(value, now_ms)
 
-    if name != "priority" and _DURATION.fullmatch(text):
+    if name != "priority" and _read_age_ms(text) is not None:
         return read("-" + text.removeprefix("-"))[0], UNBOUNDED
     if operator := re.match("[<>]=?", text):
         first, last = read(text[operator.end() :])
@@ -34,7 +34,7 @@ def parse_range(name: str, text: str, *, now_ms: int) -> tuple[int, int]:
     start, dots, end = text.partition("..")
     low, high = read(start)[0], read(end if dots else start)[1]
     # Between a date and a duration, the order depends on the current time.
-    if low > high and bool(_DURATION.fullmatch(start)) == bool(_DURATION.fullmatch(end)):
+    if low > high and (_read_age_ms(start) is None) == (_read_age_ms(end) is None):
         raise ValueError(f"must start with the lower value: write {end}..{start}")
     return low, high
 
@@ -57,13 +57,20 @@ def _read_priority(text: str) -> tuple[int, int]:
 
 def _read_time(text: str, now_ms: int) -> tuple[int, int]:
     """Returns the first and the last millisecond of a time. A date covers its whole day."""
-    if text.startswith("-") and (duration := _DURATION.fullmatch(text)):
-        ms = now_ms - int(duration[1]) * _UNITS_MS[duration[2]]
-        return ms, ms
+    if text.startswith("-") and (age_ms := _read_age_ms(text)) is not None:
+        return now_ms - age_ms, now_ms - age_ms
     try:
-        time = datetime.fromisoformat(text)
-    except ValueError:
+        time = parse_local_time(text, UTC)
+    except BadInput:
         examples = "2h (the last 2 hours), <-7d (over 7 days ago), 2026-03-01 or >=2026-03-01T12:00Z"
         raise ValueError(f"must be a time, such as {examples}") from None
-    ms = (time.replace(tzinfo=time.tzinfo or UTC) - limits.EARLIEST) // _MILLISECOND
-    return ms, ms + _UNITS_MS["d"] - 1 if len(text) <= len("2026-03-01") else ms
+    ms = (time - limits.EARLIEST) // _MILLISECOND
+    return ms, ms + _DAY_MS - 1 if len(text.strip()) <= len("2026-03-01") else ms
+
+
+def _read_age_ms(text: str) -> int | None:
+    """Reads `2h` or `-2h`. The unit is required, because a number could be a year or a date."""
+    try:
+        return round(parse_duration(text.removeprefix("-")) * 1000) if text.rstrip()[-1:].isalpha() else None
+    except BadInput:
+        return None

@@ -85,7 +85,7 @@ def test_waiting_job_gets_another_priority_time_and_queue(run: Run, api_store: S
     steps = [
         (("retry", job_id), "status", "ready"),
         (("reprioritise", job_id, "--priority", "-2"), "priority", "-2"),
-        (("reschedule", job_id, "--delay", "600"), "status", "scheduled"),
+        (("reschedule", job_id, "--delay", "10m"), "status", "scheduled"),
         (("bulk", "reprioritise", query, "--priority", "0", "--yes"), "priority", "0"),
         (("bulk", "reschedule", query, "--at", f"{at}Z", "--yes"), "scheduled_at", at),
         (("bulk", "move", query, "--to-queue", "cli.new", "--yes"), "queue", "cli.new"),

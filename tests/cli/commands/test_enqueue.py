@@ -59,7 +59,7 @@ def test_a_repeat_with_its_key_prints_the_first_id(run: Run) -> None:
     [
         (["{bad"], ExitCode.USAGE, "the payload is not JSON"),
         (["@/nowhere.json"], ExitCode.USAGE, "cannot read /nowhere.json"),
-        (["--delay", "soon"], ExitCode.USAGE, "must be from 0 to"),
+        (["--delay", "soon"], ExitCode.USAGE, "must be a duration from 0 s to"),
         (["--queue", "a b"], ExitCode.FAILED, "queue: must be 1 to 64 of the characters"),
         (["--max-attempts", "-1"], ExitCode.FAILED, "max_attempts: must be a whole number"),
     ],

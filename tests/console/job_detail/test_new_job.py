@@ -118,8 +118,8 @@ async def test_all_that_is_wrong_is_said_at_once_and_what_was_typed_stays(operat
     for told in (
         "Expected ':': line 2, column 6.",
         "Must be a whole number.",
-        "Must be a number of seconds, as in 90 or 1.5.",
-        "Must be a date and time, as in 2026-11-30T08:15.",
+        "Must be a duration, such as 15 min.",
+        "Must be a date and time, such as 2030-01-31 06:00.",
         "Must be a whole number from 0 to 10,000.",
         "Must have at most 16 items.",
         "Must be at most 256 bytes.",

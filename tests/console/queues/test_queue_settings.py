@@ -64,7 +64,7 @@ def test_what_is_typed_becomes_the_engines_values() -> None:
         ({"rate": "1e400"}, ["rate"]),
         ({"burst": "9" * 20}, ["burst"]),
         ({"keep_ms": "10 s"}, ["keep_ms"]),
-        ({"keep_ms": "10 weeks"}, ["keep_ms"]),
+        ({"keep_ms": "10 months"}, ["keep_ms"]),
         ({"keep_ms": "10"}, ["keep_ms"]),
         ({"dead_keep": "\N{ARABIC-INDIC DIGIT THREE}"}, ["dead_keep"]),
     ],

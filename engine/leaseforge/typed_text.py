@@ -1,0 +1,56 @@
+"""Reads text as people type, paste and save it."""
+
+import codecs
+
+DASHES = str.maketrans(dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212", "-"))
+"""For `str.translate`: replaces the dashes of word processors with a hyphen."""
+QUOTES = {
+    '"': '"',
+    "'": "'",
+    "\u201c": "\u201d",
+    "\u201d": "\u201d",
+    "\u201e": "\u201c\u201d",
+    "\u2018": "\u2019",
+    "\u201a": "\u2018\u2019",
+    "\u00ab": "\u00bb",
+    "\u00bb": "\u00ab",
+}
+"""Opening quotes, and the quotes that close them."""
+# UTF-32 comes first, because its mark starts like that of UTF-16.
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+
+
+def trim(text: str) -> str:
+    """Removes spaces, line ends, byte order marks and zero-width spaces from both ends."""
+    return text.strip().strip("\ufeff\u200b").strip()
+
+
+def unquote(text: str) -> str:
+    """Trims a value and removes one pair of quotes around it. `"a" "b"` keeps its quotes."""
+    text = trim(text)
+    closing, inner = QUOTES.get(text[:1], ""), text[1:-1]
+    return trim(inner) if len(text) > 1 and text[-1] in closing and text[-1] not in inner else text
+
+
+def detect_encoding(start: bytes) -> str:
+    """Returns the codec for a file that starts with these bytes. The codec skips a byte order mark."""
+    for mark, encoding in _MARKS:
+        if start.startswith(mark):
+            return encoding
+    # Without a mark, UTF-16 shows in the zero byte of an ASCII character.
+    if len(start) > 1 and start[:2].count(0) == 1:
+        return "utf-16-be" if start[0] == 0 else "utf-16-le"
+    return "utf-8-sig"
+
+
+def decode_text(content: bytes) -> str:
+    """Decodes UTF-8 or UTF-16, with or without a byte order mark. Raises ValueError for other encodings."""
+    try:
+        return content.decode(detect_encoding(content))
+    except UnicodeDecodeError as error:
+        raise ValueError(f"is not UTF-8 or UTF-16 text (byte {error.start}): save it as UTF-8") from None

@@ -1,0 +1,48 @@
+"""Today's examples and those of every release run unchanged."""
+
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from leaseforge import Client, JobState
+from tests.support.leaseforge_processes import LEASEFORGE, ROOT
+
+FOLDERS = [ROOT / "examples", *sorted(Path(__file__).parent.glob("[2f]*/examples"))]
+PROGRAMS = ("produce", "in_program")
+
+
+@pytest.fixture(params=FOLDERS, ids=lambda folder: folder.parent.name if folder != FOLDERS[0] else "today")
+def examples(request, tmp_path):
+    return shutil.copytree(request.param, tmp_path / "examples", ignore=shutil.ignore_patterns("__pycache__"))
+
+
+def run(processes, program, folder, redis_url):
+    process = processes([sys.executable, "-m", program], cwd=folder, env={"LEASEFORGE_REDIS_URL": redis_url})
+    assert process.wait(within_s=60) == 0, process.output
+    return process.output
+
+
+def test_examples_do_what_they_say(examples, redis_url, processes):
+    modules = [file.stem for file in sorted(examples.glob("*.py")) if file.stem not in PROGRAMS]
+    command = [*LEASEFORGE, "worker", *modules, "--queues", "*", "--metrics-addr", "off"]
+    processes(command, cwd=examples, env={"LEASEFORGE_REDIS_URL": redis_url})
+
+    printed = run(processes, "produce", examples, redis_url)
+
+    made = [line.split() for line in printed.splitlines() if line.endswith((" created", " duplicate"))]
+    assert [answer for _, answer in made] == ["created", "duplicate", *["created"] * 4]
+    assert made[0][0] == made[1][0]
+    with Client(redis_url) as client:
+        jobs = [client.wait(job_id, timeout=60) for job_id, _ in made]
+        primes = client.result(client.enqueue("count_primes", {"below": 100}), timeout=60)
+    assert [job.state for job in jobs] == [*[JobState.COMPLETED] * 5, JobState.DEAD]
+    assert jobs[0].result == b'{"total_cents":1250}'
+    assert jobs[2].result == b'"reminded ada at attempt 1"'
+    assert jobs[5].failures == 1
+    assert primes == 25
+
+
+def test_example_runs_a_worker_inside_its_program(examples, redis_url, processes):
+    assert "[6, 4]" in run(processes, "in_program", examples, redis_url)

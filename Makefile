@@ -60,7 +60,7 @@ bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ,
 
 matrix: .venv/.installed-dev $(NEEDED) ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers
 	@.ci/ensure redis
-	@.ci/ensure proxies
+	@.ci/ensure caddy traefik
 	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
 	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
 	LEASEFORGE_TEST_SERVER=secure $(BIN)/pytest tests/api tests/console tests/worker \
@@ -96,14 +96,14 @@ browser:
 	@.ci/ensure browser
 
 oidc-provider: .venv/.installed-dev
-	@.ci/ensure oidc-provider
+	@.ci/ensure node
 
 compose: .venv/.installed-dev
 	@.ci/ensure compose
 
 # Without the programs of these two their tests are skipped, unless CI is set.
 programs:
-	@for program in faketime prometheus nginx; do .ci/ensure $$program || [ -z "$$CI" ] || exit 1; done
+	@for program in faketime prometheus nginx postgres pgbouncer; do .ci/ensure $$program || [ -z "$$CI" ] || exit 1; done
 
 kubernetes: .venv/.installed-dev
 	@.ci/ensure kubectl || [ -z "$$CI" ]

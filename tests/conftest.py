@@ -5,6 +5,7 @@ Tests never touch a server they did not start; LEASEFORGE_REDIS_URL of the calle
 
 import os
 from collections.abc import AsyncIterator, Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.cluster.topologies import running_databases
+from tests.engine.journal.postgres import PgBouncer, PostgresServer
 from tests.support import Databases, OwnServer, reset_ignored_signals, start_server
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server
@@ -116,6 +118,20 @@ def sync_store(redis_url: str) -> Iterator[SyncStore]:
     connected = connect_sync(redis_url)
     yield connected
     connected.close()
+
+
+@pytest.fixture(scope="session")
+def postgres() -> Iterator[PostgresServer]:
+    """The session's own Postgres."""
+    with closing(PostgresServer()) as server:
+        yield server
+
+
+@pytest.fixture
+def pgbouncer(postgres: PostgresServer) -> Iterator[PgBouncer]:
+    """A PgBouncer in front of `postgres`."""
+    with closing(PgBouncer(postgres)) as pooler:
+        yield pooler
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,6 @@
-"""A Postgres server, and an environment in which commands use it."""
+"""An environment in which commands use Postgres."""
 
 import asyncio
-from collections.abc import Iterator
 from itertools import count
 
 import pytest
@@ -10,14 +9,6 @@ from tests.engine.journal.conftest import execute
 from tests.engine.journal.postgres import PostgresServer
 
 _numbers = count(1)
-
-
-@pytest.fixture(scope="package")
-def postgres() -> Iterator[PostgresServer]:
-    """The server of these tests."""
-    server = PostgresServer()
-    yield server
-    server.close()
 
 
 @pytest.fixture

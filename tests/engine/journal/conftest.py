@@ -18,14 +18,6 @@ from tests.support.live_queue import LiveQueue
 _numbers = count(1)
 
 
-@pytest.fixture(scope="session")
-def postgres() -> Iterator[PostgresServer]:
-    """The session's own server."""
-    server = PostgresServer()
-    yield server
-    server.close()
-
-
 @pytest.fixture
 def line(redis_url: str) -> Iterator[LiveQueue]:
     """A queue in an empty database. It must be whole after the test, also if Redis lost data."""

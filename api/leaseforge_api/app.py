@@ -1,9 +1,11 @@
 """Builds the web application from settings, a store and the pages to serve beside the API."""
 
 import asyncio
+import secrets
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from litestar import Litestar, Request, Response, Router
@@ -21,8 +23,9 @@ from leaseforge_api.audit.routes import audit_router
 from leaseforge_api.auth.oidc_routes import is_browser_login, oidc_router
 from leaseforge_api.auth.routes import auth_router
 from leaseforge_api.background.alert_dispatcher import run_alert_dispatcher
-from leaseforge_api.background.bulk_runner import run_bulk_operations
+from leaseforge_api.background.bulk_runner import BulkRunner, run_bulk_operations
 from leaseforge_api.background.incident_evaluator import IncidentEvaluator
+from leaseforge_api.background.loops import Loop, running_loops
 from leaseforge_api.background.statistics_rollup import run_statistics_rollup
 from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_api.batches.routes import batches_router
@@ -53,7 +56,7 @@ from leaseforge_api.scheduled.routes import scheduled_router
 from leaseforge_api.schedules.routes import schedules_router
 from leaseforge_api.server.bodies import MAX_BODY_BYTES
 from leaseforge_api.server.edge import Edge
-from leaseforge_api.server.query_check import check_query
+from leaseforge_api.server.query_check import QueryCheck
 from leaseforge_api.server.slashes import decode_slashes
 from leaseforge_api.services import build_services
 from leaseforge_api.settings import ServerSettings
@@ -128,6 +131,22 @@ def create_app(
 
         meters.journal = JournalProgress()
 
+    heartbeats = meters.heartbeats
+    holder = secrets.token_hex(8)  # a restarted loop stays the leader
+    bulk_runner = BulkRunner(connected, services.authenticate.trail)
+    awaited_loops: dict[str, Loop] = {
+        "statistics": partial(run_statistics_rollup, connected, holder, stop, heartbeats),
+        "bulk": partial(run_bulk_operations, bulk_runner, stop, bulk_wakeup, heartbeats),
+        "incidents": partial(IncidentEvaluator(connected, journal_error, failovers).run, stop, heartbeats),
+        "alerts": partial(run_alert_dispatcher, connected, alert_sender, holder, stop),
+    }
+    cancelled_loops: dict[str, Loop] = {
+        "live": partial(live.run, stop),
+        "failovers": failovers.run,
+        # Postgres may not answer. Another process copies what is left.
+        "journal": partial(_copy_to_postgres, settings, connected, stop, meters),
+    }
+
     @asynccontextmanager
     async def lifespan(app: Litestar) -> AsyncIterator[None]:
         try:
@@ -135,23 +154,9 @@ def create_app(
             async with (
                 enqueuer.running(),
                 job_reader.running(),
-                _live_updates(live, stop),
-                asyncio.TaskGroup() as loops,
+                running_loops(stop, heartbeats, awaited=awaited_loops, cancelled=cancelled_loops),
             ):
-                loops.create_task(run_statistics_rollup(connected, stop, meters.heartbeats))
-                loops.create_task(
-                    run_bulk_operations(connected, services.authenticate.trail, stop, bulk_wakeup, meters.heartbeats)
-                )
-                loops.create_task(IncidentEvaluator(connected, journal_error, failovers).run(stop, meters.heartbeats))
-                loops.create_task(run_alert_dispatcher(connected, alert_sender, stop, meters.heartbeats))
-                watching = loops.create_task(failovers.run())
-                copying = loops.create_task(_copy_to_postgres(settings, connected, stop, meters))
-                try:
-                    yield
-                finally:
-                    stop.set()
-                    watching.cancel()
-                    copying.cancel()  # Postgres may not answer; another process copies what is left
+                yield
         finally:
             stop.set()
             services.passwords.close()
@@ -201,7 +206,7 @@ def create_app(
                     workers_router,
                 ],
                 opt={AUTH: "bearer"},
-                before_request=check_query,
+                before_request=QueryCheck().check,
             ),
             probes_router,
             taskforge_router,
@@ -237,6 +242,7 @@ def create_app(
             {
                 "stop": stop,
                 "root_path": root_path,
+                "heartbeats": heartbeats,
                 "live": live,
                 "enqueuer": enqueuer,
                 "journal": meters.journal,
@@ -266,23 +272,24 @@ def create_app(
     return app
 
 
-@asynccontextmanager
-async def _live_updates(live: Live, stop: asyncio.Event) -> AsyncIterator[None]:
-    async with asyncio.TaskGroup() as tasks:
-        polling = tasks.create_task(live.run(stop))
-        try:
-            yield
-        finally:
-            polling.cancel()
-
-
 async def _copy_to_postgres(settings: ServerSettings, store: Store, stop: asyncio.Event, meters: ServerMeters) -> None:
     """Runs the journal if LEASEFORGE_PG_DSN is set."""
     if meters.journal is None:
         return
-    from leaseforge_api.background.journal_writer import run_journal_writer  # needs the extra `postgres`
+    from leaseforge.journal.writer import run_journal  # needs the extra `postgres`
 
-    await run_journal_writer(store, settings.journal, meters.journal, stop, meters.heartbeats)
+    try:
+        await run_journal(
+            store,
+            settings.journal.pg_dsn,
+            stop=stop,
+            heartbeats=meters.heartbeats,
+            progress=meters.journal,
+            keep_days=settings.journal.keep_days,
+        )
+    except Exception as error:
+        meters.journal.error = f"the loop crashed ({type(error).__name__}): the server's log has the traceback"
+        raise
 
 
 def _name_request_spans(app: ASGIApp) -> ASGIApp:

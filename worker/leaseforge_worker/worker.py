@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from leaseforge.errors import WorkerStuck
+from leaseforge.loop_supervisor import supervise
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
@@ -34,7 +35,7 @@ from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.loops.queue_discovery import QueueDiscovery
 from leaseforge_worker.loops.registration import WorkerRegistration, new_run_id
 from leaseforge_worker.loops.scheduler import Scheduler
-from leaseforge_worker.loops.supervisor import end_tasks, supervise
+from leaseforge_worker.loops.supervisor import end_tasks
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
 from leaseforge_worker.readiness import Readiness

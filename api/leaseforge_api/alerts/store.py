@@ -10,30 +10,30 @@ from leaseforge.errors import AlertNotFound, BadInput, FieldProblem
 from leaseforge.jobs import ResultCode
 from leaseforge.store.call import Plan
 from leaseforge_api.alerts.model import AlertRule
+from leaseforge_api.records import decode_record
 
 R = TypeVar("R", bound=AlertRule | None)
-_decode = msgspec.json.Decoder(AlertRule).decode
 
 
 def list_rules() -> Plan[list[AlertRule]]:
     """Returns all rules, sorted by name."""
     stored = yield from rules_call()
-    return [_decode(stored[name]) for name in sorted(stored)]
+    return [rule for name in sorted(stored) if (rule := decode_record(stored[name], AlertRule))]
 
 
 def get_rule(name: str) -> Plan[AlertRule]:
     """Returns a rule. Raises AlertNotFound."""
     stored = yield from rules_call()
-    if name not in stored:
+    if (rule := decode_record(stored.get(name, b""), AlertRule)) is None:
         raise AlertNotFound(name)
-    return _decode(stored[name])
+    return rule
 
 
 def change_rule(name: str, change: Callable[[AlertRule | None], R]) -> Plan[R]:
     """Applies `change`, and again after a concurrent change. None stands for no rule. Raises BadInput at the limit."""
     while True:
         stored = (yield from rules_call()).get(name, b"")
-        rule = change(_decode(stored) if stored else None)
+        rule = change(decode_record(stored, AlertRule))
         match (yield from save_rule_call(name, stored, msgspec.json.encode(rule) if rule else b"")):
             case ResultCode.OK:
                 return rule

@@ -1,7 +1,6 @@
 """Sends the alerts that are due. One server process at a time does it."""
 
 import asyncio
-import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -11,7 +10,6 @@ import structlog
 
 from leaseforge.errors import StoreError
 from leaseforge.observability import log_events
-from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.store.leader import elect_leader
 from leaseforge_api.alerts.model import AlertRule, Message, find_due_messages
@@ -29,11 +27,8 @@ RETRY_DELAYS_S = (10, 30, 60, 120)
 log = structlog.get_logger()
 
 
-async def run_alert_dispatcher(
-    store: Store, sender: AlertSender, stop: asyncio.Event, heartbeats: LoopHeartbeats
-) -> None:
+async def run_alert_dispatcher(store: Store, sender: AlertSender, holder: str, stop: asyncio.Event) -> None:
     """Sends alerts until `stop` is set."""
-    holder = secrets.token_hex(8)
     has_sent = False
     while True:
         with suppress(TimeoutError):
@@ -44,9 +39,6 @@ async def run_alert_dispatcher(
             has_sent = await dispatch_alerts(store, sender, holder, datetime.now(UTC))
         except StoreError as error:
             log.warning(log_events.ALERTS_LATE, error=str(error))
-        except Exception:
-            heartbeats.crashed("alerts")
-            log.exception(log_events.LOOP_CRASHED, loop="alerts")
 
 
 async def dispatch_alerts(store: Store, sender: AlertSender, holder: str, now: datetime) -> bool:

@@ -54,10 +54,9 @@ log = structlog.get_logger()
 
 
 async def run_bulk_operations(
-    store: Store, trail: AuditTrail, stop: asyncio.Event, wakeup: WakeupEvent, heartbeats: LoopHeartbeats
+    runner: "BulkRunner", stop: asyncio.Event, wakeup: WakeupEvent, heartbeats: LoopHeartbeats
 ) -> None:
     """Runs bulk operations until `stop` is set. `wakeup` announces new ones."""
-    runner = BulkRunner(store, trail)
     while not stop.is_set():
         heartbeats.beat("bulk")
         wait_s = IDLE_S
@@ -65,9 +64,6 @@ async def run_bulk_operations(
             wait_s = await runner.turn()
         except LeaseforgeError as error:
             log.warning(log_events.BULK_LATE, error=str(error))
-        except Exception as error:  # the server must survive a defect here
-            heartbeats.crashed("bulk")
-            log.error(log_events.LOOP_CRASHED, loop="bulk", exc_info=error)
         await wakeup.wait(stop, max(0.001, wait_s))
 
 

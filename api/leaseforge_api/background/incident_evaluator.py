@@ -50,10 +50,6 @@ class IncidentEvaluator:
                     await self.evaluate(await read_snapshot(self._store))
             except LeaseforgeError as error:
                 log.warning(log_events.INCIDENTS_LATE, error=str(error))
-            except Exception as error:
-                # A defect in a rule must not stop the server.
-                heartbeats.crashed(LOOP)
-                log.warning(log_events.INCIDENTS_LATE, error=str(error), exc_info=True)
 
     async def evaluate(self, snapshot: Snapshot) -> None:
         """Applies the rules once."""

@@ -1,7 +1,6 @@
 """Rolls up the statistics of all queues. One server process at a time does it."""
 
 import asyncio
-import secrets
 import time
 from contextlib import suppress
 
@@ -23,10 +22,9 @@ log = structlog.get_logger()
 
 
 async def run_statistics_rollup(
-    store: Store, stop: asyncio.Event, heartbeats: LoopHeartbeats, *, every_s: float = EVERY_S
+    store: Store, holder: str, stop: asyncio.Event, heartbeats: LoopHeartbeats, *, every_s: float = EVERY_S
 ) -> None:
     """Rolls up every `every_s` seconds until `stop` is set. Catches up after a gap."""
-    holder = secrets.token_hex(8)
     done_at: float | None = None
     history_at = time.monotonic() - _INITIAL_CATCH_UP_S
     while not stop.is_set():

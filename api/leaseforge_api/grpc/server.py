@@ -13,6 +13,7 @@ from grpc_health.v1 import health
 from grpc_reflection.v1alpha import reflection
 
 from leaseforge.errors import StoreError
+from leaseforge.loop_supervisor import supervise
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.health_server import serve_health
 from leaseforge.observability.logging import configure_logging
@@ -115,7 +116,7 @@ async def running_gateway(settings: GatewaySettings, store: Store) -> AsyncItera
     with probes as metrics:
         async with enqueuer.running(), asyncio.TaskGroup() as loops:
             await _check_redis(store, meters)
-            watching = loops.create_task(_watch_redis(store, meters))
+            watching = loops.create_task(supervise(REDIS_LOOP, lambda: _watch_redis(store, meters), meters.heartbeats))
             await server.start()
             host = settings.address_text.rpartition(":")[0]
             log.info(log_events.GATEWAY_STARTED, address=f"{host}:{port}", metrics=metrics)

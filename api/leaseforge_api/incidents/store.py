@@ -11,18 +11,17 @@ from leaseforge.errors import IncidentNotFound
 from leaseforge.incidents import calls
 from leaseforge.store.call import Call, Plan
 from leaseforge_api.incidents.model import Incident, IncidentRecord
+from leaseforge_api.records import decode_record
 
 CLOSE_AFTER = timedelta(minutes=5)
 MAX_OPEN = 500
 MAX_CLOSED = 1000
 """As in save_incident.lua."""
 
-_decode = msgspec.json.Decoder(IncidentRecord).decode
-
 
 def list_open() -> Plan[list[IncidentRecord]]:
     """Returns all open incidents, newest first."""
-    records = map(_decode, (yield from calls.open_incidents_call()))
+    records = _decode_all((yield from calls.open_incidents_call())).values()
     return sorted(records, key=lambda record: (record.opened_at, record.id), reverse=True)
 
 
@@ -30,7 +29,7 @@ def list_incidents(*, is_closed: bool, offset: int, limit: int) -> Plan[tuple[in
     """Returns the number of open or closed incidents and a page of them, newest first."""
     if is_closed:
         total, page = yield from calls.closed_incidents_call(offset, limit)
-        return total, [_decode(stored) for stored in page]
+        return total, list(_decode_all(page).values())
     records = yield from list_open()
     return len(records), records[offset : offset + limit]
 
@@ -49,29 +48,33 @@ def sync_incidents(found: Sequence[Incident], now: datetime) -> Plan[list[Incide
     """
     unrecorded = {incident.key: incident for incident in found}
     all_stored = yield from calls.open_incidents_call()
+    readable = _decode_all(all_stored)
+    damaged = [stored for stored in all_stored if stored not in readable]
     changed = []
-    for stored in all_stored:
-        before = _decode(stored)
+    for stored, before in readable.items():
         record = _advance(before, unrecorded.pop(before.incident.key, None), now)
         if record != before and (yield from _save(stored, record)) and record.closed_at:
             changed.append(record)
     for incident in list(unrecorded.values())[: max(MAX_OPEN - len(all_stored), 0)]:
         record = IncidentRecord(secrets.token_hex(8), incident, now)
-        if (yield from _save(b"", record)):
-            changed.append(record)
+        for replaced in (b"", *damaged):  # a damaged record may hold the key of this incident
+            if (yield from _save(replaced, record)):
+                changed.append(record)
+                break
     return changed
 
 
 def get_incident(incident_id: str) -> Plan[IncidentRecord]:
     """Returns an open incident. Raises IncidentNotFound."""
-    return _decode((yield from _find(incident_id)))
+    _, record = yield from _find(incident_id)
+    return record
 
 
 def change_incident(incident_id: str, change: Callable[[IncidentRecord], IncidentRecord]) -> Plan[IncidentRecord]:
     """Applies `change` to an open incident, and again after a concurrent change. Raises IncidentNotFound."""
     while True:
-        stored = yield from _find(incident_id)
-        record = change(_decode(stored))
+        stored, before = yield from _find(incident_id)
+        record = change(before)
         if (yield from _save(stored, record)):
             return record
 
@@ -91,11 +94,15 @@ def _advance(record: IncidentRecord, incident: Incident | None, now: datetime) -
     return record
 
 
-def _find(incident_id: str) -> Plan[bytes]:
-    for stored in (yield from calls.open_incidents_call()):
-        if _decode(stored).id == incident_id:
-            return stored
+def _find(incident_id: str) -> Plan[tuple[bytes, IncidentRecord]]:
+    for stored, record in _decode_all((yield from calls.open_incidents_call())).items():
+        if record.id == incident_id:
+            return stored, record
     raise IncidentNotFound(incident_id)
+
+
+def _decode_all(all_stored: Sequence[bytes]) -> dict[bytes, IncidentRecord]:
+    return {stored: record for stored in all_stored if (record := decode_record(stored, IncidentRecord))}
 
 
 def _save(before: bytes, record: IncidentRecord) -> Call[bool]:

@@ -22,7 +22,7 @@ _SMALL_LENGTH = re.compile(rb"[1-9]\d{0,4}")
 class EnqueueShortcut:
     """Calls the route's middleware, handler and error handler directly. All other requests go to the router.
 
-    Litestar's guards and hooks do not run here. The route has only `check_query`, and queries go to the router.
+    Litestar's guards and hooks do not run here. The route has only `QueryCheck`, and queries go to the router.
     """
 
     def __init__(self, app: Litestar, middleware: Sequence[Callable[[ASGIApp], ASGIApp]]) -> None:

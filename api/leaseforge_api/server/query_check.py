@@ -1,9 +1,9 @@
 """Refuses unknown and repeated query parameters instead of ignoring them."""
 
+import asyncio
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
 
 from litestar import Litestar, Request
@@ -40,14 +40,26 @@ class _Parameter:
         return None
 
 
-async def check_query(request: Request[Any, Any, Any]) -> None:
-    """Raises BadInput for parameters the route does not have. A misspelt filter would otherwise match everything."""
-    # Login providers add their own parameters when they redirect back.
-    if not request.scope["query_string"] or request.scope["route_handler"].opt.get(PUBLIC):
-        return
-    known = _parameters(request.app).get((request.scope["path_template"], request.scope["method"]))
-    if known is None:
-        return
+class QueryCheck:
+    """Checks the queries of one application."""
+
+    def __init__(self) -> None:
+        self._routes: dict[tuple[str, str], dict[str, _Parameter]] = {}
+        self._lock = asyncio.Lock()
+
+    async def check(self, request: Request[Any, Any, Any]) -> None:
+        """Raises BadInput for parameters the route does not have. A misspelt filter would match everything."""
+        # Login providers add their own parameters when they redirect back.
+        if not request.scope["query_string"] or request.scope["route_handler"].opt.get(PUBLIC):
+            return
+        async with self._lock:
+            # Building the OpenAPI document would block the event loop for 0.2 s or more.
+            self._routes = self._routes or await asyncio.to_thread(_parameters, request.app)
+        if (known := self._routes.get((request.scope["path_template"], request.scope["method"]))) is not None:
+            _check_parameters(request, known)
+
+
+def _check_parameters(request: Request[Any, Any, Any], known: dict[str, _Parameter]) -> None:
     given = request.query_params
     problems = []
     for name in dict.fromkeys(given.keys()):
@@ -59,7 +71,6 @@ async def check_query(request: Request[Any, Any, Any]) -> None:
         raise BadInput(problems)
 
 
-@lru_cache(maxsize=8)
 def _parameters(app: Litestar) -> dict[tuple[str, str], dict[str, _Parameter]]:
     """The query parameters of each path and method."""
     found: dict[tuple[str, str], dict[str, _Parameter]] = {}

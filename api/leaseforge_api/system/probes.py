@@ -21,9 +21,11 @@ PATIENCE_S = 2.0
 
 
 @get("/livez", sync_to_thread=False, **public())
-def livez() -> Alive:
-    """Always succeeds. A restart would not help if Redis is not available."""
-    return Alive("ok")
+def livez(request: Request[Any, Any, Any]) -> Response[Alive]:
+    """Fails with 503 while a background loop keeps crashing. Succeeds without Redis: a restart would not help."""
+    if down := request.app.state.heartbeats.find_down():
+        return Response(Alive("failing", down), status_code=503)
+    return Response(Alive("ok"))
 
 
 @get("/health", **public())

@@ -95,9 +95,10 @@ class SystemHealth(Struct, frozen=True):
 
 
 class Alive(Struct, frozen=True):
-    """State of this process, without Redis."""
+    """State of this process, without Redis. `loops` names the background loops that keep crashing."""
 
     status: str
+    loops: list[str] | UnsetType = UNSET
 
 
 def finding(incident: Incident) -> Finding:

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from leaseforge.limits import MAX_KEY_BYTES
 from leaseforge_api.jobs import shortcut
 from leaseforge_api.server.bodies import MAX_BODY_BYTES
-from leaseforge_api.server.query_check import check_query
+from leaseforge_api.server.query_check import QueryCheck
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer
 
@@ -107,7 +107,7 @@ def test_the_route_has_nothing_that_the_shortcut_would_skip(app: Litestar) -> No
     route: Any = app.route_handler_method_map["/api/jobs"]["POST"]
 
     assert route.resolve_middleware() == app.middleware[::-1]
-    assert route.resolve_before_request() is check_query
+    assert route.resolve_before_request().__func__ is QueryCheck.check
     assert route.resolve_request_max_body_size() == MAX_BODY_BYTES
     assert not any(layer.guards or layer.after_request or layer.after_response for layer in route.ownership_layers)
     assert not any([app.allowed_hosts, app.cors_config, app.csrf_config, app.compression_config, app.after_exception])

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge.loop_supervisor import supervise
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge_worker.loops.supervisor import supervise
 from tests.worker.builders import Clock
 
 
@@ -48,3 +48,24 @@ def test_the_age_of_a_loops_last_sign_of_life_is_known() -> None:
     clock.now += 3
 
     assert heartbeats.ages_s() == {"sweep": 3.0}
+
+
+@pytest.mark.parametrize(
+    ("crashes_at", "now", "down"),
+    [
+        ([0], 1, []),
+        (range(0, 51, 10), 59, []),
+        (range(0, 61, 10), 65, ["bulk"]),
+        (range(0, 61, 10), 91, []),
+        (range(0, 601, 40), 601, []),
+    ],
+)
+def test_a_loop_is_down_while_it_has_kept_crashing_for_a_minute(crashes_at: range, now: int, down: list[str]) -> None:
+    clock = Clock()
+    heartbeats = LoopHeartbeats(clock)
+
+    for clock.now in crashes_at:
+        heartbeats.restarting("bulk")
+    clock.now = now
+
+    assert heartbeats.find_down() == down

@@ -1,21 +1,13 @@
-"""Runs the loops of a worker: repeats them, waits longer while Redis is away, and restarts them after a crash."""
+"""Runs the loops of a worker: repeats them, waits longer while Redis is away, and ends them."""
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Sequence
 
-import structlog
-
 from leaseforge.errors import StoreError
-from leaseforge.observability import log_events
-from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.retry_delays import RetryDelays
 from leaseforge_worker.running.job import Clock
 
-log = structlog.get_logger()
-
-_LONGEST_PAUSE_S = 10.0
 _CANCEL_AGAIN_S = 0.2
 
 
@@ -64,29 +56,3 @@ async def end_tasks(tasks: Sequence[asyncio.Task[None]]) -> None:
         for task in left:
             task.cancel()
         _, left = await asyncio.wait(left, timeout=_CANCEL_AGAIN_S)
-
-
-async def supervise(
-    name: str,
-    run: Callable[[], Awaitable[None]],
-    heartbeats: LoopHeartbeats,
-    *,
-    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-) -> None:
-    """Runs a loop until it returns or is cancelled. Logs a crash and starts the loop again after a delay.
-
-    A loop keeps its state in an object, not in local variables, so that a crash does not lose it.
-    """
-    pauses = RetryDelays(first_s=0.1, longest_s=_LONGEST_PAUSE_S)
-    while True:
-        started = time.monotonic()
-        try:
-            await run()
-        except Exception:
-            heartbeats.crashed(name)
-            log.exception(log_events.LOOP_CRASHED, loop=name)
-        else:
-            return
-        if time.monotonic() - started > _LONGEST_PAUSE_S:
-            pauses.reset()
-        await sleep(pauses.next_s())

@@ -166,9 +166,8 @@ def http_fields(app):
     schemas = document["components"]["schemas"]
 
     def fields(prefix, schema, seen=()):
-        if ref := schema.get("$ref"):
-            if ref not in seen:
-                yield from fields(prefix, schemas[ref.rpartition("/")[2]], (*seen, ref))
+        if (ref := schema.get("$ref")) and ref not in seen:
+            yield from fields(prefix, schemas[ref.rpartition("/")[2]], (*seen, ref))
         for variant in (*schema.get("anyOf", ()), *schema.get("oneOf", ()), *schema.get("allOf", ())):
             yield from fields(prefix, variant, seen)
         for inner in (schema.get("items"), schema.get("additionalProperties")):

@@ -20,8 +20,8 @@ def examples(request, tmp_path):
 
 def run(processes, program, folder, redis_url):
     process = processes([sys.executable, "-m", program], cwd=folder, env={"LEASEFORGE_REDIS_URL": redis_url})
-    assert process.wait(within_s=60) == 0, process.output
-    return process.output
+    assert process.wait(within_s=60) == 0, process.output()
+    return process.output()
 
 
 def test_examples_do_what_they_say(examples, redis_url, processes):

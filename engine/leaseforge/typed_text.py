@@ -1,6 +1,7 @@
 """Reads text as people type, paste and save it."""
 
 import codecs
+import unicodedata
 
 DASHES = str.maketrans(dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212", "-"))
 """For `str.translate`: replaces the dashes of word processors with a hyphen."""
@@ -35,6 +36,11 @@ def unquote(text: str) -> str:
     text = trim(text)
     closing, inner = QUOTES.get(text[:1], ""), text[1:-1]
     return trim(inner) if len(text) > 1 and text[-1] in closing and text[-1] not in inner else text
+
+
+def unicode_forms(text: str) -> tuple[str, ...]:
+    """Returns the text, and its spellings with composed and with decomposed accents if they differ."""
+    return tuple(dict.fromkeys((text, unicodedata.normalize("NFC", text), unicodedata.normalize("NFD", text))))
 
 
 def detect_encoding(start: bytes) -> str:

@@ -11,6 +11,7 @@ from leaseforge.bulk.model import BulkGroup, BulkOperation, BulkPace, BulkReques
 from leaseforge.observability import log_events
 from leaseforge.queries.error_groups import get_error_group
 from leaseforge.search.query import JobQuery
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
 from leaseforge_api.actions.context import ActionContext
@@ -30,6 +31,7 @@ async def create_operation(
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
+    request = replace(request, query=await context.store.run(resolve_query(request.query)))
     engine.check_request(request)
     request = limit_restore(context.identity, request)
     check_bulk_permission(context.identity, request)

@@ -4,7 +4,7 @@ from collections import Counter
 from datetime import datetime
 from typing import Annotated
 
-from litestar.di import Provide
+from litestar.di import NamedDependency, Provide
 from litestar.params import QueryParameter
 from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
@@ -14,6 +14,7 @@ from leaseforge.jobs import JobState
 from leaseforge.search.counts import JobCounts, count_jobs
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobShown, job_shown
@@ -91,6 +92,7 @@ FinishedUntil = Annotated[datetime | None, QueryParameter(description="Ended bef
 
 
 async def read_query(
+    store: NamedDependency[Store],
     q: QueryText = "",
     queue: QueuePageRequest = None,
     in_states: States = None,
@@ -111,7 +113,7 @@ async def read_query(
     if group is not None and in_states and set(in_states) != {JobState.DEAD}:
         raise BadInput([FieldProblem("group", "has only dead jobs: leave out `state`")])
     return (
-        parse_query(q)
+        (await store.run(resolve_query(parse_query(q))))
         .narrow(queue=queue, state=in_states or None, group=group, type=type, tag=tag)
         .narrow(creator=created_by, error=error, operation=operation)
         .narrow(priority=None if priority_from is None else f">={priority_from}")

@@ -12,6 +12,7 @@ from litestar.response import Stream
 from leaseforge.observability import log_events
 from leaseforge.search.query import parse_query
 from leaseforge.search.sets import select_queues
+from leaseforge.search.spelling import resolve_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
@@ -32,7 +33,7 @@ async def export_jobs(
     """Streams the file. All checks come first, because a later error could only break the download."""
     if payloads and not ctx.identity.can(Permission.PAYLOADS_READ):
         raise NotPermitted(Permission.PAYLOADS_READ)
-    query = parse_query(q)
+    query = await ctx.store.run(resolve_query(parse_query(q)))
     if query.values("queue"):
         await ctx.store.run(select_queues(query))  # Raises QueueNotFound.
     reservation = ctx.console.exports.reserve(ctx.user)

@@ -13,6 +13,7 @@ from leaseforge.jobs import JobState
 from leaseforge.search.counts import count_jobs
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
@@ -59,7 +60,7 @@ async def list_jobs(
     """Lists the jobs that match `q`. The search field sends new terms as `add`."""
     saved = await list_views(ctx.store, ctx.user)
     try:
-        query = parse_query(f"{q} {add}")
+        query = await ctx.store.run(resolve_query(parse_query(f"{q} {add}")))
         if add:
             return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
         if _is_search(query):

@@ -15,7 +15,6 @@ from leaseforge.search.counts import count_jobs
 from leaseforge.search.find import find_jobs
 from leaseforge.search.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
-from leaseforge.validation import is_job_id
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_console.context import RequestContext
@@ -59,7 +58,7 @@ async def _search(ctx: RequestContext, text: str) -> list[Result]:
 
 
 async def _find_jobs(store: Store, text: str) -> list[Result]:
-    query = parse_query(text.lower() if is_job_id(text.lower()) else text)
+    query = parse_query(text)
     page = await store.run(find_jobs(query, limit=_MAX_MATCHES))
     results = [_job_result(job) for job in page.items]
     if len(results) > 1 or page.next:

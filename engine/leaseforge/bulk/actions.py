@@ -41,6 +41,7 @@ from leaseforge.jobs import ResultCode
 from leaseforge.queries.jobs import Page, check_page
 from leaseforge.queries.queues import get_queue
 from leaseforge.search.query import MAX_QUERY_LENGTH
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.call import Batch, Plan
 from leaseforge.transitions.waiting import due_time_problems, priority_problems
 from leaseforge.validation import queue_name_problem
@@ -62,6 +63,7 @@ def create_operation(operation_id: str, order: BulkRequest) -> Plan[BulkOperatio
     A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
     TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
     """
+    order = replace(order, query=(yield from resolve_query(order.query)))
     check_request(order)
     # Excluded queues too: with a typo, the operation would change the jobs that it should leave out.
     for queue in sorted({term.value for term in order.query.terms if term.name == "queue"}):

@@ -16,7 +16,7 @@ from leaseforge.bulk.model import (
     BulkState,
 )
 from leaseforge.errors import BadInput
-from leaseforge.search.query import parse_query
+from leaseforge.search.query import parse_stored_query
 from leaseforge.store.decoding import Fields, datetime_or_none, int_or_zero
 
 T = TypeVar("T")
@@ -62,7 +62,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
     try:
         order = BulkRequest(
             action=BulkAction(fields["action"]),
-            query=parse_query(fields["query"]),
+            query=parse_stored_query(fields["query"]),
             groups=msgspec.json.decode(fields["groups"], type=tuple[BulkGroup, ...]),
             change=msgspec.json.decode(fields["change"], type=BulkChange),
             created_by=fields.get("created_by", ""),

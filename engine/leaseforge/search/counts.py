@@ -10,6 +10,7 @@ from leaseforge.queries.queues import read_each
 from leaseforge.search.query import WORD, JobQuery
 from leaseforge.search.scanner import SetScanner
 from leaseforge.search.sets import Selection, choose_sets, index_names, select_queues
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.call import Batch, Call, Plan, queue_keys
 from leaseforge.store.scripts import ENGINE
 
@@ -29,6 +30,7 @@ class JobCounts:
 
 def count_jobs(query: JobQuery) -> Plan[JobCounts]:
     """Counts the matching jobs by state and type, as far as that is cheap. Raises QueueNotFound."""
+    query = yield from resolve_query(query)
     if not query.without("queue", "state", "type").terms and (counts := (yield from _read_counters(query))):
         return counts
     selection = yield from choose_sets(query)
@@ -42,7 +44,7 @@ def count_jobs(query: JobQuery) -> Plan[JobCounts]:
 def _read_counters(query: JobQuery) -> Plan[JobCounts | None]:
     """Adds up the counters of the queues. Returns None if one is damaged or has too many types."""
     sums: Counter[bytes] = Counter()
-    fields = [f"{state}:{job_type}" for state in query.states for job_type in query.values("type")]
+    fields = [f"{state}:{job_type}" for state in query.states for job_type in query.types]
     queues = yield from select_queues(query)
     for reply in (yield from read_each(queues, lambda queue: counters_call(queue, fields), lambda *_: None)):
         if reply is None or len(reply) % 2:

@@ -12,6 +12,7 @@ from leaseforge.queries.jobs import check_page
 from leaseforge.search.query import JobQuery
 from leaseforge.search.scanner import Match, Position, SetScanner, set_keys
 from leaseforge.search.sets import JobSet, choose_sets
+from leaseforge.search.spelling import resolve_query
 from leaseforge.store.call import Batch, Call, Plan
 from leaseforge.store.decoding import read_fields, read_job
 from leaseforge.store.scripts import ENGINE
@@ -48,7 +49,7 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
     """
     check_page(0, limit)
     source, first_section, after = (None, 0, None) if cursor is None else _parse_cursor(cursor)
-    selection = yield from choose_sets(query, source=source)
+    selection = yield from choose_sets((yield from resolve_query(query)), source=source)
     if source not in (None, selection.source):
         raise _bad_cursor()
     scan_matcher = b"" if selection.is_exact else selection.matcher

@@ -1,7 +1,7 @@
 """The search language: `order:4711 state:failed -type:send_mail`. See docs/search.md."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -9,6 +9,7 @@ from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import ENDED, JobState
 from leaseforge.search.ranges import RANGE_NAMES, format_time, parse_range
+from leaseforge.typed_text import DASHES, QUOTES, trim, unicode_forms, unquote
 from leaseforge.validation import is_job_id, queue_name_problem, truncate
 
 _SINGLE_VALUED = frozenset(
@@ -28,6 +29,18 @@ _MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "opera
 _STATE_LABELS = {"failed": "dead", "waiting": "ready"}
 _NAME = r"[^\W\d][\w.-]{0,63}"
 _TERM = re.compile(rf'([-+]?)(?:({_NAME}):)?(?:"((?:[^"\\]|\\.)*)"|([^\s"]*))(?:\s+|\Z)', re.DOTALL)
+_TERM_START = re.compile(rf"([-+\u2010-\u2014\u2212]?)(?:({_NAME}):)?")
+_QUOTED = {
+    opening: re.compile(rf"(.{{1,{limits.MAX_KEY_BYTES + 1}}}?[{closing}])(?:\s+|\Z)", re.DOTALL)
+    for opening, closing in QUOTES.items()
+    if opening != '"'
+}
+"""Values in other quotes than `"`. They have no escapes, and end at a quote before a space."""
+_OPERATORS = {
+    "OR": "repeat a name instead, as in state:failed state:retrying",
+    "AND": "leave it out: a job must match all names",
+    "NOT": "write a minus instead, as in -type:ping",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +53,8 @@ class Term:
 
     def __str__(self) -> str:
         value = self.value
-        if re.search(r'[\s"]', value) or (self.name == WORD and re.search(r"^[-+]|:", value)):
+        is_syntax = re.search(r"^[-+]|:", value.translate(DASHES)) or value.upper() in _OPERATORS
+        if re.search(r'[\s"\ufeff\u200b]', value) or value[:1] in _QUOTED or (self.name == WORD and is_syntax):
             value = '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
         return f"{self.sign}{self.name}:{value}" if self.name else self.sign + value
 
@@ -100,6 +114,11 @@ class JobQuery:
         """The values that the query asks for under a name, without the excluded ones."""
         return tuple(dict.fromkeys(term.value for term in self.terms if term.name == name and term.sign != "-"))
 
+    @property
+    def types(self) -> tuple[str, ...]:
+        """The job types that the query asks for, in each Unicode form."""
+        return tuple(dict.fromkeys(form for value in self.values("type") for form in unicode_forms(value)))
+
     def allows(self, name: str, value: str) -> bool:
         """Returns whether a job with this queue, state or type can match."""
         conditions = [condition for condition in self.conditions if condition.name == name]
@@ -111,7 +130,7 @@ class JobQuery:
         groups: dict[tuple[str, bool, int | None], dict[str, None]] = {}
         for number, term in enumerate(self.terms):
             key = (term.name, term.sign == "-", number if _is_required(term) else None)
-            groups.setdefault(key, {})[term.value] = None
+            groups.setdefault(key, {}).update(dict.fromkeys(_equivalents(term.name, term.value)))
         return tuple(
             Condition(name, tuple(values), is_negated)
             if name == WORD or name in RESERVED_NAMES
@@ -139,6 +158,12 @@ def _require(query: JobQuery, name: str, values: list[str]) -> JobQuery:
     if not values:
         raise BadInput([FieldProblem(name, "must have at least one value")])
     added = JobQuery(tuple(Term(name, value) for value in dict.fromkeys(values))).terms
+    # `resolve_query` may turn `Creator:x` into `creator:x`. That must not become an alternative to the added values.
+    unresolved = {term for term in query.terms if term.name != name == term.name.lower() and not term.sign}
+    if unresolved and len(added) == 1:
+        return JobQuery((*query.terms, Term(name, values[0], "+")))
+    if required := {term: Term(term.name, term.value, "+") for term in unresolved if filter_term(term)}:
+        query = JobQuery(tuple(required.get(term, term) for term in query.terms))
     choices = {term for term in query.terms if term.name == name and not term.sign and not _is_required(term)}
     if not choices:
         return JobQuery((*query.terms, *added))
@@ -153,18 +178,62 @@ def parse_query(text: str) -> JobQuery:
     """Reads a query. An empty text matches all jobs that are not deleted. Raises BadInput for the field `q`."""
     if len(text) > MAX_QUERY_LENGTH:
         raise BadInput([FieldProblem("q", f"must be at most {MAX_QUERY_LENGTH:,} characters")])
-    text, start, terms = text.strip(), 0, []
+    return JobQuery(tuple(_read_terms(trim(text), is_stored=False)))
+
+
+def parse_stored_query(text: str) -> JobQuery:
+    """Reads the `str` of a query from any release. Only `"` quotes a value, and `OR` is a word. Raises BadInput."""
+    return JobQuery(tuple(_read_terms(text.strip(), is_stored=True)))
+
+
+def filter_term(term: Term) -> Term | None:
+    """Returns `type:ping` for `Type:ping`, or None if the value does not fit the name."""
+    name = term.name.lower()
+    corrected = Term(name, _canonical(name, term.value), term.sign)
+    return None if _term_problem(corrected) else corrected
+
+
+def _read_terms(text: str, *, is_stored: bool) -> Iterator[Term]:
+    start = 0
     while start < len(text):
-        match = _TERM.match(text, start)
-        if match is None:
-            raise BadInput([FieldProblem("q", 'put quotes around a whole value, as in error:"timed out"')])
-        sign, name, quoted, plain = match.groups("")
-        term = Term(name, _canonical(name, plain or re.sub(r'\\(["\\])', r"\1", quoted)), sign)
+        term, end = (None if is_stored else _read_pasted_term(text, start)) or _read_term(text, start)
+        word = text[start:end].rstrip().upper()
+        if not is_stored and word in _OPERATORS and end < len(text) and (start or word == "NOT"):
+            advice = f'{_OPERATORS[word]}. To find the word, write "{term.value}"'
+            raise BadInput([FieldProblem("q", f"{word} is not supported: {advice}")])
+        term = Term(term.name, _canonical(term.name, term.value), term.sign)
         if problem := _term_problem(term):
             raise BadInput([FieldProblem("q", f"the value in '{truncate(str(term), 80)}' {problem}")])
-        terms.append(term)
-        start = match.end()
-    return JobQuery(tuple(terms))
+        yield term
+        start = end
+
+
+def _read_term(text: str, start: int) -> tuple[Term, int]:
+    """Returns the term at `start`, and where the next one starts."""
+    match = _TERM.match(text, start)
+    if match is None:
+        raise BadInput([FieldProblem("q", 'put quotes around a whole value, as in error:"timed out"')])
+    sign, name, quoted, plain = match.groups("")
+    return Term(name, plain or re.sub(r'\\(["\\])', r"\1", quoted), sign), match.end()
+
+
+def _read_pasted_term(text: str, start: int) -> tuple[Term, int] | None:
+    """Like `_read_term`, for a term with single or typographic quotes, or with a dash as its minus."""
+    head = _TERM_START.match(text, start)
+    if head is None:
+        return None
+    sign, name = head[1].translate(DASHES), head[2] or WORD
+    pattern = _QUOTED.get(text[head.end() : head.end() + 1])
+    if pattern and (quoted := pattern.match(text, head.end())):
+        # A tag can have quotes of its own. `resolve_query` removes them if no job has this tag.
+        may_be_tag = (name == "tag" or name not in RESERVED_NAMES) and len(quoted[1].split()) == 1
+        term = Term(name, quoted[1], sign)
+        is_kept = may_be_tag and unquote(term.value) != term.value and not _term_problem(term)
+        return term if is_kept else Term(name, quoted[1][1:-1], sign), quoted.end()
+    if sign != head[1] and name:
+        term, end = _read_term(text, start + 1)
+        return Term(term.name, term.value, sign), end
+    return None
 
 
 def word_tags(word: str, declared: Iterable[str]) -> tuple[str, ...]:
@@ -173,7 +242,18 @@ def word_tags(word: str, declared: Iterable[str]) -> tuple[str, ...]:
 
 
 def _canonical(name: str, value: str) -> str:
-    return _STATE_LABELS.get(value, value) if name in ("state", "was") else value
+    lower = value.lower()
+    if name in ("state", "was"):
+        return _STATE_LABELS.get(lower, lower)
+    is_id = name in ("id", "batch", "family") and is_job_id(lower)
+    return lower if is_id or (name == "group" and re.fullmatch("[0-9a-f]{16}", lower)) else value
+
+
+def _equivalents(name: str, value: str) -> tuple[str, ...]:
+    """The stored values that a typed value matches. For tags, see `resolve_query`."""
+    if name == "operation" and re.fullmatch("[0-9a-f-]{32,36}", value.lower()):
+        return value, value.lower()
+    return unicode_forms(value) if name in ("type", "key", "creator", "error") else (value,)
 
 
 def _is_required(term: Term) -> bool:
@@ -197,4 +277,4 @@ def _term_problem(term: Term) -> str | None:
             parse_range(term.name, term.value, now_ms=0)
         except ValueError as error:
             return str(error)
-    return "must be a UUID in lower-case hex with hyphens" if term.name == "id" and not is_job_id(term.value) else None
+    return "must be a UUID with hyphens" if term.name == "id" and not is_job_id(term.value) else None

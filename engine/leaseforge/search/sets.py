@@ -64,7 +64,7 @@ def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection
 
     now_ms = (yield from _read_sizes(queues, {}))[1] if query.values("finished") else 0
     scores = {name: _score_range(conditions, name, now_ms) for names in sources.values() for name in names}
-    sizes, as_of_ms = yield from _read_sizes(queues, scores, query.values("type"))
+    sizes, as_of_ms = yield from _read_sizes(queues, scores, query.types)
     if source is None or source not in sources:
         totals = {key: sum(row[name] for row in sizes.values() for name in names) for key, names in sources.items()}
         # An index wins a tie, so that the jobs of a tag are newest first even if there are no others.

@@ -7,19 +7,22 @@ BIN := .venv/bin
 # wait less. Files keep their order: the long ones are not at the end, where one would run alone.
 PROCESSES ?= 3
 BROWSERS ?= 2
-# $(call pytest,files at a time,what)
-pytest = $(BIN)/pytest -m "not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(2)
+# $(call pytest,files at a time,marks,folder)
+pytest = $(BIN)/pytest -m "$(2) and not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(3)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Folders that start servers and workers by the dozen, for `make test-fast` to leave out.
 SLOW := tests/bench tests/cluster tests/deploy tests/examples tests/faults tests/soak
-# What tests need besides Python packages.
-NEEDED := browser oidc-provider compose kubernetes programs
+# What the tests with the mark `system` need, by the names in .ci/ensure.
+PROGRAMS := compose crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis shell-tools
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto build images clean browser oidc-provider compose kubernetes programs
+.PHONY: help run test test-all test-system test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto
+.PHONY: build images clean browser programs
+# The groups of tests would take the cores from each other.
+.NOTPARALLEL:
 
 help: ## list the commands
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1|\2/p' $(MAKEFILE_LIST) | awk -F'|' '{printf "%-18s %s\n", $$1, $$2}'
@@ -27,12 +30,19 @@ help: ## list the commands
 run: .venv/.installed-run ## start everything: Redis-compatible server, API and console, a worker, a small demo load
 	@exec $(BIN)/leaseforge dev
 
-test: .venv/.installed-dev $(NEEDED) ## run all tests, the browser stories too (install what they need)
-	$(call pytest,$(PROCESSES))
-	$(call pytest,$(BROWSERS),e2e)
+test: .venv/.installed-dev browser ## run the tests that need only Python and a browser
+	$(call pytest,$(PROCESSES),not system)
+	$(call pytest,$(BROWSERS),not system,e2e)
+	@echo "Tests with Postgres, nginx and other system programs are a separate group: make test-system"
 
-test-fast: .venv/.installed-dev ## run the tests that take no more than some minutes together
-	$(BIN)/pytest -m "not soak and not slow" -n 2 --dist loadfile $(SLOW:%=--ignore=%)
+test-system: browser programs ## run the tests that need Postgres, nginx and other system programs (installs them)
+	$(call pytest,$(PROCESSES),system)
+	$(call pytest,0,system,e2e)
+
+test-all: test test-system ## run both groups
+
+test-fast: .venv/.installed-dev ## run the tests that start no processes, without the browser
+	$(call pytest,2,not system and not slow,$(SLOW:%=--ignore=%))
 
 check: .venv/.installed-dev ## lint, format, types, import rules, templates
 	$(BIN)/ruff check .
@@ -42,8 +52,8 @@ check: .venv/.installed-dev ## lint, format, types, import rules, templates
 	$(BIN)/djlint --check --quiet templates
 	$(BIN)/djlint --lint --quiet templates
 
-e2e: .venv/.installed-dev browser oidc-provider programs ## run the browser stories only
-	$(call pytest,$(BROWSERS),e2e)
+e2e: .venv/.installed-dev browser ## run the browser stories of `make test` only
+	$(call pytest,$(BROWSERS),not system,e2e)
 
 docs: .venv/docs/.installed ## build the documentation site in build/site; a broken link is an error
 	.venv/docs/bin/mkdocs build
@@ -58,8 +68,7 @@ bench: .venv/.installed-dev ## measure this machine; results land in bench/resul
 bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery and eight other queues (needs Node.js; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
-matrix: .venv/.installed-dev $(NEEDED) ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers
-	@.ci/ensure redis
+matrix: browser programs ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers
 	@.ci/ensure caddy traefik
 	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
 	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
@@ -92,22 +101,11 @@ clean: ## remove what tools made (the data of `make run` in .leaseforge stays)
 	rm -rf .venv dist build .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache e2e/artifacts
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
-browser:
+programs: .venv/.installed-dev ## install the system programs of `make test-all`, from Debian and conda-forge
+	@.ci/ensure $(PROGRAMS)
+
+browser: .venv/.installed-dev
 	@.ci/ensure browser
-
-oidc-provider: .venv/.installed-dev
-	@.ci/ensure node
-
-compose: .venv/.installed-dev
-	@.ci/ensure compose
-
-# Without the programs of these two their tests are skipped, unless CI is set.
-programs:
-	@for program in faketime prometheus nginx postgres pgbouncer; do .ci/ensure $$program || [ -z "$$CI" ] || exit 1; done
-
-kubernetes: .venv/.installed-dev
-	@.ci/ensure kubectl || [ -z "$$CI" ]
-	@.ci/ensure crd-models
 
 .venv/peers/.installed: $(wildcard bench/peers/*.txt) bench/peers/package.json | .venv/.installed-dev
 	$(BIN)/python -m venv $(@D)

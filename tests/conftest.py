@@ -4,8 +4,9 @@ Tests never touch a server they did not start; LEASEFORGE_REDIS_URL of the calle
 """
 
 import os
+import sys
 from collections.abc import AsyncIterator, Iterator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from tests.support import Databases, OwnServer, reset_ignored_signals, start_ser
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server
 from tests.support.processes import ProcessGroup, StartProcess
+from tests.support.programs import RUNNING_TEST
 from tests.support.secure_redis import IS_SECURE, secure_stores, take_refusals
 from tests.support.servers import IS_CLUSTER
 
@@ -26,19 +28,31 @@ from tests.support.servers import IS_CLUSTER
 settings.register_profile("leaseforge", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("leaseforge")
 
-STARTS_PROCESSES = frozenset({"processes", "shared_server", "certified", "simple", "installation"})
-"""Fixtures that start a server, a worker or a login provider."""
+MARKS_BY_FIXTURE = {
+    "slow": {"processes", "shared_server", "certified", "simple", "installation"},
+    "system": {"postgres", "prometheus", "promtool", "certified", "faketime", "composition", "kubernetes"},
+}
+"""A test gets a mark if it uses one of these fixtures, directly or through another fixture."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark tests that start processes of their own as slow: `make test-fast` leaves them out."""
+    """Puts each test into the groups that its fixtures imply."""
     for item in items:
-        if not STARTS_PROCESSES.isdisjoint(getattr(item, "fixturenames", ())):
-            item.add_marker("slow")
+        for mark, fixtures in MARKS_BY_FIXTURE.items():
+            if not fixtures.isdisjoint(getattr(item, "fixturenames", ())):
+                item.add_marker(mark)
+        if sys.platform != "linux" and item.get_closest_marker("linux"):
+            item.add_marker(pytest.mark.skip(reason="needs Linux"))
     if IS_CLUSTER:
         config.hook.pytest_deselected(items=[item for item in items if _needs_one_server(item)])
         items[:] = [item for item in items if not _needs_one_server(item)]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Records the test for `require_system_mark`."""
+    RUNNING_TEST[:] = [item]
 
 
 def _needs_one_server(item: pytest.Item) -> bool:
@@ -135,11 +149,10 @@ def pgbouncer(postgres: PostgresServer) -> Iterator[PgBouncer]:
 
 
 @pytest.fixture(scope="session")
-def fork_server(_default_signals_in_children: None) -> Iterator[ForkServer]:
-    """Starts `python -m MODULE` without the time for imports."""
-    server = ForkServer()
-    yield server
-    server.close()
+def fork_server(_default_signals_in_children: None) -> Iterator[ForkServer | None]:
+    """Starts `python -m MODULE` without the time for imports. It needs Linux; elsewhere programs start as usual."""
+    with closing(ForkServer()) if sys.platform == "linux" else nullcontext() as server:
+        yield server
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,7 @@ concurrency:
 jobs:
   check-and-test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -26,12 +26,8 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: sudo .ci/ensure redis
-      - run: sudo .ci/ensure faketime
-      - run: sudo .ci/ensure prometheus
-      - run: sudo .ci/ensure nginx
-      - run: make check
-      - run: make test
+      - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
+      - run: .ci/run
       - run: make build
       - run: make docs
 
@@ -47,10 +43,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      - run: sudo .ci/ensure redis
-      - run: sudo .ci/ensure faketime
-      - run: sudo .ci/ensure prometheus
-      - run: sudo .ci/ensure nginx
+      - run: sudo .ci/ensure faketime nginx pgbouncer postgres prometheus redis
       - run: make matrix
 
   containers:

@@ -48,6 +48,7 @@ def log_in_at_provider(page: Page, name: str) -> None:
     page.get_by_role("button", name="Continue").click()
 
 
+@pytest.mark.system
 def test_users_log_in_and_out_at_the_provider(company: Product, visit: Callable[..., Console]) -> None:
     console = visit("/queues", at=company, login=None)
     page = console.page

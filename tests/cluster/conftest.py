@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.cluster.redis_cluster import OwnCluster, running_cluster
-from tests.support.servers import BINARIES, server_binary
+from tests.support.servers import SERVER_PARAMS, server_binary
 
 
-@pytest.fixture(scope="session", params=sorted(BINARIES))
+@pytest.fixture(scope="session", params=SERVER_PARAMS)
 def own_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnCluster]:
     """One cluster for all tests of the session."""
     folder = tmp_path_factory.mktemp(f"cluster-{request.param}")

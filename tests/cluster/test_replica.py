@@ -19,11 +19,11 @@ from leaseforge.store.sync_store import connect_sync
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.validation import new_job
 from tests.support.audit import audit
-from tests.support.servers import BINARIES, launch_server, server_binary
+from tests.support.servers import SERVER_PARAMS, launch_server, server_binary
 from tests.support.waiting import eventually_sync
 
 
-@pytest.fixture(scope="module", params=sorted(BINARIES))
+@pytest.fixture(scope="module", params=SERVER_PARAMS)
 def pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Any, ...]]:
     """A primary and its replica, in step."""
     folder, binary = tmp_path_factory.mktemp("pair"), server_binary(request.param)

@@ -57,6 +57,7 @@ def url_parts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
         ("rediss://:{password}@127.0.0.2:{port}?{cert}&cert_reqs=none", None),
     ],
 )
+@pytest.mark.system
 async def test_tls_options_decide_which_server_is_trusted(
     url_parts: dict[str, str], url: str, error: str | None
 ) -> None:
@@ -78,6 +79,7 @@ def test_a_cluster_behind_a_single_server_url_names_the_right_scheme(cluster: Ow
         store.run(layout_call())
 
 
+@pytest.mark.system
 def test_sentinels_have_separate_certificates_and_passwords(url_parts: dict[str, str]) -> None:
     url = (
         "sentinels://:{password}@127.0.0.1:{sentinel_port}/jobs?{ca}&{cert}"

@@ -18,6 +18,8 @@ ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "grpc.md").read_text(encoding="utf-8")
 JOB_COMPLETED = r"^\S{36} QUEUED\n(?:.*\n)*completed \{\"order\": ?%d\}\n$"
 
+pytestmark = pytest.mark.system
+
 
 def examples(section: str, language: str) -> list[str]:
     text = PAGE.split(f"\n## {section}\n")[1].split("\n## ")[0]

@@ -4,7 +4,6 @@ import asyncio
 import json
 import re
 import runpy
-import shutil
 import signal
 import subprocess
 import sys
@@ -20,7 +19,8 @@ from leaseforge.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
-from tests.support import Process, eventually_sync, free_port, unavailable
+from tests.support import Process, eventually_sync, free_port
+from tests.support.programs import find_program
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -33,11 +33,11 @@ def blocks(text: str, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
+@pytest.mark.system
 def test_the_five_minutes_work_as_printed(
     tmp_path: Path, redis_url: str, sync_store: SyncStore, processes: Callable[..., Process]
 ) -> None:
-    if not all(shutil.which(program) for program in ("bash", "curl", "python3")):
-        unavailable("the printed lines need bash, curl and python3")
+    find_program("curl")
     start, submit, by_command, steer, own_tasks, own_job = blocks(TOUR, "sh")
     [variable] = re.findall(r"^(LEASEFORGE_ADMIN_PASSWORD)=(\S+) make run$", start.strip())
     write_tasks, _, start_own = own_tasks.strip().rpartition("\n")

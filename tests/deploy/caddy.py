@@ -5,8 +5,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, program, replaced, wait_for
+from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, replaced, wait_for
 from tests.support import Process, free_port
+from tests.support.programs import find_program
 
 _SITE = "jobs.example.com {\n"
 _AROUND = """{{
@@ -22,7 +23,7 @@ _AROUND = """{{
 @contextmanager
 def caddy(folder: Path, servers: Sequence[int], *, way: Way = Way.OWN_HOST, port: int = 0) -> Iterator[Proxy]:
     """Runs it in front of the servers at these ports of 127.0.0.1; `port` is where it speaks https itself."""
-    path = program("caddy")
+    path = find_program("caddy")
     folder.mkdir(parents=True, exist_ok=True)
     certificate_file, key_file = certificate(folder)
     port, plain = port or free_port(), free_port()

@@ -5,28 +5,24 @@ import os
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
-from functools import cache
 from pathlib import Path
 from typing import Any
 
-from tests.support import unavailable
+from tests.support.programs import find_program, require_system_mark
 
 COMPOSE = Path(__file__).parents[2] / "deploy" / "compose"
-# Where `.ci/ensure compose` puts it on machines without Docker.
-_FETCHED = Path(__file__).parents[2] / ".venv" / "compose" / "compose" / "docker-compose"
 
 
-@cache
-def program() -> Sequence[str]:
-    """The command that is Docker Compose of version 2.24 or later here."""
-    for argv in (["docker", "compose"], ["docker-compose"], [str(_FETCHED)]):
-        if shutil.which(argv[0]) is None:
-            continue
-        asked = subprocess.run([*argv, "version", "--short"], capture_output=True, text=True, timeout=60, check=False)
-        version = asked.stdout.strip().removeprefix("v").split(".")
-        if asked.returncode == 0 and (int(version[0]), int(version[1])) >= (2, 24):
-            return argv
-    unavailable("Docker Compose is not installed (.ci/ensure compose)")
+def _compose_command() -> Sequence[str]:
+    """Returns the command that runs Docker Compose: Docker's plugin, or the program alone."""
+    require_system_mark("Docker Compose")
+    plugin = ["docker", "compose"]
+    if (
+        shutil.which("docker")
+        and subprocess.run([*plugin, "version"], capture_output=True, check=False).returncode == 0
+    ):
+        return plugin
+    return [find_program("docker-compose")]
 
 
 def read(
@@ -36,7 +32,7 @@ def read(
     # Not the caller's variables, but the home and path it needs to run.
     own = {name: os.environ[name] for name in ("HOME", "PATH") if name in os.environ}
     chosen = [option for file in files for option in ("--file", str(file))]
-    argv = [*program(), *chosen, "--env-file", os.devnull, "--profile", "*", "config", "--format", "json"]
+    argv = [*_compose_command(), *chosen, "--env-file", os.devnull, "--profile", "*", "config", "--format", "json"]
     ended = subprocess.run(argv, env=own | dict(environ or {}), capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 0, ended.stderr
     assert "is not set" not in ended.stderr, ended.stderr

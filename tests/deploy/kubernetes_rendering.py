@@ -3,7 +3,6 @@
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
@@ -12,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from tests.support import unavailable
+from tests.support.programs import find_program
 
 ROOT = Path(__file__).parents[2]
 KUBERNETES = ROOT / "deploy" / "kubernetes"
@@ -27,16 +26,6 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
     "prod, scaled by what waits": ("overlays/prod", ("gateway", "journal", "alerts", "monitoring", "keda")),
 }
 """Every overlay, with the components it is made for: name -> (folder, components)."""
-
-
-def kubectl() -> str:
-    """The path of a kubectl with kustomize 5."""
-    fetched = Path(sys.prefix) / "kubectl" / "kubectl"
-    # It is fetched only where the system's is missing or too old.
-    path = str(fetched) if fetched.exists() else shutil.which("kubectl")
-    if path is None:
-        unavailable("kubectl is not installed: `.ci/ensure kubectl`")
-    return path
 
 
 @cache
@@ -65,7 +54,7 @@ def build_with(variant: str, additions: Mapping[str, Any]) -> Sequence[Manifest]
 def build(folder: Path) -> Sequence[Manifest]:
     """`kubectl kustomize FOLDER`; what it says against it is the test's failure. No cluster is asked."""
     done = subprocess.run(
-        [kubectl(), "kustomize", str(folder)], capture_output=True, text=True, timeout=100, check=False
+        [find_program("kubectl"), "kustomize", str(folder)], capture_output=True, text=True, timeout=100, check=False
     )
     assert done.returncode == 0, done.stderr
     assert not done.stderr, done.stderr

@@ -1,13 +1,13 @@
 """nginx as a process of a test."""
 
 import os
-import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, replaced
-from tests.support import Process, eventually_sync, free_port, unavailable
+from tests.support import Process, eventually_sync, free_port
+from tests.support.programs import find_program
 
 _LOCATIONS = "    # What orchestrators and Prometheus ask the servers themselves. "
 _AROUND = """
@@ -32,9 +32,7 @@ http {{
 @contextmanager
 def nginx(folder: Path, servers: Sequence[int], *, way: Way = Way.OWN_HOST, port: int = 0) -> Iterator[Proxy]:
     """Runs it in front of the servers at these ports of 127.0.0.1; `port` is where it speaks https itself."""
-    program = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
-    if program is None:
-        unavailable("nginx is not installed: `.ci/ensure nginx`")
+    program = find_program("nginx")
     folder.mkdir(parents=True, exist_ok=True)
     certificate_file, key_file = certificate(folder)
     port, plain = port or free_port(), free_port()

@@ -2,10 +2,8 @@
 
 import datetime
 import ipaddress
-import shutil
 import socket
 import ssl
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -13,7 +11,6 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
-import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -22,8 +19,6 @@ from cryptography.x509.oid import NameOID
 from tests.support import Process, eventually_sync
 
 SAMPLES = Path(__file__).parents[2] / "deploy/proxy"
-# Where `.ci/ensure proxies` puts those that are not installed.
-_FETCHED = Path(sys.prefix) / "proxies" / "bin"
 
 
 class Way(StrEnum):
@@ -50,14 +45,6 @@ class StartProxy(Protocol):
     def __call__(
         self, folder: Path, servers: Sequence[int], *, way: Way = Way.OWN_HOST, port: int = 0
     ) -> AbstractContextManager[Proxy]: ...
-
-
-def program(name: str) -> str:
-    """The path of a proxy that need not be installed: without it the test is skipped."""
-    path = shutil.which(name) or shutil.which(name, path=_FETCHED)
-    if path is None:
-        pytest.skip(f"{name} is not installed (.ci/ensure proxies)")
-    return path
 
 
 def replaced(text: str, changes: Mapping[str, str]) -> str:

@@ -4,7 +4,6 @@ import copy
 import hashlib
 import json
 import re
-import shutil
 import stat
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
@@ -30,7 +29,7 @@ from leaseforge_cli.main import leaseforge
 from leaseforge_worker.settings import WorkerSettings
 from tests.deploy.composition import COMPOSE, read, seconds
 from tests.deploy.dockerfile import DOCKER, parse
-from tests.support import unavailable
+from tests.support.programs import find_program
 
 OURS = ("server", "worker", "gateway", "server-sso")
 SETTINGS: dict[str, Setting] = {
@@ -121,6 +120,7 @@ def with_journal() -> dict[str, Any]:
     return read(files=[COMPOSE / "compose.yaml", COMPOSE / "journal.yaml"])
 
 
+@pytest.mark.system
 def test_the_installation_is_safe_with_the_journal(with_journal: dict[str, Any]) -> None:
     postgres = with_journal["services"]["postgres"]
 
@@ -128,6 +128,7 @@ def test_the_installation_is_safe_with_the_journal(with_journal: dict[str, Any])
     assert (set(postgres["networks"]), postgres.get("ports")) == ({"store"}, None)
 
 
+@pytest.mark.system
 def test_the_server_reads_the_url_of_the_journals_postgres(with_journal: dict[str, Any], secrets: Path) -> None:
     services = with_journal["services"]
     environ = {
@@ -207,6 +208,7 @@ def test_nothing_but_redis_server_and_worker_runs_without_a_profile(composition:
     }
 
 
+@pytest.mark.system
 def test_workers_are_set_by_variables() -> None:
     found = read(
         {
@@ -244,6 +246,7 @@ def test_the_images_are_targets_of_the_dockerfile(composition: dict[str, Any]) -
         assert f"VERSION={tag}" in file.stages["runtime"].all("ARG")
 
 
+@pytest.mark.system
 def test_every_variable_is_listed_with_what_it_is_unless_set() -> None:
     text = "".join((COMPOSE / name).read_text("utf-8") for name in ("compose.yaml", "journal.yaml"))
     used = dict(re.findall(r"\$\{(\w+):-((?:[^{}]|\{\w+\})*)\}", text))
@@ -399,14 +402,12 @@ def test_prometheus_finds_every_container_under_the_names_rules_and_dashboard_kn
         environment = file.environment(name) if name in file.stages else composition["services"][name]["environment"]
         assert environment[ADDRESSES[name][0]] == f":{target['port']}"
         assert job["authorization"]["credentials_file"] == "/run/secrets/metrics_token"
-    if shutil.which("promtool") is None:
-        unavailable("promtool is not installed (Debian: apt-get install prometheus)")
     (tmp_path / "token").write_text("token")
     text = (COMPOSE / "prometheus.yml").read_text("utf-8")
     text = text.replace("/etc/prometheus/rules", str(OBSERVABILITY / "prometheus" / "rules"))
     (tmp_path / "prometheus.yml").write_text(text.replace("/run/secrets/metrics_token", str(tmp_path / "token")))
 
-    argv = ["promtool", "check", "config", str(tmp_path / "prometheus.yml")]
+    argv = [find_program("promtool"), "check", "config", str(tmp_path / "prometheus.yml")]
     ended = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
 
     assert ended.returncode == 0, ended.stderr

@@ -16,6 +16,8 @@ from tests.deploy.dockerfile import ROOT
 from tests.support import eventually_sync, free_port
 from tests.support.servers import chosen_binary
 
+pytestmark = pytest.mark.system
+
 PAGE = (ROOT / "docs" / "containers.md").read_text("utf-8")
 # `stop` and `start` are for Redis here; `run` runs what the container would, on the folder that is its volume.
 DOCKER = """#!/bin/sh

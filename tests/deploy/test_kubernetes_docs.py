@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import kubernetes_validate  # type: ignore[import-untyped]  # it has none
+import pytest
 import yaml
 
 from leaseforge_auth.settings import auth_secrets
@@ -16,13 +17,15 @@ from tests.deploy.kubernetes_rendering import (
     build,
     build_with,
     containers,
-    kubectl,
     named,
     of_kind,
     rendered,
     settings_of,
     workloads,
 )
+from tests.support.programs import find_program
+
+pytestmark = pytest.mark.system
 
 PAGE = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
 # `create --dry-run` is the real one's work: it asks no cluster.
@@ -42,7 +45,7 @@ esac
 def test_the_auth_secret_is_replaced_without_a_moment_in_which_a_token_is_unknown(tmp_path: Path) -> None:
     [lines] = re.findall(r"^```sh\n(put\(\).*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     fake = tmp_path / "kubectl"
-    fake.write_text(KUBECTL.format(real=kubectl(), here=tmp_path), encoding="utf-8")
+    fake.write_text(KUBECTL.format(real=find_program("kubectl"), here=tmp_path), encoding="utf-8")
     fake.chmod(0o755)
     old = {"data": {"auth-secret": "dGhlLW9sZC1zZWNyZXQtb2YtdGhpcnR5LXR3by1ieXRlcy1hbmQtbW9yZQ=="}}
     (tmp_path / "secret.yaml").write_text(yaml.safe_dump(old), encoding="utf-8")

@@ -28,8 +28,10 @@ from tests.deploy.kubernetes_rendering import (
     selects,
     workloads,
 )
-from tests.deploy.observability.conftest import program
 from tests.support import unavailable
+from tests.support.programs import find_program
+
+pytestmark = pytest.mark.system
 
 # The oldest release that knows all that is used, and the newest there is a schema of.
 RELEASES = ("1.27", "1.37")
@@ -289,7 +291,7 @@ def test_workers_are_wanted_for_what_waits_in_queues_that_are_not_paused(tmp_pat
     file.write_text(yaml.safe_dump({"rule_files": [], "tests": tests}), encoding="utf-8")
 
     done = subprocess.run(
-        [program("promtool"), "test", "rules", file], capture_output=True, text=True, timeout=60, check=False
+        [find_program("promtool"), "test", "rules", file], capture_output=True, text=True, timeout=60, check=False
     )
 
     assert done.returncode == 0, done.stdout + done.stderr

@@ -8,6 +8,8 @@ from tests.deploy.kubernetes_plantings import PLANTED, Planting, pod
 from tests.deploy.kubernetes_policy import EVERYWHERE, IN_PRODUCTION
 from tests.deploy.kubernetes_rendering import VARIANTS, rendered
 
+pytestmark = pytest.mark.system
+
 RULES = EVERYWHERE | IN_PRODUCTION
 
 

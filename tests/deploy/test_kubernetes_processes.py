@@ -42,6 +42,8 @@ from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.servers import chosen_binary
 
+pytestmark = pytest.mark.system
+
 VERSION = version("leaseforge")
 IMAGES = {"server": "server", "worker": "worker", "gateway": "server"}
 """The image of each process."""

@@ -1,6 +1,6 @@
 """The whole product behind a proxy with TLS, by the samples of deploy/proxy: own host, prefix kept, prefix stripped.
 
-nginx always; Caddy and Traefik in the long run, where they are installed (`.ci/ensure proxies`).
+`make test-all` uses nginx; `make matrix` also uses Caddy and Traefik.
 """
 
 import asyncio
@@ -29,6 +29,8 @@ from tests.deploy.nginx import nginx
 from tests.deploy.proxies import StartProxy, Way
 from tests.deploy.traefik import traefik
 from tests.support import OwnServer, free_port
+
+pytestmark = pytest.mark.system
 
 SITES = [
     pytest.param((start, way), id=f"{start.__name__}{way}", marks=() if start is nginx else pytest.mark.soak)

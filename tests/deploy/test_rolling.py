@@ -249,6 +249,7 @@ def _counts(store: SyncStore) -> dict[JobState, int]:
         pytest.param(traefik, "5", id="traefik", marks=pytest.mark.soak),
     ],
 )
+@pytest.mark.system
 def test_no_request_and_no_job_is_lost_when_all_are_restarted_one_by_one(
     processes: StartProcess,
     redis_url: str,

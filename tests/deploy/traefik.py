@@ -7,14 +7,15 @@ from typing import Any
 
 import yaml
 
-from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, program, wait_for
+from tests.deploy.proxies import SAMPLES, Proxy, Way, certificate, wait_for
 from tests.support import Process, free_port
+from tests.support.programs import find_program
 
 
 @contextmanager
 def traefik(folder: Path, servers: Sequence[int], *, way: Way = Way.OWN_HOST, port: int = 0) -> Iterator[Proxy]:
     """Runs it in front of the servers at these ports of 127.0.0.1; `port` is where it speaks https itself."""
-    path = program("traefik")
+    path = find_program("traefik")
     dynamic = folder / "dynamic"
     dynamic.mkdir(parents=True, exist_ok=True)
     certificate_file, key_file = certificate(folder)

@@ -14,6 +14,7 @@ from leaseforge import Client, Context, Worker, task
 from leaseforge.testing import run_task
 from tests.support.docs import sources
 from tests.support.leaseforge_processes import PASSWORD, SharedServer
+from tests.support.programs import find_program
 
 
 @dataclass
@@ -95,7 +96,9 @@ def test_tracing_guide_enqueues_a_follow_up() -> None:
     assert [job.type for job in run_task(run(declare)["charge"], {}).follow_ups] == ["send_receipt"]
 
 
+@pytest.mark.system
 def test_api_and_fairness_commands_work(api_server: SharedServer, tmp_path: Path) -> None:
+    find_program("curl")
     [enqueue] = sources("api.md", "sh")
     [limit] = sources("fairness.md", "sh")
     enqueue = enqueue.replace("http://127.0.0.1:8080", api_server.process.url).replace("...", PASSWORD)

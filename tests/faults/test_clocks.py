@@ -25,7 +25,7 @@ PLACES = ("/usr/lib/*/faketime/libfaketimeMT.so.1", "/usr/lib/faketime/libfaketi
 
 
 @pytest.fixture(scope="module")
-def library() -> Path:
+def faketime() -> Path:
     found = [path for place in PLACES for path in Path("/").glob(place.lstrip("/"))]
     if not found:
         unavailable("libfaketime is not installed (Debian: apt-get install libfaketime)")
@@ -35,10 +35,10 @@ def library() -> Path:
 class Clock:
     """The time of day of a worker, told as a distance from the right one."""
 
-    def __init__(self, file: Path, library: Path) -> None:
+    def __init__(self, file: Path, faketime: Path) -> None:
         self._file = file
         self.env: dict[str, Any] = {
-            "LD_PRELOAD": str(library),
+            "LD_PRELOAD": str(faketime),
             "FAKETIME_TIMESTAMP_FILE": str(file),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
@@ -72,11 +72,11 @@ async def test_a_worker_a_day_off_beside_a_right_one(
     produced: Produced,
     store: Store,
     redis_url: str,
-    library: Path,
+    faketime: Path,
     tmp_path: Path,
     days: int,
 ) -> None:
-    clock = Clock(tmp_path / "clock", library)
+    clock = Clock(tmp_path / "clock", faketime)
     clock.set(days * 86_400)
     wrong, _ = crew.worker(lease_s=1.0, **clock.env), crew.worker(lease_s=1.0)
 
@@ -95,11 +95,11 @@ async def test_a_worker_whose_clock_jumps_beside_a_right_one(
     produced: Produced,
     store: Store,
     redis_url: str,
-    library: Path,
+    faketime: Path,
     tmp_path: Path,
     chance: random.Random,
 ) -> None:
-    clock = Clock(tmp_path / "clock", library)
+    clock = Clock(tmp_path / "clock", faketime)
     clock.set(0)
     jumping, _ = crew.worker(lease_s=1.0, concurrency=16, **clock.env), crew.worker(lease_s=1.0)
 

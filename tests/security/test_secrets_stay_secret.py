@@ -5,10 +5,12 @@ import subprocess
 from collections.abc import Callable
 
 import httpx
+import pytest
 
 from tests.security.conftest import Serve
 from tests.support import Process, eventually_sync, free_port
 from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD, SECRET, ServerProcess
+from tests.support.programs import find_program
 
 PAYLOAD_SECRET = "canary-payload-4f7a"
 WRONG_PASSWORD = "canary-wrong-password-81bc"
@@ -16,6 +18,7 @@ TYPED_AS_NAME = "canary-typed-as-name-77de"
 CODE = "canary-code-cc21"
 
 
+@pytest.mark.system
 def test_no_secret_comes_out_of_logs_metrics_trail_errors_or_process_lists(
     serve: Serve, processes: Callable[..., Process], redis_url: str
 ) -> None:
@@ -41,7 +44,9 @@ def test_no_secret_comes_out_of_logs_metrics_trail_errors_or_process_lists(
             "audit trail": client.get("/api/audit/export", headers=admin).text,
             "an error": client.get("/api/jobs/nowhere", headers=admin).text,
             "a page that is missing": client.get(f"/console/{CODE}x").text.replace(CODE, ""),
-            "ps": subprocess.run(["ps", "axww", "-o", "args"], capture_output=True, text=True, check=True).stdout,
+            "ps": subprocess.run(
+                [find_program("ps"), "axww", "-o", "args"], capture_output=True, text=True, check=True
+            ).stdout,
         }
     server.process.end()
     worker.end()

@@ -6,17 +6,21 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
 
+import pytest
 import redis
 
 from leaseforge.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, find_binary
 from leaseforge.embedded.server import EmbeddedServer
 from tests.support.components import unavailable
+from tests.support.programs import require_system_mark
 from tests.support.secure_redis import IS_SECURE, add_users, tls_config
 from tests.support.waiting import free_port
 
 BINARIES = {"embedded": BUNDLED, "redis": "redis-server"}
+SERVER_PARAMS = ["embedded", pytest.param("redis", marks=pytest.mark.system)]
 DATABASES = 64
 IS_CLUSTER = os.environ.get("LEASEFORGE_TEST_SERVER") == "cluster"
+_CHOSEN = "redis" if IS_SECURE or IS_CLUSTER else os.environ.get("LEASEFORGE_TEST_SERVER", "embedded")
 
 
 class Databases(Protocol):
@@ -54,6 +58,8 @@ class OwnServer:
 def server_binary(name: str) -> ServerBinary:
     """Returns the server program `embedded` or `redis`. Skips the test if it is not installed."""
     assert name in BINARIES, f"unknown server {name!r}, expected one of {sorted(BINARIES)}"
+    if name not in ("embedded", _CHOSEN):
+        require_system_mark(BINARIES[name])
     binary = find_binary(BINARIES[name])
     if binary is None:
         unavailable(f"{BINARIES[name]} is not installed")
@@ -62,7 +68,7 @@ def server_binary(name: str) -> ServerBinary:
 
 def chosen_binary() -> ServerBinary:
     """Returns the server program that LEASEFORGE_TEST_SERVER names. The default is `embedded`."""
-    return server_binary("redis" if IS_SECURE or IS_CLUSTER else os.environ.get("LEASEFORGE_TEST_SERVER", "embedded"))
+    return server_binary(_CHOSEN)
 
 
 def start_server(data_dir: Path) -> OwnServer:

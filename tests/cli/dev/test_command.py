@@ -1,7 +1,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -27,6 +26,7 @@ from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
 from tests.support import Process, eventually_sync, free_port, unavailable
+from tests.support.programs import find_program
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -108,9 +108,9 @@ def password_in(output: str) -> str:
     return str(password)
 
 
+@pytest.mark.system
 def test_the_first_start_prints_a_login_and_runs_demo_and_own_tasks(development: Development) -> None:
-    if shutil.which("curl") is None or shutil.which("bash") is None:
-        unavailable("the printed lines need curl and a shell")
+    find_program("curl")
     (development.folder / "mytasks.py").write_text(
         "from leaseforge import task\n\n@task\nasync def own(ctx):\n    return 1\n"
     )

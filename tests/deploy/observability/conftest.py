@@ -1,7 +1,6 @@
 """Two servers, two workers, a parent with two worker processes, and a Prometheus that scrapes them."""
 
 import json
-import shutil
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,7 +14,8 @@ import pytest
 import redis
 import yaml
 
-from tests.support import OwnServer, Process, eventually_sync, free_port, start_server, unavailable
+from tests.support import OwnServer, Process, eventually_sync, free_port, start_server
+from tests.support.programs import find_program
 
 DEPLOY = Path(__file__).parents[3] / "deploy" / "observability"
 PASSWORD = "correct horse battery"
@@ -26,17 +26,9 @@ HTTP = httpx.Client(timeout=60, limits=httpx.Limits(max_keepalive_connections=0)
 LOOKS = {"Authorization": f"Bearer {TOKEN}"}
 
 
-def program(name: str) -> str:
-    """The path of one of Prometheus' programs."""
-    path = shutil.which(name)
-    if path is None:
-        unavailable(f"{name} is not installed (Debian: apt-get install prometheus)")
-    return path
-
-
 @pytest.fixture(scope="session")
 def promtool() -> str:
-    return program("promtool")
+    return find_program("promtool")
 
 
 @dataclass(frozen=True)
@@ -190,7 +182,7 @@ def prometheus(installation: Installation, tmp_path_factory: pytest.TempPathFact
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
     url = f"http://127.0.0.1:{free_port()}"
     argv = [
-        program("prometheus"),
+        find_program("prometheus"),
         f"--config.file={folder / 'prometheus.yml'}",
         f"--storage.tsdb.path={folder / 'data'}",
         f"--web.listen-address={url.removeprefix('http://')}",

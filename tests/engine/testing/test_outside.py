@@ -7,6 +7,7 @@ from pathlib import Path
 
 CONFTEST = 'pytest_plugins = ["leaseforge.testing.fixtures"]\n'
 TASKS = """
+import pytest
 from leaseforge import Context, task
 
 
@@ -54,6 +55,7 @@ def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.linux
 def test_an_authors_own_test_run_uses_the_fixtures(tmp_path: Path) -> None:
     for name, text in {"conftest.py": CONFTEST, "mytasks.py": TASKS, "test_mytasks.py": TESTS}.items():
         (tmp_path / name).write_text(text)

@@ -20,7 +20,7 @@ export UV_NO_PROGRESS := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: help run test test-all test-system test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto
-.PHONY: build images clean browser programs
+.PHONY: lock build images clean browser programs
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -78,6 +78,9 @@ matrix: browser programs ## the long run: all tests on Debian's redis-server, fu
 	LEASEFORGE_TEST_SERVER=cluster $(BIN)/pytest -m "not soak" e2e
 	LEASEFORGE_TEST_SERVER=embedded $(BIN)/pytest -m soak || [ $$? -eq 5 ]
 
+lock: .venv/uv/.installed ## write all lock files in deploy/locks (ARGS=--upgrade takes the newest versions)
+	PATH="$(CURDIR)/.venv/uv/bin:$$PATH" .ci/lock $(ARGS)
+
 proto: .venv/.installed-dev ## generate the gRPC code from queue.proto
 	$(BIN)/python -m grpc_tools.protoc --proto_path=api --python_out=api --pyi_out=api --grpc_python_out=api \
 	    api/leaseforge_api/grpc/queue.proto
@@ -115,15 +118,20 @@ browser: .venv/.installed-dev
 	npm install --silent --prefix $(@D)
 	@touch $@
 
-.venv/docs/.installed: requirements-docs.lock
+.venv/uv/.installed:
+	$${PYTHON:-python3} -m venv $(@D)
+	$(@D)/bin/pip install --quiet 'uv>=0.13,<0.14'
+	@touch $@
+
+.venv/docs/.installed: deploy/locks/docs.lock
 	$${PYTHON:-python3} -m venv $(@D)
 	$(@D)/bin/pip install --quiet --require-hashes --requirement $<
 	@touch $@
 
-.venv/.installed-run: requirements.lock pyproject.toml
-	@.ci/install requirements.lock
+.venv/.installed-run: deploy/locks/run.lock pyproject.toml
+	@.ci/install $<
 	@touch $@
 
-.venv/.installed-dev: requirements-dev.lock pyproject.toml
-	@.ci/install requirements-dev.lock
+.venv/.installed-dev: deploy/locks/dev.lock pyproject.toml
+	@.ci/install $<
 	@touch $@ .venv/.installed-run

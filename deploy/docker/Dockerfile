@@ -11,7 +11,7 @@ ARG PIP_NO_INDEX=
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore PYTHONDONTWRITEBYTECODE=1
 WORKDIR /build
 RUN ["python3", "-m", "venv", "/build/tools"]
-COPY deploy/docker/*.lock ./
+COPY deploy/locks/build.lock deploy/locks/server.lock deploy/locks/worker.lock ./
 COPY deploy/docker/wheelhouse ./wheelhouse
 # The secret is a pip.conf for a mirror with a login; it stays out of every layer.
 RUN --mount=type=secret,id=pip,target=/etc/pip.conf \

@@ -88,7 +88,7 @@ def scripts(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         print(run(*with_pip, "freeze"))
         return environment / "bin"
     if os.environ.get("LEASEFORGE_TEST_WHEEL"):
-        run(*pip, "--no-deps", "--require-hashes", "-r", ROOT / "requirements.lock")
+        run(*pip, "--no-deps", "--require-hashes", "-r", ROOT / "deploy/locks/run.lock")
     else:
         purelib = run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))").strip()
         # A .pth file is not read in a folder that another one named: the editable checkout stays out.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.deploy.builder import Builder
-from tests.deploy.dockerfile import DOCKER, ROOT
+from tests.deploy.dockerfile import LOCKS, ROOT
 
 BASE = "localhost/python:debian"
 # $1: the image's tree; the pairs of folders behind `--` in front of the command are mounted. Only /tmp can be written.
@@ -88,14 +88,14 @@ class Images:
         """Downloads what the locks name for the base's Python, which is not the one that runs the tests."""
         found = self.run(BASE, ["python3", "-c", "import sys; print('%d.%d.%d' % sys.version_info[:3])"])
         major, minor, patch = found.stdout.strip().split(".")
-        locks = [part for name in ("build", "server", "worker") for part in ("-r", str(DOCKER / f"{name}.lock"))]
+        locks = [part for name in ("build", "server", "worker") for part in ("-r", str(LOCKS / f"{name}.lock"))]
         pip = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps"]
         pip += ["--only-binary", ":all:", "--dest", str(self._context / "deploy/docker/wheelhouse")]
         _run(*pip, "--require-hashes", *locks)
         assert (int(major), int(minor)) == sys.version_info[:2], "run this with the Python of Debian's release"
         if (int(major), int(minor), int(patch)) < (3, 11, 3):
             # redis-py asks for it there, and pip judges conditions by the Python it runs on.
-            text = (DOCKER / "worker.lock").read_text("utf-8")
+            text = (LOCKS / "worker.lock").read_text("utf-8")
             [version] = [line.split()[0] for line in text.splitlines() if line.startswith("async-timeout==")]
             _run(*pip, version)
 

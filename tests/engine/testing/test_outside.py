@@ -5,9 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 CONFTEST = 'pytest_plugins = ["leaseforge.testing.fixtures"]\n'
 TASKS = """
-import pytest
 from leaseforge import Context, task
 
 

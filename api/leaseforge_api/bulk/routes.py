@@ -17,6 +17,7 @@ from leaseforge_api.bulk.schemas import (
     BulkOperationShown,
     BulkRun,
     BulkStep,
+    changed_operation_shown,
     operation_shown,
     order_from,
     pace_from,
@@ -52,7 +53,9 @@ async def create(
     operation_id = uuid.uuid5(uuid.NAMESPACE_OID, key).hex
     operation = await create_operation(context, operation_id, order_from(data, created_by=username), wakeup=bulk_wakeup)
     location = f"{request.app.state.root_path}/api/bulk/{operation.id}"
-    return Response(operation_shown(operation), status_code=202, headers={"Location": location})
+    return Response(
+        changed_operation_shown(context.identity, operation), status_code=202, headers={"Location": location}
+    )
 
 
 @get("/", summary="List bulk operations", **permission(Permission.JOBS_READ))
@@ -83,7 +86,9 @@ async def run(
 ) -> BulkOperationShown:
     """Starts the operation, or continues it after a pause. A running one keeps its pace."""
     pace = pace_from(data) if data is not None else None
-    return operation_shown(await run_operation(context, operation_id, wakeup=bulk_wakeup, pace=pace))
+    return changed_operation_shown(
+        context.identity, await run_operation(context, operation_id, wakeup=bulk_wakeup, pace=pace)
+    )
 
 
 @post(
@@ -99,7 +104,7 @@ async def pause(
     data: JSONBody[BulkStep | None] = None,
 ) -> BulkOperationShown:
     """Pauses the operation: no more jobs are changed after the response. Run it again to continue."""
-    return operation_shown(await pause_operation(context, operation_id))
+    return changed_operation_shown(context.identity, await pause_operation(context, operation_id))
 
 
 @post(
@@ -115,7 +120,7 @@ async def abort(
     data: JSONBody[BulkStep | None] = None,
 ) -> BulkOperationShown:
     """Ends the operation: no more jobs are changed after the response. Jobs already changed stay changed."""
-    return operation_shown(await abort_operation(context, operation_id))
+    return changed_operation_shown(context.identity, await abort_operation(context, operation_id))
 
 
 bulk_router = Router("/bulk", route_handlers=[create, index, show, run, pause, abort], tags=["bulk"])

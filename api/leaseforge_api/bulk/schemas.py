@@ -3,13 +3,15 @@
 from datetime import UTC, datetime
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from leaseforge import limits
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.search.query import MAX_QUERY_LENGTH, parse_query
 from leaseforge_api.field_types import Instant, Reason, instant_or_none
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
 
 
 class GroupOf(Struct, frozen=True, forbid_unknown_fields=True):
@@ -141,6 +143,17 @@ def pace_from(asked: BulkRun) -> BulkPace | None:
     if asked.stop_at_failure_rate is not None:
         raise BadInput([FieldProblem("rate_per_second", "must be given with stop_at_failure_rate")])
     return None
+
+
+def changed_operation_shown(identity: Identity, operation: BulkOperation) -> BulkOperationShown:
+    """Builds the response to an action. Without `jobs:read` it names no jobs, and no request of another user."""
+    shown = operation_shown(operation)
+    if identity.can(Permission.JOBS_READ):
+        return shown
+    shown = structs.replace(shown, sample=[], queues=[], run_by=None, run_reason=None)
+    if shown.created_by == identity.username:
+        return shown
+    return structs.replace(shown, q="", groups=[], to_queue=None, reason=None, created_by="")
 
 
 def operation_shown(operation: BulkOperation) -> BulkOperationShown:

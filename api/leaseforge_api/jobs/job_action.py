@@ -13,7 +13,7 @@ from leaseforge.jobs import ResultCode
 from leaseforge.queries.jobs import get_job
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.jobs.requests import IdempotencyKey
-from leaseforge_api.jobs.schemas import JobShown, shown_to
+from leaseforge_api.jobs.schemas import JobShown, changed_job_shown
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +42,9 @@ class JobAction:
         before = await store.run(get_job(self.id, with_deleted=True))
         await self.run(name, action)
         try:
-            return await shown_to(identity, await store.run(get_job(self.id)))
+            return await changed_job_shown(identity, await store.run(get_job(self.id)), before=before)
         except JobNotFound:
-            return structs.replace(await shown_to(identity, before), status="gone")
+            return structs.replace(await changed_job_shown(identity, before, before=before), status="gone")
 
 
 def _job_action(

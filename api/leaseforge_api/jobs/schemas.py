@@ -13,6 +13,12 @@ from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 
+_LISTED_FOR = {
+    JobState.DEAD: Permission.DLQ_READ,
+    JobState.SCHEDULED: Permission.DELAYED_READ,
+    JobState.RETRYING: Permission.DELAYED_READ,
+}
+
 
 class Error(Struct, frozen=True):
     """Class and message of an error."""
@@ -193,6 +199,15 @@ async def shown_to(identity: Identity, job: Job) -> JobShown:
     """Builds the response with the fields that this caller may read."""
     with_payload = may_read_payload(identity, job)
     return await run_sized(content_size(job), job_shown, job, with_payload=with_payload)
+
+
+async def changed_job_shown(identity: Identity, job: Job, *, before: Job) -> JobShown:
+    """Builds the response to an action. The permission for the action does not include reading the job."""
+    if not is_foreign(identity, job):
+        return await shown_to(identity, job)
+    if _LISTED_FOR.get(before.state) in identity.permissions:
+        return job_shown(job, with_payload=False, in_list=True)
+    return replace(_NEVER_RUN, id=job.id, status=job.state, queue="", type="", priority=0, tags=[])
 
 
 def _is_own(identity: Identity, job: Job | NewJob) -> bool:

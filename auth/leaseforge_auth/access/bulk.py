@@ -11,16 +11,31 @@ from leaseforge_auth.errors import NotPermitted
 BULK_PERMISSIONS = (Permission.JOBS_WRITE, Permission.DLQ_WRITE, Permission.DELAYED_WRITE)
 """Permissions that allow some bulk operation. A user with none of them can only view operations."""
 
+_BY_STATE = {
+    (BulkAction.RETRY, JobState.DEAD): Permission.DLQ_WRITE,
+    (BulkAction.REQUEUE, JobState.DEAD): Permission.DLQ_WRITE,
+    (BulkAction.DELETE, JobState.DEAD): Permission.DLQ_WRITE,
+    (BulkAction.CANCEL, JobState.SCHEDULED): Permission.DELAYED_WRITE,
+    (BulkAction.CANCEL, JobState.RETRYING): Permission.DELAYED_WRITE,
+}
+"""Permissions that allow an action on jobs in one state. `jobs:write` allows it in every state."""
 
-def permissions_for(request: BulkRequest) -> set[Permission]:
-    """Returns the permissions that the requested action needs, by the states of the selected jobs."""
+
+def accepted_permissions(request: BulkRequest) -> set[Permission]:
+    """Returns the permissions that allow the action on all selected jobs. One of them is enough."""
     if request.action is BulkAction.PROMOTE:
         return {Permission.DELAYED_WRITE}
     if request.action is BulkAction.RESTORE and request.query.values("was") == (JobState.DEAD,):
-        return {Permission.DLQ_WRITE}
-    states = request.states
-    needed = {Permission.DLQ_WRITE} if JobState.DEAD in states else set()
-    return needed | ({Permission.JOBS_WRITE} if any(state is not JobState.DEAD for state in states) else set())
+        return {Permission.JOBS_WRITE, Permission.DLQ_WRITE}
+    accepted = set(BULK_PERMISSIONS)
+    for state in request.states:
+        accepted &= {Permission.JOBS_WRITE, _BY_STATE.get((request.action, state))}
+    return accepted
+
+
+def can_run(identity: Identity, request: BulkRequest) -> bool:
+    """Returns whether the caller may create and run this operation."""
+    return not identity.permissions.isdisjoint(accepted_permissions(request))
 
 
 def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:
@@ -33,6 +48,5 @@ def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:
 
 def check_bulk_permission(identity: Identity, request: BulkRequest) -> None:
     """Raises NotPermitted if the caller lacks a permission for this operation."""
-    missing = sorted(needed for needed in permissions_for(request) if not identity.can(needed))
-    if missing:
-        raise NotPermitted(" and ".join(missing))
+    if not can_run(identity, request):
+        raise NotPermitted(" or ".join(sorted(accepted_permissions(request))))

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from leaseforge.bulk.model import BulkAction, BulkRequest
 from leaseforge.search.query import JobQuery
-from leaseforge_auth.access.bulk import permissions_for
+from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 
 LABELS = {
@@ -37,7 +37,7 @@ class SelectionBar:
         return [
             (action, LABELS[action])
             for action, request in requests.items()
-            if set(request.states) & set(self.query.states) and all(map(identity.can, permissions_for(request)))
+            if set(request.states) & set(self.query.states) and can_run(identity, request)
         ]
 
 

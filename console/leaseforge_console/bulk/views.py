@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from leaseforge.bulk.calls import DROPPED
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
 from leaseforge.jobs import ErrorGroup, JobState
-from leaseforge_auth.access.bulk import permissions_for
+from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
 from leaseforge_console.filters import exact, plural
@@ -182,7 +182,7 @@ class OperationView:
 
     def allows(self, identity: Identity) -> bool:
         """True if the user may run, pause and abort the operation."""
-        return all(map(identity.can, permissions_for(self.operation.order)))
+        return can_run(identity, self.operation.order)
 
     def undo_link(self, now: datetime) -> str:
         """The page that restores its deleted jobs, or ""."""

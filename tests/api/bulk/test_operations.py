@@ -210,34 +210,71 @@ async def test_who_may_write_nothing_may_ask_for_nothing(
 
 
 ASKED = [
-    ("retry", "queue:default", {"dlq:write"}),
-    ("delete", "state:dead", {"dlq:write"}),
-    ("requeue", "state:dead", {"dlq:write"}),
+    ("retry", "queue:default", {"dlq:write", "jobs:write"}),
+    ("delete", "state:dead", {"dlq:write", "jobs:write"}),
+    ("requeue", "state:dead", {"dlq:write", "jobs:write"}),
+    ("restore", "was:dead", {"dlq:write", "jobs:write"}),
     ("requeue", "state:completed", {"jobs:write"}),
-    ("requeue", "queue:default", {"jobs:write", "dlq:write"}),
+    ("requeue", "queue:default", {"jobs:write"}),
     ("cancel", "queue:default", {"jobs:write"}),
-    ("delete", "queue:default", {"jobs:write", "dlq:write"}),
+    ("cancel", "state:scheduled state:retrying", {"delayed:write", "jobs:write"}),
+    ("delete", "state:scheduled", {"jobs:write"}),
+    ("delete", "queue:default", {"jobs:write"}),
+    ("erase", "was:dead", {"jobs:write"}),
     ("promote", "queue:default", {"delayed:write"}),
 ]
 
 
-@pytest.mark.parametrize(("action", "wanted", "needed"), ASKED)
-async def test_an_action_needs_what_its_single_form_needs(
-    client: Client, store: Store, operator: dict[str, str], admin: dict[str, str], action: str, wanted: Any, needed: Any
-) -> None:
+@pytest.mark.parametrize(("action", "wanted", "accepted"), ASKED)
+async def test_an_action_accepts_what_its_single_form_accepts(client, store, operator, admin, action, wanted, accepted):
     await kill_job(store)
-    every = {"jobs:write", "dlq:write", "delayed:write"}
     made = await ask(client, operator, action, q=wanted)
-    with_it = await limited(client, admin, *sorted(needed))
+    others = await limited(client, admin, *sorted({"jobs:write", "dlq:write", "delayed:write"} - accepted))
 
-    await ask(client, with_it, action, q=wanted)
-    await step(client, with_it, made, "abort")
-    for one in sorted(needed):
-        rest = sorted(every - {one})
-        without = await limited(client, admin, *rest)
-        problem = await ask(client, without, action, q=wanted, status=403)
-        assert one in problem["detail"]
-        await step(client, without, made, "run", status=403)
+    problem = await ask(client, others, action, q=wanted, status=403)
+    await step(client, others, made, "run", status=403)
+
+    for permission in accepted:
+        assert permission in problem["detail"]
+        with_it = await limited(client, admin, permission)
+        await ask(client, with_it, action, q=wanted)
+        await step(client, with_it, made, "abort")
+
+
+async def test_an_action_shows_no_jobs_to_a_caller_who_may_not_read_them(client, store, operator, admin, runner):
+    await kill_job(store)
+    made = await ask(client, operator, "retry", reason="private")
+    await runner.turn()
+
+    answer = await step(client, await limited(client, admin, "jobs:write"), made, "run")
+
+    assert (answer["state"], answer["counts"]["total"]) == ("running", 1)
+    assert not any(answer[field] for field in ("sample", "queues", "q", "reason", "created_by"))
+
+
+@pytest.mark.parametrize(
+    ("path", "permissions", "shows_type", "shows_history"),
+    [
+        ("/api/jobs/{}/retry", ["jobs:write"], False, False),
+        ("/api/jobs/{}/requeue", ["jobs:write", "payloads:read", "delayed:read"], False, False),
+        ("/api/dlq/{}/retry", ["dlq:write"], False, False),
+        ("/dlq/{}/retry", ["dlq:write"], False, False),
+        ("/dlq/{}/retry", ["dlq:write", "dlq:read"], True, False),
+        ("/api/dlq/{}/retry", ["dlq:write", "dlq:read"], True, False),
+        ("/api/jobs/{}/retry", ["jobs:write", "jobs:read"], True, True),
+    ],
+)
+async def test_a_single_action_shows_only_what_its_caller_may_read(
+    client, store, admin, path, permissions, shows_type, shows_history
+):
+    job_id = await kill_job(store)
+
+    answer = await client.post(path.format(job_id), headers=await limited(client, admin, *permissions))
+
+    job = answer.json()
+    assert (job["id"], job["status"]) in {(job_id, "ready"), (job_id, "pending")}
+    assert (job["type"] == "echo", "history" in job, "payload" in job) == (shows_type, shows_history, False)
+    assert shows_type or "no such address" not in answer.text
 
 
 async def test_the_response_has_the_query(client: Client, store: Store, operator: dict[str, str]) -> None:

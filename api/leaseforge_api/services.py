@@ -63,6 +63,7 @@ def build_services(settings: ServerSettings, store: Store, *, is_alone: Callable
             passwords=passwords,
             throttle=throttle,
             password_for=None if auth.password_login else auth.break_glass,
+            is_https=auth.is_https,
         ),
         tokens=tokens,
         api_tokens=api_tokens,

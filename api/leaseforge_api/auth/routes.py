@@ -27,10 +27,9 @@ from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.audit.action import action_of
-from leaseforge_auth.errors import HttpsRequired, NotAuthenticated
+from leaseforge_auth.errors import NotAuthenticated
 from leaseforge_auth.oidc.settings import LOGIN_PATH
 from leaseforge_auth.oidc.sso import SingleSignOn
-from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens, VerifiedToken
 from leaseforge_auth.tokens.jwt import Claims
@@ -48,14 +47,16 @@ async def login(
     data: JSONBody[LoginRequest],
     accounts: NamedDependency[PasswordLogin],
     tokens: NamedDependency[AccessTokens],
-    sessions: NamedDependency[Sessions],
     client_address: NamedDependency[str],
     request: Request[Any, Any, Any],
 ) -> LoginAnswer:
     """Exchanges a username and its password for an access token."""
-    _check_is_private(request, sessions)
     account = await accounts.authenticate(
-        data.username, data.password, address=client_address, action=action_of(request)
+        data.username,
+        data.password,
+        address=client_address,
+        host=request.headers.get("host", ""),
+        action=action_of(request),
     )
     if account is None:
         only = (
@@ -115,13 +116,15 @@ async def change_password(
     accounts: NamedDependency[PasswordLogin],
     users: NamedDependency[Users],
     tokens: NamedDependency[AccessTokens],
-    sessions: NamedDependency[Sessions],
     client_address: NamedDependency[str],
 ) -> LoginAnswer:
     """Changes your password. All your sessions and tokens end, and the response has a new token."""
-    _check_is_private(request, sessions)
     account = await accounts.check_password(
-        identity.username, data.current, address=client_address, action=action_of(request)
+        identity.username,
+        data.current,
+        address=client_address,
+        host=request.headers.get("host", ""),
+        action=action_of(request),
     )
     if account is None:
         raise BadInput([FieldProblem("current", "is not your password")])
@@ -139,12 +142,6 @@ async def logout(
         await api_tokens.revoke(request.auth.id, owner=None)
     else:
         await tokens.revoke(request.auth, now_s=time.time())
-
-
-def _check_is_private(request: Request[Any, Any, Any], sessions: Sessions) -> None:
-    """Raises HttpsRequired for a password sent over plain HTTP from another machine."""
-    if not sessions.cookie.may_travel_to(request.headers.get("host")):
-        raise HttpsRequired
 
 
 def issue_token(account: Account, tokens: AccessTokens) -> LoginAnswer:

@@ -14,7 +14,7 @@ from leaseforge_auth.access import route_access
 from leaseforge_auth.access.addresses import Network, request_address
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.permissions import Permission, is_unprivileged
 from leaseforge_auth.audit import action as audit
 from leaseforge_auth.audit.trail import AuditTrail
 from leaseforge_auth.errors import AuthError, NotAuthenticated, NotPermitted
@@ -153,7 +153,8 @@ async def _authorize(
             await audit.action_of(request).begin(identity, is_limited=True)
         raise
     if is_audited:
-        is_limited = bool(opt.get(route_access.ANY_IDENTITY))
+        # On a route that needs no permission, such as the one that creates tokens, the caller's permissions decide.
+        is_limited = is_unprivileged(opt.get(route_access.PERMISSION) or identity.permissions)
         await audit.action_of(request).begin(identity, reason=reason, is_limited=is_limited)
 
 

@@ -76,6 +76,11 @@ ROLE_PERMISSIONS: dict[Role, frozenset[Permission]] = {
 }
 
 
+def is_unprivileged(permissions: Iterable[Permission]) -> bool:
+    """Returns whether viewers or producers have all of these permissions."""
+    return permissions_of((Role.VIEWER, Role.PRODUCER)).issuperset(permissions)
+
+
 def permissions_of(roles: Iterable[Role]) -> frozenset[Permission]:
     """Returns the combined permissions of these roles."""
     return _allowed(tuple(roles))

@@ -9,7 +9,8 @@ import structlog
 from leaseforge.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
-from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.addresses import is_loopback
+from leaseforge_auth.access.permissions import Role, is_unprivileged, permissions_of
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.store import (
     Account,
@@ -21,6 +22,7 @@ from leaseforge_auth.accounts.store import (
 )
 from leaseforge_auth.accounts.throttle import LoginThrottle
 from leaseforge_auth.audit.action import Action
+from leaseforge_auth.errors import HttpsRequired
 
 USERNAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}", re.ASCII)
 USERNAME_RULE = "must be 1 to 64 characters from A-Z a-z 0-9 . _ @ + - and start with a letter or digit"
@@ -41,7 +43,7 @@ class DeclaredAccount:
 class PasswordLogin:
     """Checks passwords, and creates and updates the accounts from the settings.
 
-    `password_for` limits password logins to these usernames.
+    `password_for` limits password logins to these usernames. `is_https` tells whether the public URL uses https.
     """
 
     def __init__(
@@ -51,17 +53,19 @@ class PasswordLogin:
         passwords: Passwords,
         throttle: LoginThrottle,
         password_for: Collection[str] | None = None,
+        is_https: bool = False,
     ) -> None:
+        self._is_https = is_https
         self.password_for = password_for
         self._store = store
         self._passwords = passwords
         self._throttle = throttle
 
     async def authenticate(
-        self, username: str, password: str, *, address: str, action: Action | None = None
+        self, username: str, password: str, *, address: str, host: str = "localhost", action: Action | None = None
     ) -> Account | None:
         """Checks a password and records the login. Returns and raises the same as `check_password`."""
-        account = await self.check_password(username, password, address=address, action=action)
+        account = await self.check_password(username, password, address=address, host=host, action=action)
         if account is None:
             return None
         await self._store.run(note_login(username))
@@ -73,14 +77,17 @@ class PasswordLogin:
         return account
 
     async def check_password(
-        self, username: str, password: str, *, address: str, action: Action | None = None
+        self, username: str, password: str, *, address: str, host: str = "localhost", action: Action | None = None
     ) -> Account | None:
         """Returns the account if the password is correct and the account is enabled, otherwise None.
 
         An unknown username takes as long as a wrong password. `address` is the client address that the throttle counts.
         The audited `action` begins only after the throttle allows the attempt, so that an attacker cannot fill the
-        audit trail. Raises TooManyAttempts, TooBusy.
+        audit trail. Raises TooManyAttempts, TooBusy, and HttpsRequired for plain HTTP unless the request's `host` is
+        a loopback address.
         """
+        if not self._is_https and not is_loopback(host):
+            raise HttpsRequired
         await self._throttle.charge(username, address)
         account = None
         if USERNAME.fullmatch(username):
@@ -88,7 +95,7 @@ class PasswordLogin:
         if action is not None and not action.has_begun:
             # Unknown usernames are not stored, because users sometimes type their password there.
             action.known(account.username if account else "")
-            await action.begin()
+            await begin_login_audit(action, account.username if account else "", account.roles if account else ())
         is_correct = await self._passwords.verify(account.password_hash if account else None, password)
         is_allowed = self.password_for is None or username in self.password_for
         if account is None or not is_correct or account.is_disabled or not is_allowed:
@@ -146,6 +153,11 @@ class PasswordLogin:
         if declared.password_hash:
             return known.password_hash == declared.password_hash
         return await self._passwords.verify(known.password_hash, declared.password)
+
+
+async def begin_login_audit(action: Action, subject: str, roles: Sequence[Role]) -> None:
+    """Begins the audited action of a login. Logins have a separate quota, because strangers can use it up."""
+    await action.begin(account=f"login of {subject}", is_limited=is_unprivileged(permissions_of(roles)))
 
 
 def _cause(account: Account | None, *, is_correct: bool, is_allowed: bool) -> str:

@@ -40,7 +40,9 @@ class Action:
     def __init__(self, trail: AuditTrail, entry: Entry) -> None:
         self._trail = trail
         self._entry = entry
-        self._limited_user = ""
+        self._account = ""
+        self._is_limited = False
+        self._has_reserved = False
         self._began_at_ms = 0
         self._detail: dict[str, Any] = {}
         self._is_refused = False
@@ -60,11 +62,13 @@ class Action:
         """The reason the request gives, "" without one."""
         return self._entry.reason
 
-    async def begin(self, identity: Identity | None = None, *, reason: str = "", is_limited: bool = False) -> None:
+    async def begin(
+        self, identity: Identity | None = None, *, reason: str = "", is_limited: bool = False, account: str = ""
+    ) -> None:
         """Stores the intent. Does nothing when called again.
 
-        Set `is_limited` if the caller needs no permission for the action or lacks it. Such actions use up the caller's
-        `RefusalQuota`. When it is exhausted, only successful ones are stored, by `close`.
+        A refusal counts against the quota of `account`, by default the caller's. With `is_limited` a success counts
+        too. While the quota is used up, no intent is stored, and `close` decides about the outcome.
         """
         if self.has_begun:
             return
@@ -73,12 +77,24 @@ class Action:
             self._entry = msgspec.structs.replace(
                 self._entry, token_id=identity.token_id, token_name=identity.token_name
             )
-            self._limited_user = identity.username if is_limited else ""
         self._entry = msgspec.structs.replace(self._entry, reason=truncate(reason, MAX_REASON))
-        if not self._limited_user or self._trail.refusals.take(self._limited_user):
-            self._began_at_ms = (await self._trail.append(self._entry)).at_ms
+        self._account, self._is_limited = account or self._entry.user, is_limited
+        refusals, routine = self._trail.refusals, self._trail.routine_actions
+        if refusals.has_room(self._account) and (not is_limited or routine.has_room(self._account)):
+            if is_limited:  # parallel requests must not all find room
+                refusals.take(self._account)
+                self._has_reserved = True
+            try:
+                self._began_at_ms = (await self._trail.append(self._entry)).at_ms
+            except StoreError:
+                self._release_reservation()
+                raise
             self.is_written = True
         self.has_begun = True
+
+    def exempt_from_quota(self) -> None:
+        """Makes sure that a success is stored, because this request does more than a viewer can."""
+        self._is_limited = False
 
     def known(self, username: str, roles: tuple[str, ...] = (), credential: str = "") -> None:
         """Sets the caller after authentication."""
@@ -100,10 +116,8 @@ class Action:
             return False
         self._is_closed = True
         result = Result.REFUSED if self._is_refused else _result(status)
-        if self._limited_user:
-            self._settle_quota(result)
-            if result is Result.REFUSED and not self.is_written:
-                return False
+        if not self._charge_quota(result):
+            return False
         outcome = msgspec.structs.replace(
             self._entry,
             step=Step.OUTCOME,
@@ -120,15 +134,27 @@ class Action:
         self.is_written = True
         return True
 
-    def _settle_quota(self, result: Result) -> None:
-        quota, username = self._trail.refusals, self._limited_user
-        if result is not Result.REFUSED:
-            if self.is_written:
-                quota.give_back(username)
-        elif not self.is_written:
-            quota.count_unwritten(username)
-        elif unwritten := quota.pop_unwritten(username):
-            self.note(unwritten_refusals=unwritten)
+    def _charge_quota(self, result: Result) -> bool:
+        """Returns whether the outcome may be stored."""
+        self._release_reservation()
+        if result is Result.REFUSED:
+            quota, detail = self._trail.refusals, "unwritten_refusals"
+        elif self._is_limited:
+            quota, detail = self._trail.routine_actions, "unwritten_actions"
+        else:
+            return True
+        if not self.is_written and not quota.has_room(self._account):
+            quota.unwritten[self._account] += 1
+            return False
+        quota.take(self._account)
+        if unwritten := quota.unwritten.pop(self._account, 0):
+            self.note(**{detail: unwritten})
+        return True
+
+    def _release_reservation(self) -> None:
+        if self._has_reserved:
+            self._has_reserved = False
+            self._trail.refusals.give_back(self._account)
 
 
 def action_of(request: "Request[Any, Any, Any]") -> Action:

@@ -15,12 +15,11 @@ from leaseforge.retry_delays import RetryDelays
 from leaseforge.store.async_store import Store
 from leaseforge_auth.audit.chain import Chain, Head
 from leaseforge_auth.audit.entries import Entry, encode
+from leaseforge_auth.audit.quota import Quota
 from leaseforge_auth.audit.store import LinkedEntry, append_entry, read_chain_state, read_entries_after, trim_entries
 
 _BATCH_SIZE = 100
 _MAX_ATTEMPTS = 50
-REFUSAL_BURST = 50
-_REFUSAL_INTERVAL_S = 300
 _TRIM_SLACK = 200
 """The oldest entries are deleted in batches of this size."""
 
@@ -31,39 +30,6 @@ log = structlog.get_logger()
 class _Waiting:
     entry: Entry
     written: "asyncio.Future[Entry]"
-
-
-class RefusalQuota:
-    """Limits the refused actions that one server stores per account: 50 at once, then one every 5 minutes.
-
-    Without this limit any user could push all other entries out of the trail. Refusals over the limit are counted.
-    """
-
-    def __init__(self, clock: Callable[[], float]) -> None:
-        self._clock = clock
-        self._used_until: dict[str, float] = {}
-        self._unwritten: dict[str, int] = {}
-
-    def take(self, username: str) -> bool:
-        """Returns whether another refusal of this account may be stored, and uses up the quota."""
-        now = self._clock()
-        used_until = max(self._used_until.get(username, now), now) + _REFUSAL_INTERVAL_S
-        if used_until > now + REFUSAL_BURST * _REFUSAL_INTERVAL_S:
-            return False
-        self._used_until[username] = used_until
-        return True
-
-    def give_back(self, username: str) -> None:
-        """Returns the quota used by `take`, if the action was not refused after all."""
-        self._used_until[username] -= _REFUSAL_INTERVAL_S
-
-    def count_unwritten(self, username: str) -> None:
-        """Counts a refusal that was not stored."""
-        self._unwritten[username] = self._unwritten.get(username, 0) + 1
-
-    def pop_unwritten(self, username: str) -> int:
-        """Returns and resets the number of refusals of this account that were not stored."""
-        return self._unwritten.pop(username, 0)
 
 
 class AuditTrail:
@@ -77,7 +43,8 @@ class AuditTrail:
         self._chain = chain
         self._keep = keep
         self._clock = clock
-        self.refusals = RefusalQuota(clock)
+        self.refusals = Quota(clock)
+        self.routine_actions = Quota(clock)
         self._waiting: list[_Waiting] = []
         self._writing: asyncio.Task[None] | None = None
         self._head: Head | None = None

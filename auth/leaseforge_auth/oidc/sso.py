@@ -15,6 +15,7 @@ from litestar.datastructures import Cookie
 from leaseforge.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
+from leaseforge_auth.accounts.password_login import begin_login_audit
 from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.accounts.throttle import LoginThrottle
 from leaseforge_auth.audit.action import Action
@@ -151,7 +152,7 @@ class SingleSignOn:
                 "the code is invalid: it works once, within a minute, and only with its code_verifier"
             )
         action.known(account.username, account.roles)
-        await action.begin()
+        await begin_login_audit(action, account.username, account.roles)
         log.info(log_events.LOGIN_SUCCEEDED, username=account.username)
         return account
 
@@ -186,7 +187,7 @@ class SingleSignOn:
         try:
             person = await self._person(id_token, access_token, pending, metadata)
         except SsoDenied:
-            await action.begin()
+            await begin_login_audit(action, "", ())
             raise
         account = await self._sign_in(person, action)
         await self._throttle.succeeded(throttle_key, address, is_account=False)
@@ -215,7 +216,7 @@ class SingleSignOn:
 
     async def _sign_in(self, person: Person, action: Action) -> Account:
         roles = roles_for(person, self.settings)
-        await action.begin()
+        await begin_login_audit(action, person.digest, roles)
         signed = await self._store.run(sign_in(person, roles))
         action.known(signed.username, roles)
         action.note(person=person.digest[:16], email=person.email)

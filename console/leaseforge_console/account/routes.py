@@ -60,7 +60,11 @@ async def change_password(
     form = await ctx.form()
     try:
         account = await accounts.check_password(
-            ctx.user, form.text("current"), address=client_address, action=action_of(ctx.request)
+            ctx.user,
+            form.text("current"),
+            address=client_address,
+            host=ctx.request.headers.get("host", ""),
+            action=action_of(ctx.request),
         )
         if account is None:
             return await _password_form(ctx, {"current": "Wrong password."}, 422)

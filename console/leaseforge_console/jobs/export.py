@@ -15,6 +15,7 @@ from leaseforge.search.sets import select_queues
 from leaseforge.search.spelling import resolve_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.context import RequestContext
@@ -38,6 +39,8 @@ async def export_jobs(
         await ctx.store.run(select_queues(query))  # Raises QueueNotFound.
     reservation = ctx.console.exports.reserve(ctx.user)
     format = Format(ctx.request.scope["path"].rpartition(".")[2])
+    if payloads:
+        action_of(ctx.request).exempt_from_quota()
     ctx.audit(filter=str(query), format=format.value, payloads=payloads)
     log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user)
 

@@ -16,7 +16,7 @@ from leaseforge_auth.access.route_access import any_identity, public
 from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.store import Account, account_info
 from leaseforge_auth.audit.action import action_of
-from leaseforge_auth.errors import TryAgainLater
+from leaseforge_auth.errors import HttpsRequired, TryAgainLater
 from leaseforge_auth.oidc.sso import SingleSignOn
 from leaseforge_auth.sessions.sessions import NewSession, Sessions
 from leaseforge_console import htmx
@@ -56,9 +56,7 @@ async def show_login(
     """Shows the form, or redirects a user who is already signed in."""
     back = local_path(next_page) or HOME
     if not sessions.cookie.may_travel_to(request.headers.get("host")):
-        return console.render_plain(
-            request, "login/index.html", LoginPage("", back, _NEEDS_HTTPS, is_usable=False), status=400
-        )
+        return _render_needs_https(request, console, back)
     session_id = request.cookies.get(sessions.cookie.name, "")
     if session_id and await sessions.read(session_id):
         return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER)
@@ -80,8 +78,14 @@ async def log_in(
     back = local_path(data.next) or HOME
     try:
         account = await accounts.authenticate(
-            data.username.strip(), data.password, address=client_address, action=action_of(request)
+            data.username.strip(),
+            data.password,
+            address=client_address,
+            host=request.headers.get("host", ""),
+            action=action_of(request),
         )
+    except HttpsRequired:
+        return _render_needs_https(request, console, back)
     except TryAgainLater as error:
         problem = f"{str(error).capitalize()}. Try again in {duration(error.retry_after_s)}."
         page = login_page(accounts, sso, data.username, back, problem, wants_form=True)
@@ -97,6 +101,11 @@ async def log_in(
     if data.undone:
         cookies.append(console.flash_cookie(Flash("bad", _UNDONE), csrf_token=session.csrf_token))
     return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER, cookies=cookies)
+
+
+def _render_needs_https(request: ConsoleRequest, console: Console, back: str) -> Response[str]:
+    page = LoginPage("", back, _NEEDS_HTTPS, is_usable=False)
+    return console.render_plain(request, "login/index.html", page, status=400)
 
 
 async def _create_session(

@@ -1,6 +1,7 @@
 """What the audit trail hears of requests, and how it is read over HTTP."""
 
 import json
+from collections import Counter
 from typing import Any
 from unittest.mock import ANY
 
@@ -13,6 +14,7 @@ from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.verification import verify
+from leaseforge_auth.sessions import csrf
 from tests.api.conftest import PASSWORD, SECRET, Bearer, Client, serving
 from tests.api.support import kill_job
 
@@ -137,6 +139,34 @@ async def test_a_viewers_refused_requests_push_no_other_entries_out_of_the_trail
         made = await server.post("/api/tokens", json={"name": "x", "role": "viewer"}, headers=viewer)
         [entry] = await trail(server, admin, "action=token.create")
         assert (entry["user"], entry["id"]) == ("viewer", made.headers["x-audit-id"])
+
+
+async def test_all_that_a_viewer_can_do_counts_against_the_quota(store, admin, monkeypatch):
+    monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 2)
+    same_site = {"Sec-Fetch-Site": "same-origin"}
+    async with serving(store) as server:
+        for user in ("viewer", "operator"):
+            for _ in range(4):
+                await server.post("/console/login", data={"username": user, "password": PASSWORD}, headers=same_site)
+            page = await server.get("/console/account")
+            headers = same_site | {csrf.HEADER: page.text.partition('name="_csrf" value="')[2].partition('"')[0]}
+            for _ in range(4):
+                assert (await server.post("/console/views/nope/delete", headers=headers)).status_code == 404
+                assert (await server.get("/console/export/jobs.csv")).status_code == 200
+            for _ in range(3):
+                await server.get("/console/export/jobs.csv?payloads=true")
+                await server.post("/console/account/tokens/new", data={"name": "x"}, headers=headers)
+
+        written = Counter((entry["user"], entry["action"]) for entry in await trail(server, admin, "limit=100"))
+
+    assert written == {
+        ("viewer", "login"): 2,
+        ("viewer", "view.delete"): 2,
+        ("viewer", "jobs.export"): 2,
+        ("operator", "login"): 4,
+        ("operator", "view.delete"): 2,
+        ("operator", "jobs.export"): 2 + 3,
+    }
 
 
 async def test_nothing_is_done_when_it_cannot_be_written_down(

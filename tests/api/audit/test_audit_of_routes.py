@@ -33,7 +33,7 @@ def result_of(route: Route, answer: Response) -> Result:
 @pytest.fixture(autouse=True)
 def _no_quota_of_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
     """All tests of this file share one server, and so the quota of each account."""
-    monkeypatch.setattr("leaseforge_auth.audit.trail.REFUSAL_BURST", 1_000_000)
+    monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)
 
 
 @pytest.fixture

@@ -75,23 +75,39 @@ async def test_an_action_is_one_row_with_everything_that_is_known_of_it(store: S
     assert 0 < entry.began_at_ms <= entry.at_ms
 
 
-async def test_refusals_beyond_the_quota_are_counted_and_written_with_the_next_one(store: Store) -> None:
+@pytest.mark.parametrize(
+    ("is_limited", "status", "detail"),
+    [(True, 403, "unwritten_refusals"), (False, 404, "unwritten_refusals"), (True, 200, "unwritten_actions")],
+)
+async def test_actions_beyond_the_quota_are_counted_and_written_with_the_next_one(store, is_limited, status, detail):
     now = 1_000.0
     trail = AuditTrail(store, Chain([SECRET]), keep=1_000, clock=lambda: now)
 
-    async def refuse(times: int) -> None:
+    async def repeat(times: int) -> None:
         for _ in range(times):
             action = new_action(trail, "queue.pause", address="", path_parameters={}, request_id="")
-            await action.begin(ADA, is_limited=True)
-            await action.close(403)
+            await action.begin(ADA, is_limited=is_limited)
+            await action.close(status)
 
-    await refuse(60)
+    await repeat(60)
     now += 300
-    await refuse(1)
+    await repeat(1)
+    change = await act(trail)
 
-    rows = (await found(store)).rows
-    assert len(rows) == 51
-    assert entry_of(rows[0]).detail == {"unwritten_refusals": 10}
+    rows = [entry_of(row) for row in (await found(store)).rows]
+    assert len(rows) == 52
+    assert (rows[0].id, rows[1].detail) == (change, {detail: 10})
+
+
+@pytest.mark.parametrize(("is_limited", "entries"), [(True, 50), (False, 80)])
+async def test_parallel_requests_do_not_exceed_the_quota_and_changes_keep_their_intent(store, is_limited, entries):
+    trail = trail_of(store)
+    actions = [new_action(trail, "view.save", address="", path_parameters={}, request_id="") for _ in range(80)]
+
+    await asyncio.gather(*(action.begin(ADA, is_limited=is_limited) for action in actions))
+    await asyncio.gather(*(action.close(200) for action in actions))
+
+    assert [bool(entry_of(row).began_at_ms) for row in (await found(store)).rows] == [True] * entries
 
 
 async def test_an_action_that_never_ended_is_unknown(store: Store) -> None:

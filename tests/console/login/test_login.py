@@ -108,9 +108,14 @@ async def test_logging_out_ends_the_session_on_the_server(operator: Visitor) -> 
     assert (await operator.get("/console")).status_code == 303
 
 
-async def test_without_https_only_the_machine_itself_can_log_in(stranger: Visitor) -> None:
-    answer = await stranger.get("/console/login", headers={"host": "jobs.example"})
+@pytest.mark.parametrize("method", ["GET", "POST"])
+async def test_without_https_only_the_machine_itself_can_log_in(operator: Visitor, method: str) -> None:
+    headers = {"host": "jobs.example", "sec-fetch-site": "same-origin"}
+    form = {"username": "operator", "password": PASSWORD}
 
+    answer = await operator.client.request(method, "/console/login", headers=headers, data=form)
+
+    assert "set-cookie" not in answer.headers
     assert answer.status_code == 400
     assert "needs https" in words(answer.text)
     assert "<form" not in answer.text

@@ -9,6 +9,7 @@ from leaseforge.config import EngineSettings, host_and_port, read_settings, seco
 from leaseforge.errors import FieldProblem, SettingsError
 from leaseforge.journal.settings import JournalSettings
 from leaseforge.observability.settings import ProcessSettings
+from leaseforge.typed_text import split_list
 from leaseforge_auth.oidc.settings import OidcSettings
 from leaseforge_auth.settings import AuthSettings
 
@@ -25,7 +26,7 @@ def environment(text: str) -> str:
 
 def host_names(text: str) -> tuple[str, ...]:
     """Parses a list of host names or IP addresses."""
-    hosts = tuple(text.lower().replace(",", " ").split())
+    hosts = tuple(" ".join(split_list(text)).lower().split())
     if any("/" in host or "*" in host or host.count(":") == 1 for host in hosts):
         raise ValueError("must be host names or IP addresses without ports, such as smtp.internal,10.0.0.7")
     return hosts

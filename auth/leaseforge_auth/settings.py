@@ -10,6 +10,7 @@ from msgspec import Meta, Struct
 
 from leaseforge.config import boolean, seconds, setting, whole_number
 from leaseforge.errors import FieldProblem, SettingsError
+from leaseforge.typed_text import lower_scheme, split_list, unquote
 from leaseforge_auth.access.addresses import Network, is_loopback
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE, DeclaredAccount
@@ -28,14 +29,18 @@ class _UserEntry(Struct, forbid_unknown_fields=True):
 
 
 def auth_secrets(text: str) -> tuple[str, ...]:
-    """Parses secrets separated by commas or line breaks, newest first."""
-    secrets = tuple(part.strip() for part in text.replace("\n", ",").split(",") if part.strip())
-    if not secrets or any(len(secret.encode()) < MIN_SECRET_BYTES for secret in secrets):
+    """Parses secrets separated by commas or line breaks, newest first.
+
+    Spellings with quotes or a byte order mark come last: stored tokens, alert URLs and audit entries may use them.
+    """
+    as_typed = [part.strip() for part in text.replace("\n", ",").split(",") if unquote(part)]
+    secrets = [secret for secret in split_list(text) if len(secret.encode()) >= MIN_SECRET_BYTES]
+    if not as_typed or any(len(secret.encode()) < MIN_SECRET_BYTES for secret in as_typed):
         raise ValueError(
             f"must be at least {MIN_SECRET_BYTES} bytes long, each if there are several separated by commas: "
             "generate one with `openssl rand -base64 48`"
         )
-    return secrets
+    return tuple(dict.fromkeys(secrets + as_typed))
 
 
 def users(text: str) -> tuple[DeclaredAccount, ...]:
@@ -55,6 +60,11 @@ def password(text: str, username: str = "") -> str:
     return text
 
 
+def admin_password(text: str) -> str:
+    """Removes spaces and quotes around a password, unless it is too weak without them."""
+    return password(text.strip("\ufeff\r\n") if password_problem(unquote(text)) else unquote(text))
+
+
 def username(text: str) -> str:
     """Validates a username."""
     if not USERNAME.fullmatch(text):
@@ -64,7 +74,7 @@ def username(text: str) -> str:
 
 def usernames(text: str) -> tuple[str, ...]:
     """Parses usernames separated by commas."""
-    return tuple(dict.fromkeys(username(part.strip()) for part in text.split(",") if part.strip()))
+    return tuple(dict.fromkeys(map(username, split_list(text))))
 
 
 def root_path(text: str) -> str:
@@ -83,12 +93,12 @@ def web_url(text: str) -> str:
         raise ValueError("must be the URL that users open in the browser, such as https://jobs.example.com")
     if parts.scheme == "http" and not is_loopback(parts.netloc):
         raise ValueError("must start with https://, because plain http would expose session cookies")
-    return text.rstrip("/")
+    return lower_scheme(text).replace(parts.netloc, parts.netloc.lower(), 1).rstrip("/")
 
 
 def networks(text: str) -> tuple[Network, ...]:
     """Parses IP addresses and networks separated by commas."""
-    return tuple(ipaddress.ip_network(part.strip()) for part in text.split(",") if part.strip())
+    return tuple(map(ipaddress.ip_network, split_list(text)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +109,7 @@ class AuthSettings:
         "LEASEFORGE_AUTH_SECRET",
         parse=auth_secrets,
         secret=True,
+        verbatim=True,
         help="secret that signs access tokens; to rotate it, put the new one first and keep the old one after a comma",
     )
     auth_ttl_s: float = setting(
@@ -125,8 +136,9 @@ class AuthSettings:
     admin_password: str = setting(
         "LEASEFORGE_ADMIN_PASSWORD",
         default="",
-        parse=password,
+        parse=admin_password,
         secret=True,
+        verbatim=True,
         help="password of the first administrator; without it the account is not created",
     )
     users: tuple[DeclaredAccount, ...] = setting(

@@ -18,8 +18,10 @@ from typing import Any, TypeVar
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.store.url import parse_redis_url
 from leaseforge.times import parse_duration
+from leaseforge.typed_text import decode_text, unquote
 
 S = TypeVar("S")
+MAX_FILE_BYTES = 1024 * 1024
 _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"0", "false", "no", "off"})
 
@@ -32,6 +34,7 @@ class Setting:
     parse: Callable[[str], Any]
     help: str
     secret: bool
+    verbatim: bool = False
 
 
 def setting(
@@ -41,13 +44,15 @@ def setting(
     parse: Callable[[str], Any] = str,
     help: str,
     secret: bool = False,
+    verbatim: bool = False,
 ) -> Any:
     """Declares a dataclass field that is read from the environment variable `env`.
 
     `parse` raises ValueError with the rule that the value breaks. A setting without a default is required. A secret
     does not appear in the repr, and can also be read from the file that the variable `env`_FILE names.
+    `parse` gets the value without spaces and quotes around it, unless `verbatim` is set.
     """
-    return field(default=default, repr=not secret, metadata={"setting": Setting(env, parse, help, secret)})
+    return field(default=default, repr=not secret, metadata={"setting": Setting(env, parse, help, secret, verbatim)})
 
 
 def settings_group(cls: type[S], *, default: S) -> S:
@@ -69,7 +74,7 @@ def read_settings(cls: type[S], environ: Mapping[str, str]) -> S:
         try:
             text = _read_text(declared, environ)
             if text is not None:
-                values[name] = declared.parse(text)
+                values[name] = declared.parse(text if declared.verbatim else unquote(text))
             elif _is_required(cls, name):
                 problems.append(FieldProblem(declared.env, f"is required: {declared.help}"))
         except BadInput as error:
@@ -122,9 +127,10 @@ def one_of(*words: str) -> Callable[[str], str]:
     """Returns a parser for one of the given words."""
 
     def parse(text: str) -> str:
-        if text not in words:
+        word = text.strip().lower()
+        if word not in words:
             raise ValueError(f"must be one of {', '.join(words)}")
-        return text
+        return word
 
     return parse
 
@@ -146,12 +152,23 @@ def host_and_port(text: str) -> tuple[str, int]:
 def _read_text(declared: Setting, environ: Mapping[str, str]) -> str | None:
     """Returns the value of the variable or, for a secret, of the file that the `_FILE` variable names."""
     text = environ.get(declared.env)
-    if not declared.secret:
-        return text or None
-    file = environ.get(f"{declared.env}_FILE")
+    if text is not None and not unquote(text):
+        text = None
+    file = unquote(environ.get(f"{declared.env}_FILE", "")) if declared.secret else ""
     if text and file:
         raise ValueError(f"is set twice: remove it or {declared.env}_FILE")
-    return Path(file).read_text("utf-8").strip() if file else text or None
+    return _read_file(Path(file)) if file else text
+
+
+def _read_file(path: Path) -> str:
+    with path.open("rb") as file:
+        content = file.read(MAX_FILE_BYTES + 1)
+    if len(content) > MAX_FILE_BYTES:
+        raise ValueError(f"the file {path} is larger than 1 MiB")
+    try:
+        return decode_text(content).replace("\r\n", "\n").replace("\r", "\n").strip()
+    except ValueError as error:
+        raise ValueError(f"the file {path} {error}") from None
 
 
 def _is_required(cls: type[Any], name: str) -> bool:

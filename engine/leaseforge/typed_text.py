@@ -17,6 +17,7 @@ QUOTES = {
     "\u00bb": "\u00ab",
 }
 """Opening quotes, and the quotes that close them."""
+NOT_TEXT = "is not UTF-8 or UTF-16 text: save it as UTF-8"
 # UTF-32 comes first, because its mark starts like that of UTF-16.
 _MARKS = (
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -38,25 +39,39 @@ def unquote(text: str) -> str:
     return trim(inner) if len(text) > 1 and text[-1] in closing and text[-1] not in inner else text
 
 
+def split_list(text: str) -> list[str]:
+    """Splits at commas and line ends. Removes quotes around the list or its entries, and empty entries."""
+    return [entry for part in unquote(text).replace("\n", ",").split(",") if (entry := unquote(part))]
+
+
+def lower_scheme(url: str) -> str:
+    """Turns `Https://` into `https://`."""
+    scheme, separator, rest = url.partition("://")
+    return scheme.lower() + separator + rest if separator else url
+
+
 def unicode_forms(text: str) -> tuple[str, ...]:
     """Returns the text, and its spellings with composed and with decomposed accents if they differ."""
     return tuple(dict.fromkeys((text, unicodedata.normalize("NFC", text), unicodedata.normalize("NFD", text))))
 
 
 def detect_encoding(start: bytes) -> str:
-    """Returns the codec for a file that starts with these bytes. The codec skips a byte order mark."""
+    """Returns the codec for a file that starts with these bytes."""
     for mark, encoding in _MARKS:
         if start.startswith(mark):
             return encoding
     # Without a mark, UTF-16 shows in the zero byte of an ASCII character.
     if len(start) > 1 and start[:2].count(0) == 1:
         return "utf-16-be" if start[0] == 0 else "utf-16-le"
-    return "utf-8-sig"
+    return "utf-8"
 
 
 def decode_text(content: bytes) -> str:
-    """Decodes UTF-8 or UTF-16, with or without a byte order mark. Raises ValueError for other encodings."""
+    """Decodes UTF-8 or UTF-16. Raises ValueError for other encodings.
+
+    The byte order mark of UTF-8 stays, because it can be part of a secret in use. `trim` removes it.
+    """
     try:
         return content.decode(detect_encoding(content))
-    except UnicodeDecodeError as error:
-        raise ValueError(f"is not UTF-8 or UTF-16 text (byte {error.start}): save it as UTF-8") from None
+    except UnicodeDecodeError:
+        raise ValueError(NOT_TEXT) from None

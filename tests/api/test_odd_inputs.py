@@ -42,7 +42,6 @@ NOT_JSON: dict[str, bytes] = {
     "utf-16": TEXT.encode("utf-16"),
     "utf-16 without a mark": TEXT.encode("utf-16-le"),
     "utf-32": TEXT.encode("utf-32"),
-    "a byte order mark": BOM + TEXT.encode(),
     "latin-1": TEXT.replace(" 🎉", "").encode("latin-1"),
     "invalid utf-8": b'{"type": "echo", "payload": "\xc3\x28"}',
     "overlong utf-8": b'{"type": "echo", "payload": "\xc0\xaf"}',
@@ -357,3 +356,11 @@ async def test_a_cursor_nobody_gave_out_is_refused(
 
     assert is_problem(answer, 400, "invalid-request")
     assert [error["field"] for error in answer.json()["errors"]] == ["cursor"]
+
+
+async def test_a_byte_order_mark_is_ignored_and_utf_16_is_named(client: Client, admin: dict[str, str]) -> None:
+    marked = await client.post("/api/jobs", content=BOM + TEXT.encode(), headers=admin | JSON)
+    wide = await client.post("/api/jobs", content=TEXT.encode("utf-16"), headers=admin | JSON)
+
+    assert marked.json()["payload"] == "grün 🎉"
+    assert "it looks like UTF-16" in wide.text

@@ -109,3 +109,28 @@ def test_secrets_do_not_show() -> None:
     assert SECRET not in text
     assert "correct horse" not in text
     assert "long enough" not in text
+
+
+@pytest.mark.parametrize("typed", [f"\ufeff{SECRET}", f'"{SECRET}"'])
+def test_a_cleaned_secret_signs_and_its_old_spelling_stays_valid(typed: str, tmp_path) -> None:
+    (tmp_path / "secret").write_text(typed + "\r\n", "utf-8")
+
+    assert settings(AUTH_SECRET=typed).auth_secret == (SECRET, typed)
+    assert settings(AUTH_SECRET="", AUTH_SECRET_FILE=str(tmp_path / "secret")).auth_secret == (SECRET, typed)
+
+
+def test_secrets_that_need_their_quotes_to_be_long_enough_keep_them() -> None:
+    assert settings(AUTH_SECRET=f'"{SECRET[2:]}"').auth_secret == (f'"{SECRET[2:]}"',)
+    assert settings(ADMIN_PASSWORD='"kx7vq2m"\r').admin_password == '"kx7vq2m"'
+
+
+@pytest.mark.parametrize("form", ["\ufeff{}", "{}\r", '"{}"', " {} "])
+def test_the_password_of_the_administrator_is_cleaned(form: str) -> None:
+    assert settings(ADMIN_PASSWORD=form.format("violet tram ladder")).admin_password == "violet tram ladder"
+
+
+@pytest.mark.parametrize("url", ["Https://Jobs.Example.com", "https://jobs.example.com/ \r"])
+def test_any_spelling_of_an_https_url_makes_cookies_secure(url: str) -> None:
+    read = settings(WEB_URL=url)
+
+    assert (read.web_url, read.is_https) == ("https://jobs.example.com", True)

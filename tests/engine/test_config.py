@@ -115,3 +115,33 @@ def test_every_setting_says_what_it_is_for() -> None:
     assert all(
         known.help and known.env.startswith("LEASEFORGE_") for known in declared_settings(EngineSettings).values()
     )
+
+
+@pytest.mark.parametrize("form", ["{}\r", " {} ", '"{}"', "'{}'\r", "\u201c{}\u201d", "\ufeff{}"])
+def test_spaces_and_quotes_around_a_value_are_ignored(form: str) -> None:
+    values = {"SAMPLE_NAME": "a b", "SAMPLE_SLOTS": "", "SAMPLE_PAUSE": "1 Min", "SAMPLE_WORD": "x"}
+
+    assert read_settings(Sample, {name: form.format(text) for name, text in values.items()}) == Sample(
+        "a b", 4, 60, "x"
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_secret_file_may_have_any_unicode_encoding(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "word").write_bytes("s\u00e9same\r\n".encode(encoding))
+
+    assert read_settings(Sample, {"SAMPLE_NAME": "a", "SAMPLE_WORD_FILE": f'"{tmp_path}/word"'}).word == "s\u00e9same"
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"), [(b"s\xe9same", "save it as UTF-8"), (b"x" * 2**21, "1 MiB")], ids=["latin-1", "large"]
+)
+def test_an_unreadable_secret_file_names_the_cause(tmp_path: Path, content: bytes, cause: str) -> None:
+    (tmp_path / "word").write_bytes(content)
+
+    with pytest.raises(SettingsError, match=cause):
+        read_settings(Sample, {"SAMPLE_NAME": "a", "SAMPLE_WORD_FILE": str(tmp_path / "word")})
+
+
+def test_a_choice_may_have_capitals() -> None:
+    assert one_of("json", "text")("JSON") == "json"

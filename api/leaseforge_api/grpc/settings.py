@@ -20,6 +20,7 @@ class GatewaySettings(ProcessSettings):
         "LEASEFORGE_AUTH_SECRET",
         parse=auth_secrets,
         secret=True,
+        verbatim=True,
         help="the same value as on the server, which signs access tokens with it",
     )
     address: tuple[str, int] = setting(

@@ -1,5 +1,6 @@
 """Decodes JSON request bodies into their types and reports all errors at once."""
 
+import codecs
 import re
 from collections.abc import Iterator
 from enum import Enum
@@ -13,6 +14,7 @@ from litestar.typing import FieldDefinition
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.limits import MAX_BULK
+from leaseforge.typed_text import detect_encoding
 from leaseforge.validation import MAX_JSON_DEPTH
 from leaseforge_api.errors import UnsupportedContentType
 
@@ -76,6 +78,9 @@ def check_content_type(value: str) -> None:
 
 def read_json(body: bytes, model: type[T]) -> T:
     """Decodes the body as `model`. Raises BadInput with all malformed, wrong and unknown fields."""
+    body = body.removeprefix(codecs.BOM_UTF8)
+    if (encoding := detect_encoding(body)) != "utf-8":
+        raise _bad("", f"the body is not valid UTF-8: it looks like {encoding[:6].upper()}")
     try:
         body.decode()
         return msgspec.json.decode(body, type=model)

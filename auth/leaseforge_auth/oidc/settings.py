@@ -8,6 +8,7 @@ import msgspec
 
 from leaseforge.config import boolean, setting
 from leaseforge.errors import FieldProblem, SettingsError
+from leaseforge.typed_text import lower_scheme, split_list
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.oidc.return_url import normalized_return_url
@@ -20,8 +21,8 @@ _DEFAULT_ROLES = (Role.VIEWER, Role.OPERATOR, Role.PRODUCER)
 
 
 def issuer(text: str) -> str:
-    """Parses the issuer URL. It is not normalized, because it must match the provider's value exactly."""
-    found = text.strip()
+    """Parses the issuer URL. Only its scheme is normalized, because it must match the provider's value exactly."""
+    found = lower_scheme(text.strip())
     if "{" in found or any(f"{path}/" in f"{found}/" for path in _TENANTLESS if "microsoftonline" in found):
         raise ValueError("must name your own tenant, such as https://login.microsoftonline.com/<tenant id>/v2.0")
     if DISCOVERY_PATH in found:
@@ -35,7 +36,7 @@ def issuer(text: str) -> str:
 
 def redirect_url(text: str) -> str:
     """Parses the callback URL of this server."""
-    found = text.strip()
+    found = lower_scheme(text.strip())
     parts = urlsplit(found)
     if not parts.hostname or parts.query or parts.fragment or parts.username or not parts.path.endswith(CALLBACK_PATH):
         raise ValueError(f"must be this server's public URL followed by {CALLBACK_PATH}")
@@ -52,8 +53,8 @@ def return_urls(text: str) -> tuple[str, ...]:
 
 
 def emails(text: str) -> tuple[str, ...]:
-    """Parses e-mail addresses."""
-    found = entries(text)
+    """Parses e-mail addresses. Mail programs separate them with semicolons."""
+    found = [entry.strip("<>") for entry in entries(text.replace(";", ","))]
     for entry in found:
         name, _, domain = entry.rpartition("@")
         if not name or not domain or " " in entry or "*" in entry:
@@ -74,13 +75,13 @@ def entries(text: str) -> tuple[str, ...]:
         except msgspec.MsgspecError as error:
             raise ValueError(f"must be a valid JSON list of strings if it starts with [: {error}") from None
     else:
-        found = text.replace("\n", ",").split(",")
+        found = split_list(text)
     return tuple(dict.fromkeys(entry.strip() for entry in found if entry.strip()))
 
 
 def scopes(text: str) -> str:
     """Parses scopes separated by spaces."""
-    found = text.replace(",", " ").split()
+    found = " ".join(split_list(text)).split()
     if "openid" not in found:
         raise ValueError("must contain openid, for example: openid email profile")
     return " ".join(dict.fromkeys(found))

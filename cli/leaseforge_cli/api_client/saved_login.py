@@ -10,10 +10,12 @@ from pathlib import Path
 import click
 import msgspec
 
+from leaseforge.typed_text import decode_text, trim
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 LOCAL_URL = "http://127.0.0.1:8080"
+_MAX_BYTES = 65_536
 
 
 class Login(msgspec.Struct, frozen=True):
@@ -47,10 +49,10 @@ def read_login() -> Login | None:
                     f"other users can read {path}: revoke its token and log in again with: leaseforge login",
                     ExitCode.NOT_LOGGED_IN,
                 )
-            return msgspec.json.decode(file.read(), type=Login)
+            return msgspec.json.decode(trim(decode_text(file.read(_MAX_BYTES))), type=Login)
     except FileNotFoundError:
         return None
-    except (OSError, msgspec.MsgspecError) as error:
+    except (OSError, ValueError, msgspec.MsgspecError) as error:
         raise CommandFailed(
             f"cannot read {path} ({error}); log in again with: leaseforge login", ExitCode.NOT_LOGGED_IN
         ) from error

@@ -3,7 +3,6 @@
 import http
 import sys
 import uuid
-from pathlib import Path
 from typing import Any
 
 import click
@@ -12,8 +11,8 @@ import msgspec
 from leaseforge import limits
 from leaseforge.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
+from leaseforge_cli.api_client.files import read_json, read_payload
 from leaseforge_cli.api_client.output import SettingType, cell, json_option
-from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 DELAY = SettingType(seconds(0, limits.MAX_DELAY_MS / 1000))
 TIMEOUT = SettingType(seconds(0.001, limits.MAX_TIMEOUT_MS / 1000))
@@ -29,19 +28,19 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
     "--delay",
     "delay_seconds",
     type=DELAY,
-    metavar="SECONDS",
+    metavar="DURATION",
     help="delay before the job can run, such as 30, 5m or 12h",
 )
 @click.option(
     "--max-attempts", type=int, help="failures before the job is dead, 0 for no limit  [default: set by the task]"
 )
-@click.option("--timeout", "timeout_seconds", type=TIMEOUT, metavar="SECONDS", help="time limit for one attempt")
+@click.option("--timeout", "timeout_seconds", type=TIMEOUT, metavar="DURATION", help="time limit for one attempt")
 @click.option("--unique-key", help="reject other jobs of the queue with this key until the job has finished")
 @click.option(
     "--unique-ttl",
     "unique_ttl_seconds",
     type=UNIQUE_TTL,
-    metavar="SECONDS",
+    metavar="DURATION",
     help="release the unique key after this time at the latest",
 )
 @click.option("--key", help="a customer, for example; jobs with different keys take turns")
@@ -78,24 +77,8 @@ def batch(request: str, add_to: str | None, idempotency_key: str | None) -> None
 
     Example: {"jobs": [{"type": "send", "payload": 1}], "then": {"type": "report"}}
     """
-    body = msgspec.Raw(read_payload(request))
+    body = msgspec.Raw(read_json(request, noun="batch", max_bytes=limits.MAX_BULK_BYTES))
     path = "batches" if add_to is None else f"batches/{segment(add_to)}/jobs"
     with api_client() as client:
         response = client.send("POST", path, body=body, key=idempotency_key or str(uuid.uuid4()))
     click.echo(add_to or response.json()["id"])
-
-
-def read_payload(text: str) -> bytes:
-    """Reads the payload. Raises CommandFailed if it cannot be read or is not JSON."""
-    try:
-        if text == "-":
-            content = sys.stdin.buffer.read()
-        else:
-            content = Path(text[1:]).read_bytes() if text.startswith("@") else text.encode()
-        content = content.strip()
-        msgspec.json.decode(content)
-    except OSError as error:
-        raise CommandFailed(f"cannot read {text[1:]}: {error.strerror}", ExitCode.USAGE) from error
-    except (msgspec.DecodeError, UnicodeError) as error:
-        raise CommandFailed(f"the payload is not JSON: {error}", ExitCode.USAGE) from error
-    return content

@@ -7,7 +7,9 @@ from urllib.parse import urlsplit
 import click
 
 from leaseforge.config import read_settings
+from leaseforge.typed_text import trim, unquote
 from leaseforge_cli.api_client.client import ApiClient, Refused
+from leaseforge_cli.api_client.files import read_secret_line
 from leaseforge_cli.api_client.output import SettingType
 from leaseforge_cli.api_client.saved_login import LOCAL_URL, Login, delete_login, read_login, save_login
 from leaseforge_cli.api_client.settings import ClientSettings, api_token, api_url
@@ -84,19 +86,15 @@ def _ask(field: str) -> str:
 
 def _ask_token() -> str:
     try:
-        return api_token(_ask_secret("API token"))
+        return api_token(unquote(_ask_secret("API token")))
     except ValueError as error:
         raise CommandFailed(str(error), ExitCode.USAGE) from None
 
 
 def _ask_secret(name: str) -> str:
     """Asks without an echo, or reads one line of input. Not an option, because other users can see command lines."""
-    text = (
-        str(click.prompt(name[0].upper() + name[1:], hide_input=True))
-        if sys.stdin.isatty()
-        else sys.stdin.readline().rstrip("\r\n")
-    )
-    if not text:
+    text = str(click.prompt(name[0].upper() + name[1:], hide_input=True)) if sys.stdin.isatty() else read_secret_line()
+    if not trim(text):
         raise CommandFailed(f"the {name} is empty", ExitCode.USAGE)
     return text
 

@@ -8,6 +8,7 @@ import click
 
 from leaseforge.config import host_and_port
 from leaseforge.errors import FieldProblem, SettingsError
+from leaseforge.typed_text import unquote
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 TIMEOUT_S = 5.0
@@ -50,8 +51,8 @@ def probe(part: str, ready: bool) -> None:
 def probe_address(part: str, environ: Mapping[str, str]) -> tuple[str, int]:
     """Returns host and port. Raises SettingsError for an invalid address, CommandFailed if the process has none."""
     variable, default = ADDRESSES[part]
-    text = environ.get(variable) or default
-    if part != "server" and text.strip().lower() == "off":
+    text = unquote(environ.get(variable, "")) or default
+    if part != "server" and text.lower() == "off":
         raise CommandFailed(f"{variable} is off: the {part} has no health check", ExitCode.SETTINGS)
     try:
         host, port = host_and_port(text)

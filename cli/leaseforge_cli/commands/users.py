@@ -16,6 +16,7 @@ from leaseforge_auth.accounts.users import Users, generated_password
 from leaseforge_auth.audit.action import Action, new_action
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.trail import AuditTrail
+from leaseforge_cli.api_client.files import read_secret_line
 from leaseforge_cli.api_client.output import confirm, yes_option
 from leaseforge_cli.commands.server_context import connect_store, server_settings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
@@ -192,7 +193,7 @@ def _password() -> str:
     if sys.stdin.isatty():
         password: str = click.prompt("Password", hide_input=True, confirmation_prompt=True)
         return password
-    line = sys.stdin.readline().rstrip("\r\n")
+    line = read_secret_line().removeprefix("\ufeff")
     if not line:
         raise CommandFailed("no password on standard input: pipe one in, or use --generate", ExitCode.USAGE)
     return line

@@ -4,6 +4,7 @@ import os
 import secrets
 from pathlib import Path
 
+from leaseforge.typed_text import decode_text
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 
@@ -45,7 +46,7 @@ class DataFolder:
         try:
             descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         except FileExistsError:
-            text = file.read_text(encoding="utf-8").strip()
+            text = decode_text(file.read_bytes()).strip()
             if text:
                 return text
             file.unlink()  # an earlier start was killed between creating and writing it

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from leaseforge.store.async_store import Store
+from leaseforge.typed_text import unquote
 from leaseforge_auth.accounts.store import read_account
 from leaseforge_cli.dev.data_folder import DataFolder
 from leaseforge_worker.claiming import recorder
@@ -31,7 +32,7 @@ class Login:
 
 async def first_login(store: Store, environ: Mapping[str, str], folder: DataFolder) -> Login:
     """The accounts of the environment, or else an administrator created at the first start."""
-    username = environ.get(USER) or "admin"
+    username = unquote(environ.get(USER, "")) or "admin"
     if _is_set(environ, PASSWORD):
         return Login(username, f"as set in {PASSWORD}")
     if _is_set(environ, USERS):
@@ -65,7 +66,7 @@ def worker_environment(environ: Mapping[str, str], *, api_port: int, has_demo_lo
 
 
 def _is_set(environ: Mapping[str, str], name: str) -> bool:
-    return bool(environ.get(name) or environ.get(f"{name}_FILE"))
+    return any(unquote(environ.get(variable, "")) for variable in (name, f"{name}_FILE"))
 
 
 # Prints the token from the reply of a login.

@@ -93,3 +93,12 @@ def test_repr_hides_the_client_secret() -> None:
 
     assert found.oidc.client_secret == "client-secret"
     assert "client-secret" not in repr(found)
+
+
+@pytest.mark.parametrize(
+    "text", ['"a@x.org,b@x.org"', "'A@x.org', 'b@x.org'\r", "a@x.org; <b@x.org>", '\'["a@x.org", "b@x.org"]\'']
+)
+def test_addresses_are_read_without_their_quotes(text: str) -> None:
+    settings = ServerSettings.read(BASE | WEB | ON | oidc(ADMIN_EMAILS=text))
+
+    assert settings.oidc.admin_emails == ("a@x.org", "b@x.org")

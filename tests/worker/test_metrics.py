@@ -1,5 +1,7 @@
 """What a worker counts, as Prometheus reads it."""
 
+from itertools import pairwise
+
 from prometheus_client.parser import text_string_to_metric_families
 
 from leaseforge.observability.heartbeats import LoopHeartbeats
@@ -75,6 +77,17 @@ def test_counters_and_durations_are_exposed() -> None:
     assert read["leaseforge_redis_claim_seconds_count", ()] == 1
     assert read["leaseforge_task_wait_seconds_bucket", ("0.005", "mail")] == 1
     assert read["leaseforge_task_wait_seconds_count", ("mail",)] == 2
+
+
+def test_wait_buckets_are_narrow_and_keep_the_bounds_that_queries_name() -> None:
+    meters = WorkerMetrics()
+    meters.waited("mail", 420.0)
+
+    bounds = [float(labels[0]) for name, labels in samples(meters) if name == "leaseforge_task_wait_seconds_bucket"]
+
+    assert {0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 7200} <= set(bounds)
+    assert bounds == sorted(bounds)
+    assert max(upper / lower for lower, upper in pairwise(bounds) if 1 < upper <= 6 * 3600) <= 1.5
 
 
 def test_types_nobody_registered_share_one_series() -> None:

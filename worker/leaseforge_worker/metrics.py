@@ -6,7 +6,7 @@ The server reports the metrics of the whole installation, because several worker
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from prometheus_client.core import CounterMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.metrics import (
@@ -84,6 +84,7 @@ class Gauges:
     held: int = 0
     abandoned: int = 0
     children: int = 0
+    queues: tuple[str, ...] = ()
 
 
 class Exposition:
@@ -114,6 +115,10 @@ def _now(now: Gauges) -> Iterator[Metric]:
     yield gauge("leaseforge_worker_child_processes", "Child processes for isolated tasks", now.children)
     yield gauge("leaseforge_worker_degraded", "1 while Redis cannot be reached", int(now.degraded))
     yield gauge("leaseforge_worker_lease_seconds", "Duration of a lease", now.lease_s)
+    served = GaugeMetricFamily("leaseforge_worker_queue_info", "1 for each queue this process serves", labels=["queue"])
+    for queue in now.queues:
+        served.add_metric([queue], 1)
+    yield served
 
 
 def _since_start(meters: WorkerMetrics) -> Iterator[Metric]:

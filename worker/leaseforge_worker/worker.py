@@ -327,6 +327,7 @@ class BaseWorker(BackgroundRunner):
             gauges,
             running=len(jobs.slots.running),
             buffered=jobs.slots.buffered,
+            queues=tuple(jobs.slots.queues),
             held=len(jobs.claimed_jobs),
             abandoned=jobs.attempts.abandoned,
             children=jobs.attempts.children,

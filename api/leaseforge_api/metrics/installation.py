@@ -67,6 +67,9 @@ def queue_families(infos: Iterable[QueueInfo]) -> Iterator[Metric]:
     depths = {state: GaugeMetricFamily(name, text, labels=["queue"]) for state, (name, text) in DEPTHS.items()}
     totals = {field: CounterMetricFamily(name, text, labels=["queue"]) for field, (name, text) in TOTALS.items()}
     paused = GaugeMetricFamily("leaseforge_queue_paused", "1 while a queue is paused", labels=["queue"])
+    limited = GaugeMetricFamily(
+        "leaseforge_queue_limited", "1 while a queue has a rate limit or a limit of running jobs", labels=["queue"]
+    )
     held = GaugeMetricFamily("leaseforge_queue_held", "Jobs that wait for a slot of their key", labels=["queue"])
     oldest = GaugeMetricFamily(
         "leaseforge_queue_oldest_ready_seconds",
@@ -81,9 +84,10 @@ def queue_families(infos: Iterable[QueueInfo]) -> Iterator[Metric]:
             total.add_metric(label, info.totals.get(field, 0))
         held.add_metric(label, info.held)
         paused.add_metric(label, int(info.paused))
+        limited.add_metric(label, int(info.limits.rate is not None or info.limits.max_running is not None))
         if info.oldest_ready_s is not None:
             oldest.add_metric(label, info.oldest_ready_s)
-    yield from (*totals.values(), *depths.values(), held, paused, oldest)
+    yield from (*totals.values(), *depths.values(), held, paused, limited, oldest)
 
 
 def worker_families(infos: Iterable[WorkerInfo]) -> Iterator[Metric]:

@@ -9,6 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
 from leaseforge.store.async_store import Store, connect
+from leaseforge.transitions.operator import configure_queue
 from leaseforge.transitions.worker import Outcome
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client, serving
@@ -63,6 +64,18 @@ async def test_a_queue_that_cannot_be_read_is_left_out_and_hides_no_other(
     assert answer.status_code == 200
     assert 'leaseforge_queue_ready{queue="whole"} 1.0' in answer.text
     assert 'queue="broken"' not in answer.text
+
+
+@pytest.mark.parametrize(("limits", "value"), [({"rate": 5}, 1), ({"max_running": 2}, 1), ({"key_limit": 2}, 0)])
+async def test_metrics_say_whether_a_limit_holds_back_ready_jobs(
+    client: Client, store: Store, limits: dict[str, int], value: int
+) -> None:
+    await claim_job(store, "mail")
+    await store.run(configure_queue("mail", limits))
+
+    answer = await client.get("/metrics")
+
+    assert f'leaseforge_queue_limited{{queue="mail"}} {value}.0' in answer.text.splitlines()
 
 
 async def test_workers_that_cannot_be_read_are_left_out(client: Client, redis_client: "redis.Redis") -> None:

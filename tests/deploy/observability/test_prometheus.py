@@ -57,6 +57,8 @@ def test_several_servers_and_workers_do_not_count_twice(installation: Installati
         "sum(leaseforge_task_wait_seconds_count)": installation.completed + 2 * installation.retried,
         'max(leaseforge_queue_consumers{queue="mail"})': 4,
         'max(leaseforge_queue_consumers{queue="nobody"})': 0,
+        'sum(leaseforge_worker_queue_info{queue="mail"})': 4,
+        'sum(leaseforge_worker_queue_info{queue="nobody"})': None,
         'max(leaseforge_workers{state="running"})': 4,
         # Every server tells the same. The fourth queue holds the demo's schedule.
         "count(count by (queue, instance) (leaseforge_tasks_enqueued_total))": 4 * len(installation.servers),

@@ -37,7 +37,7 @@ Expected outcomes of a race (fenced, paused, empty) are return values, not excep
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from leaseforge.jobs import Job
@@ -45,6 +45,14 @@ if TYPE_CHECKING:
 
 class LeaseforgeError(Exception):
     """Base class of all Leaseforge exceptions."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickles without `__init__`, because most subclasses take other arguments than their message."""
+        return _restore_error, (type(self), self.args), self.__dict__
+
+
+def _restore_error(cls: type[LeaseforgeError], args: tuple[object, ...]) -> LeaseforgeError:
+    return cls.__new__(cls, *args)
 
 
 @dataclass(frozen=True, slots=True)

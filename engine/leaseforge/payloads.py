@@ -3,13 +3,36 @@
 msgspec does the work. Pydantic models are recognised by their methods, so Pydantic is never imported.
 """
 
-from collections.abc import Callable, Iterator
-from typing import Any
+import warnings
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from decimal import Decimal
+from enum import Enum
+from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 import msgspec.inspect
 
 _MASKED_SECRET = "'**********'"  # noqa: S105 -- Pydantic writes this in place of a secret
+_PLAIN_TYPES = frozenset({str, int, float, bool, type(None)})
+_EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
+# Decimals, because two different numbers can give the same float.
+_decode_exactly = msgspec.json.Decoder(float_hook=Decimal).decode
+_encode_exactly = msgspec.json.Encoder(decimal_format="number").encode
+_encode_sorted = msgspec.json.Encoder(decimal_format="number", order="sorted").encode
+
+
+def to_plain(value: Any) -> Any:
+    """Returns the value of an Enum member, and a subclass of str, int or float as that type. Leaves the rest."""
+    if type(value) in _PLAIN_TYPES:
+        return value
+    if isinstance(value, Enum):
+        return to_plain(value.value)
+    # Not `str(value)` and the like, which a subclass can override.
+    if isinstance(value, str):
+        return str.__str__(value)
+    if isinstance(value, int):
+        return int.__int__(value)
+    return float.__float__(value) if isinstance(value, float) else value
 
 
 def _is_model(cls: type) -> bool:
@@ -17,7 +40,9 @@ def _is_model(cls: type) -> bool:
 
 
 def dump_model(value: Any) -> Any:
-    """Returns a Pydantic model as JSON values. This is msgspec's `enc_hook`: it raises TypeError for other objects."""
+    """Converts a Pydantic model, or a subclass of str, int or float. This is msgspec's `enc_hook`: raises TypeError."""
+    if issubclass(type(value), str | int | float):
+        return to_plain(value)
     if not _is_model(type(value)):
         raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
     # Field names, because a field can have different aliases for reading and writing.
@@ -28,6 +53,81 @@ def dump_model(value: Any) -> Any:
 
 
 encode_json: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=dump_model).encode
+
+
+def sort_keys(body: bytes) -> bytes:
+    """Returns JSON with sorted keys and without spaces, for comparisons. Returns other bytes unchanged."""
+    try:
+        return _encode_sorted(_decode_exactly(body))
+    except (msgspec.MsgspecError, ValueError, ArithmeticError, RecursionError):
+        return body
+
+
+def sort_sets(value: Any, body: bytes) -> bytes | None:
+    """Returns `body`, the JSON of `value`, with the items of its sets sorted. Returns None if it has no set."""
+    if b"[" not in body:
+        return None
+    data = _decode_exactly(body)
+    sets = [items for part, items in _parts(value, data) if isinstance(part, set | frozenset)]
+    for items in sets:
+        if isinstance(items, list):
+            items.sort(key=_encode_sorted)
+    return _encode_exactly(data) if sets else None
+
+
+def drop_unset_fields(value: Any, body: bytes) -> bytes:
+    """Returns `body`, the JSON of `value`, without the unset fields that its models fill in again when decoded."""
+    data = _decode_exactly(body)
+    has_dropped = False
+    for part, fields in _parts(value, data):
+        if not _is_model(type(part)) or not isinstance(fields, dict) or _is_root_model(part):
+            continue
+        for name, field in type(part).model_fields.items():
+            if name not in part.model_fields_set and _has_default(part, name, fields.get(name)):
+                has_dropped |= fields.pop(name, ...) is not ...
+            elif field.exclude and name in part.model_fields_set:
+                message = f"{type(part).__name__}.{name} has exclude=True: the task does not get its value"
+                warnings.warn(message, stacklevel=1)
+    return _encode_exactly(data) if has_dropped else body
+
+
+def _has_default(model: Any, name: str, data: Any) -> bool:
+    """Compares values, because a list can be changed in place. Most factories, such as uuid4, give a new value."""
+    field, value = type(model).model_fields[name], getattr(model, name, ...)
+    if get_origin(field.annotation) is Literal and len(get_args(field.annotation)) == 1:
+        return False  # a union needs this tag to find the class
+    if field.default_factory is None:
+        return (value == field.default) is True
+    if field.default_factory in _EMPTY_FACTORIES:
+        return not value
+    return field.default_factory is type(value) and data == {}
+
+
+def _is_root_model(value: Any) -> bool:
+    return _is_model(type(value)) and any(base.__name__ == "RootModel" for base in type(value).__mro__)
+
+
+def _parts(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
+    """Yields each container and object in `value` with its place in `data`, the decoded JSON. Inner ones come first."""
+    pairs: Iterable[tuple[Any, Any]] = ()
+    if _is_root_model(value):
+        pairs = [(value.root, data)]
+    elif isinstance(value, msgspec.Struct) and isinstance(data, dict):
+        pairs = ((getattr(value, field.name), data.get(field.encode_name)) for field in msgspec.structs.fields(value))
+    elif isinstance(value, Collection) and isinstance(data, dict | list) and len(value) == len(data):
+        items = value.values() if isinstance(value, Mapping) else value
+        pairs = zip(items, data.values() if isinstance(data, dict) else data, strict=True)
+    elif isinstance(data, dict):
+        pairs = ((getattr(value, name, None), item) for name, item in data.items())
+    for part, item in pairs:
+        if isinstance(item, dict | list):
+            yield from _parts(part, item)
+    yield value, data
+
+
+def has_models(annotation: Any) -> bool:
+    """Returns whether the annotation names a Pydantic model, at any depth."""
+    return any(map(_is_model, _custom_classes(annotation)))
 
 
 def _load_model(model: Any, value: Any) -> Any:

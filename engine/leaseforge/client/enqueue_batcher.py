@@ -11,7 +11,7 @@ from contextvars import Context
 
 import msgspec
 
-from leaseforge.errors import ScriptFault, StoreUnavailable
+from leaseforge.errors import JournalFull, StoreFull, StoreUnavailable, StoreUnsuitable, TooManyQueues
 from leaseforge.jobs import Enqueued, NewJob
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import EnqueueReply, store_jobs
@@ -22,6 +22,8 @@ MAX_BYTES = 4 * 1024 * 1024
 _MIN_HALF = 24
 """Many callers are served in two halves. One half then runs while Redis stores the jobs of the other."""
 
+_QUEUE_ERRORS = (JournalFull, StoreFull, StoreUnsuitable, TooManyQueues)
+"""Errors that every job of a batch would get alone too."""
 _STOPPED = "the program was stopped before Redis had answered"
 
 
@@ -148,21 +150,19 @@ class EnqueueBatcher:
         return requests
 
     async def _store_together(self, queue: str, requests: Sequence[_Request]) -> None:
-        """Sends one call for all. If the script fails, sends each job separately, so that only the bad one fails."""
+        """Sends one call for all. If a job may be the cause of an error, sends each separately: only that one fails."""
         try:
             stored = await self._store.run(store_jobs(queue, [request.job for request in requests]))
-        except ScriptFault as error:
-            if len(requests) == 1:
-                _refuse(requests, error)
-                return
-            for request in requests:
-                await self._store_together(queue, [request])
         except StoreUnavailable as error:
             # Redis did not respond for as long as a request may wait. Without this, each following batch would wait as
             # long again.
             _refuse([*requests, *self._take_all(self._lines[queue])], error)
         except Exception as error:
-            _refuse(requests, error)
+            if len(requests) == 1 or isinstance(error, _QUEUE_ERRORS):
+                _refuse(requests, error)
+                return
+            for request in requests:
+                await self._store_together(queue, [request])
         else:
             _resolve(requests, stored)
         finally:

@@ -47,7 +47,8 @@ LAYOUT_VERSION = 6
 @lru_cache(maxsize=65_536)
 def queue_key(queue: str, name: str) -> str:
     """The key `name` of a queue, such as lf:{mail}:ready."""
-    return f"lf:{{{queue}}}:{name}"
+    # An f-string would write the name of an Enum member, and the cache would return that key for its value too.
+    return "".join(("lf:{", queue, "}:", name))
 
 
 def claim_key(queue: str, run_id: str, lane: int) -> str:

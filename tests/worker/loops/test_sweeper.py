@@ -183,10 +183,24 @@ async def test_a_queue_that_cannot_be_swept_does_not_hold_up_the_others() -> Non
     assert [(line["event"], line["queue"]) for line in logs] == [("sweep_failed", "broken")]
 
 
+async def test_an_unreachable_queue_does_not_stop_the_sweeps_of_the_others() -> None:
+    away = StoreUnavailable("one node of the cluster is down")
+    sweeper = Sweeper(away, QUIET, QUIET, QUIET, QUIET, away, queues=("a", "b", "c"))
+
+    for _ in range(2):
+        await sweeper.ticker.run_once()
+        sweeper.clock.now += 2
+
+    assert sweeper.swept() == [f"lf:{{{queue}}}:guard" for queue in "abcbca"]
+    assert sweeper.redis_status.degraded
+
+
 async def test_redis_being_away_pauses_the_sweeps_and_they_go_on_by_themselves() -> None:
     sweeper = Sweeper(StoreUnavailable("away"), *[QUIET] * 100)
 
     task = asyncio.create_task(sweeper.ticker.run())
+    await eventually(lambda: sweeper.redis_status.degraded)
+    sweeper.clock.now += 1
     await eventually(lambda: len(sweeper.store.calls) >= 2)
     task.cancel()
 

@@ -113,39 +113,42 @@ class QueueSweeper:
         self._due: dict[str, Due] = {}
         self._idle: set[str] = set()
         self._idle_check = _NOW
-        self._pauses = RetryDelays(first_s=0.1, longest_s=LONGEST_S)
+        self._unreachable: dict[str, RetryDelays] = {}
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
         while True:
             self._beat()
-            try:
-                pause = await self.run_once()
-            except StoreError as error:
-                self._redis_status.failed("sweep", error)
-                pause = self._pauses.next_s()
-            else:
-                self._pauses.reset()
-            await asyncio.sleep(pause + TIMER_TOLERANCE_S)
+            await asyncio.sleep(await self.run_once() + TIMER_TOLERANCE_S)
 
     async def run_once(self) -> float:
         """Sweeps all queues that are due. Returns the seconds until the next call."""
         if self._scheduler:
-            await self._scheduler.declare()
+            try:
+                await self._scheduler.declare()
+            except StoreError as error:
+                self._redis_status.failed("sweep", error)
         queues = self._queues()
         has_many = len(queues) >= _MANY_QUEUES
         if has_many and self._idle_check.when(self._work()) <= self._clock():
             await self._find_idle(queues)
         self._due = {queue: self._due.get(queue, _NOW) for queue in queues if queue not in self._idle}
-        for queue in self._due:
-            if self._due[queue].when(self._work()) <= self._clock():
-                self._due[queue] = await self._sweep_or_wait(queue)
+        await self._sweep_due()
         now, work = self._clock(), self._work()
         planned = [*self._due.values(), *([self._idle_check] if has_many else [])]
         pauses = [due.when(work) - now for due in planned]
         if any(due.at < due.idle_at for due in planned):
             pauses.append(_CHECK_S)
         return max(_SHORTEST_S, min(pauses, default=LONGEST_S))
+
+    async def _sweep_due(self) -> None:
+        """Queues that failed come last. Their calls can be slow, so the round ends when one of them fails again."""
+        for queue in sorted(self._due, key=lambda queue: self._due[queue].at if queue in self._unreachable else -1):
+            if self._due[queue].when(self._work()) <= self._clock():
+                has_failed_before = queue in self._unreachable
+                self._due[queue] = await self._sweep_or_wait(queue)
+                if has_failed_before and queue in self._unreachable:
+                    return
 
     async def _find_idle(self, queues: Sequence[str]) -> None:
         consumers = self._consumers()
@@ -164,7 +167,7 @@ class QueueSweeper:
         return self._meters.claimed + sum(self._meters.settled.values())
 
     async def _sweep_or_wait(self, queue: str) -> Due:
-        """Sweeps a queue and returns its next time. If the script fails, the other queues are still swept."""
+        """Sweeps a queue and returns its next time. If it fails, the other queues are still swept."""
         work = self._work()
         try:
             swept = await self._sweep(queue)
@@ -172,6 +175,14 @@ class QueueSweeper:
             log.error(log_events.SWEEP_FAILED, queue=queue, error=str(error))
             at = self._clock() + LONGEST_S
             return Due(at, at, work)
+        except StoreError as error:
+            self._beat()
+            self._redis_status.failed(f"sweep:{queue}", error)
+            pauses = self._unreachable.setdefault(queue, RetryDelays(first_s=0.1, longest_s=LONGEST_S))
+            at = self._clock() + pauses.next_s()
+            return Due(at, at, work)
+        if self._unreachable.pop(queue, None):
+            self._redis_status.worked(f"sweep:{queue}")
         return self._next(self._consumers().get(queue, 1), swept, work)
 
     async def _sweep(self, queue: str) -> SweepResult:

@@ -21,7 +21,7 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
     if not context.identity.can(Permission.JOBS_ENQUEUE):
         raise NotPermitted(Permission.JOBS_ENQUEUE)
     info = await context.store.run(actions.save_schedule(name, job, when))
-    _record(context, "save", info, type=job.type, times=when.cron or when.description, timezone=when.timezone)
+    _record(context, "save", info, type=job.type, times=when.cron or when.description, timezone=str(when.timezone))
     return info
 
 

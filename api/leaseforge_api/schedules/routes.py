@@ -14,7 +14,7 @@ from leaseforge.jobs import NewJob
 from leaseforge.limits import MAX_KEY_BYTES
 from leaseforge.schedules.actions import get_schedule, list_schedules
 from leaseforge.schedules.model import ScheduleInfo
-from leaseforge.schedules.timing import MAX_PREVIEW, Schedule
+from leaseforge.schedules.timing import MAX_PREVIEW, build_schedule
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions import schedules as actions
 from leaseforge_api.actions.context import ActionContext
@@ -70,7 +70,7 @@ def preview(
 ) -> SchedulePreview:
     """Explains a cron expression or an interval and returns its next due times. Stores nothing."""
     with api_field_names():
-        when = Schedule(cron, every=every_seconds, timezone=timezone)
+        when = build_schedule(cron=cron, every=every_seconds, timezone=timezone)
     return SchedulePreview(when.description, [instant(due) for due in when.next_runs(count)])
 
 

@@ -12,7 +12,7 @@ from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import NewJob, to_ms
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge.schedules.model import RunOutcome, ScheduleInfo, ScheduleRun
-from leaseforge.schedules.timing import Missed, Overlap, Schedule, due_times, from_unix_ms
+from leaseforge.schedules.timing import Missed, Overlap, Schedule, build_schedule, due_times, from_unix_ms
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64
@@ -59,8 +59,8 @@ class ScheduleRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
     def to_schedule(self) -> Schedule:
         """Converts the times and policies for the engine. Raises BadInput."""
-        return Schedule(
-            self.cron,
+        return build_schedule(
+            cron=self.cron,
             every=self.every_seconds,
             timezone=self.timezone,
             jitter=self.jitter_seconds,
@@ -152,7 +152,7 @@ def schedule_shown(info: ScheduleInfo, *, with_payload: bool) -> ScheduleShown:
         description=when.description,
         cron=when.cron,
         every_seconds=seconds(to_ms(when.every)),
-        timezone=when.timezone,
+        timezone=str(when.timezone),
         jitter_seconds=to_ms(when.jitter) / 1000,
         overlap=when.overlap,
         missed=when.missed,

@@ -8,7 +8,7 @@ import msgspec
 
 from leaseforge.config import seconds
 from leaseforge.errors import BadInput
-from leaseforge.schedules.timing import MAX_PREVIEW, Missed, Overlap, Schedule
+from leaseforge.schedules.timing import MAX_PREVIEW, Missed, Overlap, build_schedule
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,
@@ -111,9 +111,11 @@ def show(name: str, queue: str | None, as_json: bool) -> None:
 def preview(cron: str | None, every_seconds: float | None, timezone: str, count: int) -> None:
     """Explain a cron expression or an interval and print its next due times. Needs no server."""
     try:
-        when = Schedule(cron, every=every_seconds, timezone=timezone)
+        when = build_schedule(cron=cron, every=every_seconds, timezone=timezone)
     except BadInput as error:
         raise click.UsageError(str(error)) from error
+    if when.warning:
+        click.echo(f"Warning: {when.warning}. For an interval, use --every.", err=True)
     click.echo(when.description)
     for due in when.next_runs(count):
         click.echo(f"{due:%a %Y-%m-%d %H:%M:%S %Z}")

@@ -10,7 +10,7 @@ from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import NewJob, Seconds, to_ms
 from leaseforge.observability.masking import is_json, shown
 from leaseforge.schedules.model import ScheduleInfo
-from leaseforge.schedules.timing import Missed, Overlap, Schedule
+from leaseforge.schedules.timing import Missed, Overlap, Schedule, build_schedule
 from leaseforge.times import format_duration, parse_duration, parse_local_time
 from leaseforge.validation import new_job
 from leaseforge_console.filters import TIME_ZONE
@@ -51,7 +51,7 @@ class ScheduleForm:
             "cron": when.cron or "",
             "every": _format_duration(when.every),
             "jitter": _format_duration(when.jitter),
-            "timezone": when.timezone,
+            "timezone": str(when.timezone),
             "overlap": when.overlap,
             "missed": when.missed,
         }
@@ -67,8 +67,8 @@ class ScheduleForm:
         values = self.values
         if bool(values["cron"]) == bool(values["every"]):
             raise BadInput([FieldProblem("cron", "enter either a cron expression or an interval")])
-        return Schedule(
-            values["cron"] or None,
+        return build_schedule(
+            cron=values["cron"] or None,
             every=self._seconds("every"),
             jitter=self._seconds("jitter") or 0,
             timezone=values["timezone"],
@@ -92,15 +92,15 @@ class ScheduleForm:
             job = replace(job, payload=payload, content_type="application/json", search=())
         return replace(job, type=self.values["type"])
 
-    def preview(self) -> tuple[str, list[datetime]]:
-        """Returns the times in words and the next five runs, or the problem and no runs."""
+    def preview(self) -> tuple[str, list[datetime], str | None]:
+        """Returns the times in words, the next five runs and a warning, or the problem and no runs."""
         if not self.values["cron"] and not self.values["every"]:
-            return "Enter a cron expression or an interval to see the next runs.", []
+            return "Enter a cron expression or an interval to see the next runs.", [], None
         try:
             when = self.to_schedule()
         except BadInput as error:
-            return " ".join(f"{problem.field.capitalize()}: {problem.message}." for problem in error.problems), []
-        return when.description, when.next_runs(name=self.values["name"])
+            return " ".join(f"{problem.field.capitalize()}: {problem.message}." for problem in error.problems), [], None
+        return when.description, when.next_runs(name=self.values["name"]), when.warning
 
     def _seconds(self, name: str) -> float | None:
         return parse_duration(self.values[name], field=name) if self.values[name] else None

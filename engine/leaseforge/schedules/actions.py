@@ -6,7 +6,7 @@ writes starts again if the schedule has changed since it read it.
 
 import re
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 
@@ -14,7 +14,16 @@ from leaseforge.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNo
 from leaseforge.jobs import Durability, NewJob, ResultCode
 from leaseforge.limits import MAX_PAGE, MAX_TYPE_BYTES
 from leaseforge.queries.queues import list_queue_names, read_each
-from leaseforge.schedules.calls import NewRun, Snapshot, delete_call, names_call, pack_definition, read_call, write_call
+from leaseforge.schedules.calls import (
+    NewRun,
+    Snapshot,
+    delete_call,
+    hand_over_call,
+    names_call,
+    pack_definition,
+    read_call,
+    write_call,
+)
 from leaseforge.schedules.firing import record_run, run_id
 from leaseforge.schedules.model import (
     DECLARE_EVERY,
@@ -24,12 +33,14 @@ from leaseforge.schedules.model import (
     SchedulePage,
     ScheduleRun,
 )
-from leaseforge.schedules.timing import Schedule, due_times, to_unix_ms
+from leaseforge.schedules.timing import Schedule, due_times, has_same_times, to_unix_ms
 from leaseforge.store.call import Arg, Batch, Plan
 from leaseforge.transitions.enqueue import register_queue
 from leaseforge.validation import check_action_id, check_job, check_queue_name
 
 _NAME = re.compile(rf"[A-Za-z0-9._:/-]{{1,{MAX_TYPE_BYTES}}}")
+_ABANDONED_AFTER_MS = 10_000
+"""A run that is this late shows that no worker with its version of the code is left."""
 
 
 def list_schedules(
@@ -47,7 +58,9 @@ def list_schedules(
             page += [(queue_name, name) for name in names[offset:]]
         offset = max(0, offset - size)
     found = yield from Batch([read_call(*entry, runs=runs) for entry in page[:limit]])
-    return SchedulePage([stored.info for stored in found if stored.info], sum(size for size, _ in sizes))
+    return SchedulePage(
+        [stored.info for stored in found if stored.info and not stored.has_moved], sum(size for size, _ in sizes)
+    )
 
 
 def get_schedule(name: str, *, queue: str | None = None) -> Plan[ScheduleInfo]:
@@ -66,25 +79,54 @@ def save_schedule(name: str, job: NewJob, when: Schedule) -> Plan[ScheduleInfo]:
         stored = yield from read_call(job.queue, name, runs=0)
         if stored.info and stored.info.is_declared:
             raise ScheduleInCode(name)
-        if (yield from _define(name, job, when, stored, declared_at="")):
+        due_ms = _due_after_change(name, when, stored)
+        if (yield from _define(name, job, when, stored.rev, due_ms, {"declared_at": ""})):
             return (yield from get_schedule(name, queue=job.queue))
 
 
-def declare_schedule(name: str, job: NewJob, when: Schedule, *, is_starting: bool) -> Plan[None]:
-    """Stores a schedule from a worker's code. Workers call it at their start and then every minute.
+def declare_schedule(name: str, job: NewJob, when: Schedule, *, is_starting: bool) -> Plan[str]:
+    """Stores a schedule from a worker's code, and returns its queue. Workers call it at their start and every minute.
 
-    In a rolling deploy the worker that started last wins, as long as any worker declares its version.
+    In a rolling deploy the worker that started last wins, as long as a worker declares and fires its version. If the
+    code names another queue, the schedule moves there with its due time and its pause.
     """
     while True:
-        stored = yield from read_call(job.queue, name, runs=0)
+        own = yield from read_call(job.queue, name, runs=0)
+        queue, stored = (
+            (job.queue, own) if own.rev and not own.has_moved else (yield from _find_declared(name, job, own))
+        )
+        due_ms = _due_after_change(name, when, stored)
         if (info := stored.info) and info.declared_at:
-            if pack_definition(info.job, info.when) == pack_definition(job, when):
+            if not stored.has_moved and pack_definition(info.job, info.when) == pack_definition(job, when):
                 if info.as_of - info.declared_at < DECLARE_EVERY / 2:
-                    return
-            elif info.is_declared and not is_starting:
-                return
-        if (yield from _define(name, job, when, stored, declared_at=stored.now_ms)):
-            return
+                    return queue
+            elif not is_starting:
+                if info.is_declared and (stored.due_ms is None or stored.now_ms - stored.due_ms < _ABANDONED_AFTER_MS):
+                    return queue
+                if stored.due_ms and not info.is_paused and not has_same_times(info.when, when):
+                    # The other version has stopped, and its late run is not one of ours.
+                    after_ms = min(to_unix_ms(info.declared_at, "declared_at"), stored.due_ms - 1)
+                    due_ms = next(due_times(when, name, after_ms), None)
+        fields: dict[str, Arg] = {"declared_at": own.now_ms}
+        if info and queue != job.queue:
+            fields["paused_until"] = to_unix_ms(info.paused_until, "until") if info.paused_until else ""
+            yield from register_queue(job.queue)  # raises for a queue too many, while the schedule still runs
+            if (yield from hand_over_call(queue, name, stored)) is not ResultCode.OK:
+                continue
+        if (yield from _define(name, job, when, own.rev, due_ms, fields)):
+            return job.queue
+
+
+def _find_declared(name: str, job: NewJob, own: Snapshot) -> Plan[tuple[str, Snapshot]]:
+    """Returns where code declared this name last. That is a schedule that has moved only if the move is unfinished."""
+    found = yield from _search(name, None, with_moved=True)
+    declared = [
+        (not stored.has_moved, stored.info.declared_at, queue)
+        for queue, stored in found.items()
+        if stored.info and stored.info.declared_at
+    ]
+    queue = max(declared)[-1] if declared else job.queue
+    return queue, own if queue == job.queue else found[queue]
 
 
 def pause_schedule(name: str, *, queue: str | None = None, until: datetime | None = None) -> Plan[ScheduleInfo]:
@@ -172,11 +214,12 @@ def _template_problems(job: NewJob, when: Schedule) -> Iterator[FieldProblem]:
         yield FieldProblem("payload", f"must be at most {MAX_PAYLOAD_BYTES:,} bytes in a schedule")
 
 
-def _define(name: str, job: NewJob, when: Schedule, stored: Snapshot, *, declared_at: Arg) -> Plan[bool]:
-    """Writes a definition. Returns False if the schedule has changed since `stored`."""
-    yield from register_queue(job.queue, anew=not stored.rev)
-    fields = {"definition": pack_definition(job, when), "declared_at": declared_at}
-    answer = yield from write_call(job.queue, name, stored.rev, _due_after_change(name, when, stored), fields)
+def _define(
+    name: str, job: NewJob, when: Schedule, rev: str, due_ms: int | None, fields: Mapping[str, Arg]
+) -> Plan[bool]:
+    """Writes a definition and other fields. Returns False if the schedule has changed since `rev`."""
+    yield from register_queue(job.queue, anew=not rev)
+    answer = yield from write_call(job.queue, name, rev, due_ms, {"definition": pack_definition(job, when), **fields})
     if answer is ResultCode.REFUSED:
         raise BadInput([FieldProblem("queue", f"has {MAX_SCHEDULES:,} schedules: delete one or use another queue")])
     return answer is ResultCode.OK
@@ -186,8 +229,7 @@ def _due_after_change(name: str, when: Schedule, stored: Snapshot) -> int | None
     """A run that is due stays due, so that a deploy at that time loses nothing."""
     after_ms = stored.now_ms
     if old := stored.info:
-        has_same_times = replace(old.when, overlap=when.overlap, missed=when.missed) == when
-        if has_same_times or stored.due_ms is None or stored.due_ms <= stored.now_ms:
+        if has_same_times(old.when, when) or stored.due_ms is None or stored.due_ms <= stored.now_ms:
             return stored.due_ms
         if old.paused_until:
             after_ms = round(old.paused_until.timestamp() * 1000) - 1
@@ -210,12 +252,16 @@ def _find(name: str, queue: str | None) -> Plan[tuple[str, Snapshot]]:
     return found.popitem()
 
 
-def _search(name: str, queue: str | None) -> Plan[dict[str, Snapshot]]:
+def _search(name: str, queue: str | None, *, with_moved: bool = False) -> Plan[dict[str, Snapshot]]:
     """Returns the schedules of this name by queue."""
     _check_name(name)
     queues = (yield from list_queue_names()) if queue is None else [check_queue_name(queue)]
     found = yield from read_each(queues, lambda queue: read_call(queue, name), lambda *_: Snapshot(0, ""))
-    return {queue: stored for queue, stored in zip(queues, found, strict=True) if stored.rev}
+    return {
+        queue: stored
+        for queue, stored in zip(queues, found, strict=True)
+        if stored.rev and (with_moved or not stored.has_moved)
+    }
 
 
 def _check_name(name: object) -> None:

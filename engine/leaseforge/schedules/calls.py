@@ -10,7 +10,7 @@ import msgspec
 from leaseforge.errors import BadInput, JournalFull
 from leaseforge.jobs import ENDED, JobState, NewJob, ResultCode
 from leaseforge.schedules.model import MAX_SCHEDULES, RunOutcome, ScheduleInfo, ScheduleRun
-from leaseforge.schedules.timing import Schedule, from_unix_ms
+from leaseforge.schedules.timing import Schedule, build_schedule, from_unix_ms
 from leaseforge.store.call import Arg, Call, queue_keys, read_result_code
 from leaseforge.store.keys import queue_key
 from leaseforge.store.scripts import ENGINE
@@ -21,7 +21,8 @@ from leaseforge.transitions.enqueue import pack_job
 class Snapshot:
     """The result of reading a schedule. `rev` is empty if it does not exist.
 
-    `error` says why an existing schedule has no `info`, for example because this system lacks its time zone.
+    `error` says why an existing schedule has no `info`, for example because this system lacks its time zone. If it
+    `has_moved` to another queue, `due_ms` is the due time that it handed over.
     """
 
     now_ms: int
@@ -29,6 +30,7 @@ class Snapshot:
     due_ms: int | None = None
     info: ScheduleInfo | None = None
     error: str = ""
+    has_moved: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,16 +64,17 @@ def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
     """Reads a schedule with its last `runs` runs."""
 
     def read(raw: Sequence[Any]) -> Snapshot:
-        now_ms, due, (rev, definition, paused_until, declared_at), entries = raw
+        now_ms, due, (rev, definition, paused_until, declared_at, moved_due), entries = raw
         if rev is None:
             return Snapshot(now_ms, "")
+        due = moved_due or due
         due_ms = None if due in (None, b"inf") else int(float(due))
         try:
             job, when = msgspec.msgpack.decode(definition, type=tuple[NewJob[Any], dict[str, Any]])
             info = ScheduleInfo(
                 name=name,
                 queue=queue,
-                when=Schedule(**when),
+                when=build_schedule(**when),
                 job=job,
                 next_run_at=_time(due_ms),
                 paused_until=_time(paused_until) if int(paused_until or 0) > now_ms else None,
@@ -82,16 +85,27 @@ def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
             )
         except (BadInput, msgspec.MsgspecError, TypeError, ValueError) as error:
             return Snapshot(now_ms, rev.decode(), error=f"cannot read schedule {name} of queue {queue}: {error}")
-        return Snapshot(now_ms, info.rev, due_ms, info)
+        return Snapshot(now_ms, info.rev, due_ms, info, has_moved=bool(moved_due))
 
     return Call(ENGINE.load("read_schedule"), _keys(queue, name), (("name", name), ("limit", runs)), read)
 
 
 def write_call(queue: str, name: str, rev: str, due_ms: int | None, fields: Mapping[str, Arg]) -> Call[ResultCode]:
     """Sets fields and the next due time of a schedule. Without a due time it is paused."""
-    args = (("name", name), ("rev", rev), ("next_due", due_ms or "inf"), ("limit", MAX_SCHEDULES))
+    return _write_call(queue, name, rev, due_ms or "inf", fields)
+
+
+def hand_over_call(queue: str, name: str, stored: Snapshot) -> Call[ResultCode]:
+    """Stops and hides a schedule that moves to another queue. It keeps its due time for the new one."""
+    return _write_call(
+        queue, name, stored.rev, "moved", {"moved_due": stored.due_ms or "inf", "declared_at": stored.now_ms}
+    )
+
+
+def _write_call(queue: str, name: str, rev: str, next_due: Arg, fields: Mapping[str, Arg]) -> Call[ResultCode]:
+    args = (("name", name), ("rev", rev), ("next_due", next_due), ("limit", MAX_SCHEDULES))
     rest = [word for pair in fields.items() for word in pair]
-    return Call(ENGINE.load("write_schedule"), _keys(queue, name)[:3], args, read_result_code, rest)
+    return Call(ENGINE.load("write_schedule"), _keys(queue, name), args, read_result_code, rest)
 
 
 def delete_call(queue: str, name: str, rev: str) -> Call[ResultCode]:

@@ -8,27 +8,29 @@ from leaseforge.errors import ScriptFault
 from leaseforge.jobs import to_ms
 from leaseforge.schedules.calls import NewRun, delete_call, fire_call, read_call
 from leaseforge.schedules.model import DELETE_UNDECLARED_AFTER, LATE_AFTER, MAX_MISSED, ScheduleInfo
-from leaseforge.schedules.timing import due_times, latest_due_time
+from leaseforge.schedules.timing import Schedule, due_times, has_same_times, latest_due_time
 from leaseforge.search.fields import with_search_tags
 from leaseforge.store.call import Plan
 from leaseforge.transitions.enqueue import register_queue
 
 
-def fire_due(queue: str, name: str, *, is_declared_here: bool) -> Plan[str]:
+def fire_due(queue: str, name: str, *, is_declared_here: bool, own_times: Schedule | None = None) -> Plan[str]:
     """Fires a schedule if it is due, and returns the outcome of the run.
 
     Returns `conflict` if another caller was faster, and `ignored` if the schedule is gone or comes from other code.
-    Deletes a schedule that no worker has declared for 7 days.
+    That includes code with other times than `own_times`. Deletes a schedule that is undeclared for 7 days.
     """
     stored = yield from read_call(queue, name, runs=0)
     if stored.error:
         raise ScriptFault(stored.error)
     info, due_ms, now_ms = stored.info, stored.due_ms, stored.now_ms
-    if info is None:
+    if info is None or stored.has_moved:
         return "ignored"
     if info.declared_at and not is_declared_here:
         if info.as_of - info.declared_at > DELETE_UNDECLARED_AFTER:
             yield from delete_call(queue, name, stored.rev)
+        return "ignored"
+    if info.declared_at and own_times and not has_same_times(info.when, own_times):
         return "ignored"
     if due_ms is None or due_ms > now_ms:
         return "conflict"

@@ -1,32 +1,36 @@
 """`Schedule`: the times at which a periodic job runs."""
 
 import time
+import warnings
 from collections.abc import Iterator
-from dataclasses import KW_ONLY, dataclass
-from datetime import UTC, datetime, timedelta, tzinfo
+from dataclasses import KW_ONLY, dataclass, fields
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from functools import cache
 from itertools import count as count_from
 from itertools import islice, takewhile
-from typing import Literal, get_args
+from typing import Any, Literal, get_args
 from zlib import crc32
-from zoneinfo import ZoneInfo
+from zoneinfo import ZoneInfo, available_timezones
 
-from cronsim import CronSim, CronSimError
+from cronsim import CronSim
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import Seconds, to_ms
+from leaseforge.payloads import to_plain
+from leaseforge.schedules.cron import clean_cron, cron_problem, cron_warning, describe_cron
+from leaseforge.typed_text import DASHES, unquote
 
 Overlap = Literal["skip", "queue", "allow", "replace"]
 Missed = Literal["run_once", "skip"]
 
 MAX_PREVIEW = 100
-_MAX_CRON_LENGTH = 256
 _DAY_MS = 86_400_000
 _UNITS = (("day", _DAY_MS), ("hour", 3_600_000), ("minute", 60_000), ("second", 1000), ("millisecond", 1))
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """When a job runs: a cron expression of five fields in `timezone`, or the interval `every`.
+    """When a job runs: a cron expression such as '0 3 * * *' or '@daily' in `timezone`, or the interval `every`.
 
     Intervals count from 1970 in UTC, so they never drift. `jitter` delays all runs by the same amount below this
     duration. The amount depends on the schedule's name.
@@ -35,18 +39,28 @@ class Schedule:
     or cancel and `replace` that job. `missed` applies after a time without workers: `run_once` for the latest due time,
     or `skip` runs that are more than a minute late.
 
-    Raises BadInput.
+    Raises BadInput. Warns about a step such as `*/90`, which is not an interval.
     """
 
     cron: str | None = None
     _: KW_ONLY
     every: Seconds | None = None
-    timezone: str = "UTC"
+    timezone: str | tzinfo = "UTC"
     jitter: Seconds = 0
     overlap: Overlap = "skip"
     missed: Missed = "run_once"
 
     def __post_init__(self) -> None:
+        self._clean()
+        if self.warning:
+            warnings.warn(f"{self.warning}. For an interval, use every=", stacklevel=3)
+
+    def _clean(self) -> None:
+        for field in fields(self):
+            object.__setattr__(self, field.name, to_plain(getattr(self, field.name)))
+        if isinstance(self.cron, str):
+            object.__setattr__(self, "cron", clean_cron(self.cron))
+        object.__setattr__(self, "timezone", _clean_zone(self.timezone))
         if problems := list(self._problems()):
             raise BadInput(problems)
         # Durations are kept as seconds, so that a schedule equals its stored copy.
@@ -54,10 +68,15 @@ class Schedule:
         object.__setattr__(self, "jitter", to_ms(self.jitter) / 1000)
 
     @property
+    def warning(self) -> str | None:
+        """Says why the cron expression may not do what it suggests, or None."""
+        return cron_warning(self.cron) if self.cron else None
+
+    @property
     def description(self) -> str:
         """The times in words, such as 'At 03:00 every day'."""
         if self.every is None:
-            return CronSim(self.cron or "", datetime.now(UTC)).explain()
+            return describe_cron(self.cron or "")
         ms = to_ms(self.every)
         unit, number = next((unit, ms // size) for unit, size in _UNITS if ms % size == 0)
         return f"Every {unit}" if number == 1 else f"Every {number:,} {unit}s"
@@ -73,7 +92,7 @@ class Schedule:
     def _problems(self) -> Iterator[FieldProblem]:
         if (self.cron is None) == (self.every is None):
             yield FieldProblem("cron", "give either a cron expression or every")
-        if self.cron is not None and (problem := _cron_problem(self.cron)):
+        if self.cron is not None and (problem := cron_problem(self.cron)):
             yield FieldProblem("cron", problem)
         if self.every is not None and not 1000 <= to_ms(self.every, "every") <= 366 * _DAY_MS:
             yield FieldProblem("every", "must be from 1 second to 366 days")
@@ -86,6 +105,20 @@ class Schedule:
         for field, choices in (("overlap", get_args(Overlap)), ("missed", get_args(Missed))):
             if getattr(self, field) not in choices:
                 yield FieldProblem(field, f"must be one of {', '.join(choices)}")
+
+
+def build_schedule(**options: Any) -> Schedule:
+    """Does the same as `Schedule(...)` without Python's warning, for stored schedules and the input of users."""
+    when = object.__new__(Schedule)
+    for field in fields(Schedule):
+        object.__setattr__(when, field.name, options.get(field.name, field.default))
+    when._clean()
+    return when
+
+
+def has_same_times(one: Schedule, other: Schedule) -> bool:
+    """Returns whether two schedules differ in their policies at most."""
+    return all(getattr(one, name) == getattr(other, name) for name in ("cron", "every", "timezone", "jitter"))
 
 
 def due_times(when: Schedule, name: str, after_ms: int) -> Iterator[int]:
@@ -125,17 +158,21 @@ def from_unix_ms(ms: int) -> datetime:
     return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=ms)
 
 
-def _zone(name: str) -> tzinfo:
+def _zone(name: Any) -> tzinfo:
     """UTC also works on systems without a time zone database."""
     return UTC if name == "UTC" else ZoneInfo(name)
 
 
-def _cron_problem(cron: object) -> str | None:
-    if not isinstance(cron, str) or len(cron.split()) != 5:
-        return "must have five fields (minute, hour, day, month, weekday), such as '0 3 * * *'"
-    if len(cron) > _MAX_CRON_LENGTH or not cron.isascii():
-        return f"must be at most {_MAX_CRON_LENGTH} ASCII characters"
-    try:
-        return None if next(CronSim(cron, datetime.now(UTC)), None) else "matches no date"
-    except CronSimError as error:
-        return f"is not valid: {str(error).lower()}"
+def _clean_zone(zone: object) -> object:
+    """Returns the name of a time zone as the database spells it. Returns other values unchanged."""
+    if isinstance(zone, tzinfo) and (not isinstance(zone, timezone) or zone == UTC):
+        zone = "UTC" if zone == UTC else str(zone)
+    if not isinstance(zone, str):
+        return zone
+    name = unquote(zone).translate(DASHES).replace(" ", "_")
+    return "UTC" if name.upper() == "UTC" else _zone_names().get(name.lower(), name)
+
+
+@cache
+def _zone_names() -> dict[str, str]:
+    return {name.lower(): name for name in available_timezones()}

@@ -1,11 +1,15 @@
 -- write_schedule: creates or changes a schedule, unless it has changed since the caller read it
 --
+-- A schedule that moves to another queue leaves `schedules`, but its hash stays for a day. Workers that know nothing of
+-- moves take it for paused. Without the hash they would create it again.
+--
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] schedules zset name -> next due time, inf while paused
 -- KEYS[3] schedule  hash definition and runs of the schedule
+-- KEYS[4] runs      list ids of its last 50 runs, newest first
 -- ARGV[1] name     text the schedule
 -- ARGV[2] rev      text the revision that the caller read; empty for a new schedule
--- ARGV[3] next_due text next due time in ms, or inf
+-- ARGV[3] next_due text next due time in ms, inf, or moved
 -- ARGV[4] limit    int maximum number of schedules in the queue
 -- ARGV[5...] field text | value bytes
 -- returns ok, conflict, or refused at the limit
@@ -27,10 +31,19 @@ local function write_schedule(K, A)
   if (redis.call('HGET', K.schedule, 'rev') or '') ~= rev then
     return is_written(K, A) and 'ok' or 'conflict'
   end
-  if not redis.call('ZSCORE', K.schedules, name) and redis.call('ZCARD', K.schedules) >= tonumber(A[4]) then
+  if A[3] == 'moved' then
+    redis.call('ZREM', K.schedules, name)
+    redis.call('PEXPIRE', K.schedule, '86400000')
+    redis.call('PEXPIRE', K.runs, '86400000')
+  elseif not redis.call('ZSCORE', K.schedules, name) and redis.call('ZCARD', K.schedules) >= tonumber(A[4]) then
     return 'refused'
+  else
+    redis.call('ZADD', K.schedules, A[3], name)
+    if redis.call('HDEL', K.schedule, 'moved_due') == 1 then
+      redis.call('PERSIST', K.schedule)
+      redis.call('PERSIST', K.runs)
+    end
   end
-  redis.call('ZADD', K.schedules, A[3], name)
   -- Revisions start at the time, so that a new schedule never has one of a deleted schedule.
   redis.call('HSET', K.schedule, 'rev', text(rev == '' and NOW_US or int_or_zero(rev) + 1), unpack(A, 5))
   return 'ok'

@@ -30,6 +30,14 @@ async def test_schedule_is_previewed_created_once_and_deleted(operator: Visitor,
     assert (await store.run(list_schedules())).total == 0
 
 
+async def test_form_warns_about_a_step_that_is_no_interval_and_saves_it(operator: Visitor) -> None:
+    form = FORM | {"cron": "*/90 * * * *"}
+    await operator.get(NEW)
+
+    assert "*/90 does not mean every 90 minutes" in (await operator.post("/console/schedule-preview", form)).text
+    assert "Saved mail/digest" in (await operator.submit(NEW, **form)).text
+
+
 async def test_invalid_field_is_named_and_kept(operator: Visitor) -> None:
     await operator.get(NEW)
     for field in ("name", "queue", "cron", "payload", "timezone", "jitter"):

@@ -5,6 +5,7 @@ from collections.abc import Generator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from hashlib import sha1
+from itertools import islice
 from typing import Any, TypeVar
 
 import pytest
@@ -203,6 +204,65 @@ def test_new_times_at_the_due_time_lose_no_run_and_old_workers_do_not_undo_them(
     timeline.now += HOUR  # the deploy was rolled back
     timeline.declare(is_starting=False)
     assert timeline.info().when == HOURLY
+
+
+def test_worker_fires_only_its_own_times_and_takes_over_when_the_other_version_is_gone(
+    timeline: Timeline, line: LiveQueue
+) -> None:
+    yearly = Schedule("0 0 1 6 *")
+    timeline.declare(yearly)
+    timeline.declare(Schedule(every=1))  # an old worker starts last, and stops
+
+    timeline.now += timedelta(seconds=2)
+    assert timeline.run(fire_due(line.name, NAME, is_declared_here=True, own_times=yearly)) == "ignored"
+    timeline.declare(yearly, is_starting=False)
+    assert timeline.info().when.every == 1
+    timeline.now += timedelta(seconds=10)
+    timeline.declare(yearly, is_starting=False)
+
+    assert (timeline.info().when, timeline.info().next_run_at) == (yearly, START.replace(month=6))
+
+
+def declare_in(timeline: Timeline, queue: str, *, is_starting: bool = True) -> Plan[str]:
+    return actions.declare_schedule(NAME, replace(timeline.job, queue=queue), HOURLY, is_starting=is_starting)
+
+
+@pytest.mark.parametrize("crash_after", range(12))
+def test_schedule_that_moves_to_another_queue_fires_once(timeline: Timeline, line: LiveQueue, crash_after: int) -> None:
+    timeline.declare()
+    timeline.now += HOUR
+    list(islice(timeline.steps(declare_in(timeline, "new")), crash_after))
+    timeline.fire(0 * HOUR)
+
+    timeline.run(declare_in(timeline, "new"))
+    assert timeline.run(declare_in(timeline, line.name, is_starting=False)) == "new"
+    timeline.fire(0 * HOUR)
+    timeline.run(fire_due("new", NAME, is_declared_here=True))
+
+    assert len(line.ready()) + line.raw.zcard("lf:{new}:ready") == 1
+    page = timeline.run(actions.list_schedules())
+    assert ([(info.queue, info.next_run_at) for info in page.schedules], page.total) == ([("new", START + 2 * HOUR)], 1)
+
+
+@pytest.mark.parametrize("until", [None, START + 3 * HOUR])
+def test_pause_moves_with_its_schedule_and_back(timeline: Timeline, line: LiveQueue, until: datetime | None) -> None:
+    timeline.declare()
+    timeline.run(actions.pause_schedule(NAME, until=until))
+
+    for queue in ("new", line.name):
+        timeline.run(declare_in(timeline, queue))
+        info = timeline.info()
+        assert (info.queue, info.is_paused, info.paused_until) == (queue, True, until)
+    assert line.raw.pttl(line.key(f"schedule:{NAME}")) == -1
+
+
+def test_schedules_that_exist_in_two_queues_both_stay(timeline: Timeline, line: LiveQueue) -> None:
+    timeline.run(actions.save_schedule(NAME, replace(timeline.job, queue="other"), HOURLY))
+
+    for queue in (line.name, "other", line.name):
+        timeline.run(declare_in(timeline, queue))
+
+    assert timeline.run(actions.list_schedules()).total == 2
 
 
 def test_schedule_from_code_ends_only_with_its_code(timeline: Timeline) -> None:

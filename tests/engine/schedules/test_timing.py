@@ -1,7 +1,11 @@
 """Due times, and the checks of `Schedule` and `@task(schedule=...)`."""
 
-from datetime import UTC, datetime, timedelta
+import random
+import warnings
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -15,10 +19,11 @@ from leaseforge import BadInput, Schedule, TaskError, task
         ({"cron": "* * * * *", "every": 5}, "cron"),
         *(
             ({"cron": cron}, "cron")
-            for cron in ("* * * * * *", "61 * * * *", "0 0 30 2 *", "*/0 * * * *", "² * * * *", 5)
+            for cron in ("* * * * * *", "61 * * * *", "0 0 30 2 *", "*/0 * * * *", "² * * * *", "@reboot", 5)
         ),
         *(({"every": every}, "every") for every in (0.5, 1e12, "5", float("nan"))),
         *(({"every": 5, "timezone": zone}, "timezone") for zone in ("Mars", "../etc", "Europe", "", None)),
+        ({"every": 5, "timezone": timezone(timedelta(hours=1), "CET")}, "timezone"),
         ({"every": 5, "jitter": -1}, "jitter"),
         ({"every": 5, "overlap": "never"}, "overlap"),
         ({"every": 5, "missed": "all"}, "missed"),
@@ -27,6 +32,74 @@ from leaseforge import BadInput, Schedule, TaskError, task
 def test_invalid_schedule_names_the_field(options: dict[str, Any], field: str) -> None:
     with pytest.raises(BadInput, match=f"^{field}:"):
         Schedule(**options)
+
+
+@pytest.mark.parametrize(
+    ("typed", "clean"),
+    [
+        ("@daily", "0 0 * * *"),
+        (" @Hourly\r\n", "0 * * * *"),
+        ("0 8 * * SAT-SUN", "0 8 * * SAT-7"),
+        ("0 8 * * tue,fri-sun", "0 8 * * tue,fri-7"),
+        ("0 8 * * 6-0", "0 8 * * 6-7"),
+        ("0 8 * * SUN-SUN", "0 8 * * SUN-SUN"),
+        ("0 8 * * 1\u20135", "0 8 * * 1-5"),
+        ("\u201c0\t8\u00a0* * *\u201d", "0 8 * * *"),
+    ],
+)
+def test_cron_is_read_as_people_type_it(typed: str, clean: str) -> None:
+    assert Schedule(typed).cron == clean
+
+
+@pytest.mark.parametrize(
+    ("typed", "name"),
+    [
+        ("utc", "UTC"),
+        (UTC, "UTC"),
+        (" europe/berlin ", "Europe/Berlin"),
+        ("America/New York", "America/New_York"),
+        (ZoneInfo("Europe/Berlin"), "Europe/Berlin"),
+    ],
+)
+def test_time_zone_is_kept_under_its_name(typed: Any, name: str) -> None:
+    assert Schedule("@daily", timezone=typed).timezone == name
+
+
+@pytest.mark.parametrize(
+    ("cron", "means"),
+    [("*/90 * * * *", "0 * * * *"), ("5-50/120 * * * *", "5 * * * *"), ("0 */36 * * *", "0 0 * * *")],
+)
+def test_step_beyond_its_field_warns_and_is_described_as_it_runs(cron: str, means: str) -> None:
+    with pytest.warns(UserWarning, match="does not mean every .* use every=") as caught:
+        when = Schedule(cron)
+
+    assert caught[0].filename == __file__
+    assert when.description == Schedule(means).description
+    assert when.next_runs(after=datetime(2030, 1, 1, tzinfo=UTC)) == Schedule(means).next_runs(
+        after=datetime(2030, 1, 1, tzinfo=UTC)
+    )
+
+
+def test_no_cron_line_raises_anything_but_bad_input() -> None:
+    draw = random.Random(0)
+    values = ["*", "0", "1", "5", "7", "12", "31", "90", "L", "LW", "5L", "sun", "SAT", "feb", "9" * 30]
+    signs = [*"--//,,#\u2013?@ \0\u00b2\ud800", ""]
+
+    def field() -> str:
+        return draw.choice(values) + "".join(draw.choice(signs) + draw.choice(values) for _ in range(draw.randrange(3)))
+
+    accepted = 0
+    for _ in range(5000):
+        fields = ["*"] * 5
+        for position in draw.sample(range(5), draw.randint(1, 2)):
+            fields[position] = field()
+        with suppress(BadInput), warnings.catch_warnings(action="ignore"):
+            when = Schedule(" ".join(fields))
+            assert when.description
+            assert when.next_runs(2)
+            assert Schedule(when.cron) == when
+            accepted += 1
+    assert accepted > 300
 
 
 def test_jitter_depends_on_the_name_and_keeps_intervals_even() -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 import structlog
 
-from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreFull, TooManyQueues
+from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreError, StoreFull, TooManyQueues
 from leaseforge.observability import log_events
 from leaseforge.schedules.actions import declare_schedule
 from leaseforge.schedules.firing import fire_due
@@ -19,6 +19,7 @@ log = structlog.get_logger()
 
 RETRY_S = 10.0
 """Pause before the next try for a due schedule that this worker could not fire."""
+_OUTAGE_RETRY_S = 2.0
 _MAX_FIRED = 100
 """Schedules to fire between two sweeps, so that they do not delay the recovery of jobs."""
 _REFUSALS = (BadInput, JournalFull, ScriptFault, StoreFull, TooManyQueues)
@@ -36,16 +37,29 @@ class Scheduler:
         self._retry_at: dict[tuple[str, str], float] = {}
 
     async def declare(self) -> None:
-        """Stores the schedules of the tasks at the first call, and again every minute."""
+        """Stores the schedules of the tasks at the first call, and again every minute.
+
+        If a queue cannot be reached, stores those of the others and then raises StoreUnavailable.
+        """
         if self._clock() < self._declare_at:
             return
+        unreachable: dict[str, StoreError] = {}
         for (queue, name), (job, when) in self._declared.items():
+            if queue in unreachable:
+                continue
             try:
-                await self._store.run(declare_schedule(name, job, when, is_starting=(queue, name) in self._not_stored))
+                is_starting = (queue, name) in self._not_stored
+                home = await self._store.run(declare_schedule(name, job, when, is_starting=is_starting))
                 self._not_stored.discard((queue, name))
+                if home != queue:
+                    log.warning(log_events.SCHEDULE_MOVED, queue=queue, schedule=name, to_queue=home)
             except _REFUSALS as error:
                 log.error(log_events.SCHEDULE_FAILED, queue=queue, schedule=name, error=str(error))
-        self._declare_at = self._clock() + DECLARE_EVERY.total_seconds()
+            except StoreError as error:
+                unreachable[queue] = error
+        self._declare_at = self._clock() + (_OUTAGE_RETRY_S if unreachable else DECLARE_EVERY.total_seconds())
+        if unreachable:
+            raise unreachable.popitem()[1]
 
     async def fire(self, queue: str, due: Sequence[str]) -> bool:
         """Fires due schedules. Returns False if it tried none, so that no due time has changed."""
@@ -53,13 +67,18 @@ class Scheduler:
         names = [name for name in due if (queue, name) not in self._retry_at]
         random.shuffle(names)  # so that workers share the work instead of racing for each schedule
         for name in names[:_MAX_FIRED]:
+            _, when = self._declared.get((queue, name), (None, None))
             try:
-                outcome = await self._store.run(fire_due(queue, name, is_declared_here=(queue, name) in self._declared))
+                outcome = await self._store.run(
+                    fire_due(queue, name, is_declared_here=when is not None, own_times=when)
+                )
             except _REFUSALS as error:
                 log.error(log_events.SCHEDULE_FAILED, queue=queue, schedule=name, error=str(error))
                 outcome = "ignored"
             if outcome == "ignored":
                 self._retry_at[queue, name] = self._clock() + RETRY_S
+                if when is not None:  # the workers of the stored version may be gone
+                    self._declare_at = min(self._declare_at, self._retry_at[queue, name])
             elif outcome != "conflict":
                 log.info(log_events.SCHEDULE_FIRED, queue=queue, schedule=name, outcome=outcome)
         return bool(names)

@@ -251,7 +251,7 @@ def adopt_journal_setting(queue: str, *, is_known: bool = False) -> Plan[bool]:
     setting = yield from _system_setting_call()
     if _read_setting(setting)[1] == 0:
         return False
-    return (yield from queue_setting_call(queue, setting, is_known=is_known)) is ResultCode.OK
+    return (yield from queue_setting_call(queue, setting, is_known=is_known, is_new=True)) is ResultCode.OK
 
 
 def is_journal_on() -> Plan[bool]:
@@ -285,7 +285,7 @@ def queues_to_copy(state: JournalState, known: Collection[str]) -> Plan[list[Que
     setting = yield from _system_setting_call()  # read again: it may have been turned off since
     if _read_setting(setting)[1] == 0:
         return list(state.queues)
-    answers = yield from Batch([queue_setting_call(name, setting) for name in new])
+    answers = yield from Batch([queue_setting_call(name, setting, is_new=True) for name in new])
     unused = {name for name, answer in zip(new, answers, strict=True) if answer is not ResultCode.OK}
     return [queue for queue in state.queues if queue.queue not in unused]
 
@@ -356,10 +356,10 @@ def _system_setting_call() -> Call[str]:
     return Call(ENGINE.load("read_journal_setting"), _SETTING_KEYS, (), lambda raw: raw.decode(errors="replace"))
 
 
-def queue_setting_call(queue: str, setting: str, *, is_known: bool = False) -> Call[ResultCode]:
+def queue_setting_call(queue: str, setting: str, *, is_known: bool = False, is_new: bool = False) -> Call[ResultCode]:
     """Changes the journal of one queue: ok, or not_found if it never had a job and is not `is_known`."""
     keys = queue_keys(queue, "meta", "changes")
-    args = (("setting", setting), ("is_known", int(is_known)))
+    args = (("setting", setting), ("is_known", int(is_known)), ("is_new", int(is_new)))
     return Call(ENGINE.load("set_queue_journal"), keys, args, read_result_code)
 
 

@@ -53,7 +53,9 @@ async def read_version(connection: Connection) -> int:
 async def _prepare(connection: Connection) -> int:
     version = await read_version(connection)
     if version == 0:
-        await connection.execute("CREATE SCHEMA IF NOT EXISTS leaseforge")
+        # IF NOT EXISTS would need the right to create a schema, also if the schema exists.
+        if not await connection.fetchval("SELECT true FROM pg_namespace WHERE nspname = 'leaseforge'"):
+            await connection.execute("CREATE SCHEMA leaseforge")
         await connection.execute(
             "CREATE TABLE IF NOT EXISTS leaseforge.migrations "
             "(version integer PRIMARY KEY, name text NOT NULL, applied_at timestamptz NOT NULL DEFAULT now())"

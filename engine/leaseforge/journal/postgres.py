@@ -1,10 +1,12 @@
 """Connections to the journal's Postgres."""
 
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 from leaseforge.errors import JournalUnavailable
+from leaseforge.journal.url import URL_HELP, connect_arguments
 from leaseforge.packages import install_command
 
 try:
@@ -21,9 +23,14 @@ else:
 
 _CONNECT_S = 10.0
 _COMMAND_S = 60.0
-_ADDRESS_HELP = (
-    "use postgresql://user:password@host:5432/database, and encode special characters of the password: / is %2F"
-)
+_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError)
+_CERTIFICATE_ADVICE = {
+    10: "Renew the certificate, or check this machine's clock",
+    62: "Use the host name from the certificate, or sslmode=verify-ca",
+    64: "Use the host name from the certificate, or sslmode=verify-ca",
+}
+"""By OpenSSL's code: expired, another host name, another IP address."""
+_CA_ADVICE = "Add sslrootcert=/path/to/ca.pem with your provider's CA file to the URL"
 _POOL_SIZE = 4
 _POOL_WAIT_S = 5.0
 """Longest wait for a connection of the pool."""
@@ -38,27 +45,24 @@ async def connect(dsn: str) -> AsyncIterator[Connection]:
     """
     connection: Any = None
     try:
-        with _hide_address():
-            connection = await asyncpg.connect(
-                dsn, timeout=_CONNECT_S, command_timeout=_COMMAND_S, statement_cache_size=0
-            )
+        connection = await _open(dsn, timeout=_CONNECT_S, command_timeout=_COMMAND_S)
         yield connection
-    except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
+    except _ERRORS as error:
         raise JournalUnavailable(explain(error)) from error
     finally:
         if connection is not None:
             connection.terminate()
 
 
-@contextmanager
-def _hide_address() -> Iterator[None]:
-    """Replaces errors of an invalid address: their texts can contain a part of the password."""
+async def _open(dsn: str, **defaults: Any) -> Connection:
     try:
-        yield
-    except (asyncpg.InterfaceError, OSError):
+        connection: Connection = await asyncpg.connect(statement_cache_size=0, **defaults | connect_arguments(dsn))
+    except _ERRORS:
         raise
     except (ValueError, OverflowError):
-        raise JournalUnavailable(f"The address of Postgres is invalid: {_ADDRESS_HELP}") from None
+        # The texts of these errors can contain a part of the password.
+        raise JournalUnavailable(f"The address of Postgres is invalid: {URL_HELP}") from None
+    return connection
 
 
 class ConnectionPool:
@@ -77,7 +81,7 @@ class ConnectionPool:
             max_size=_POOL_SIZE,
             timeout=_POOL_WAIT_S,
             command_timeout=2 * _POOL_STATEMENT_S,
-            statement_cache_size=0,
+            connect=_open,
         )
         try:
             yield
@@ -91,8 +95,7 @@ class ConnectionPool:
         Raises JournalUnavailable for all errors of Postgres in the block.
         """
         try:
-            with _hide_address():
-                connection = await self._pool.acquire(timeout=_POOL_WAIT_S)
+            connection = await self._pool.acquire(timeout=_POOL_WAIT_S)
             try:
                 async with connection.transaction():
                     # A setting of the connection would not work with PgBouncer.
@@ -100,7 +103,7 @@ class ConnectionPool:
                     yield connection
             finally:
                 await self._pool.release(connection)
-        except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
+        except _ERRORS as error:
             raise JournalUnavailable(explain(error)) from error
 
 
@@ -109,8 +112,19 @@ def explain(error: Exception) -> str:
     match error:
         case asyncpg.UndefinedTableError() | asyncpg.InvalidSchemaNameError():
             return "Postgres has no tables for the journal: run `leaseforge journal migrate`"
+        case ssl.SSLCertVerificationError():
+            advice = _CERTIFICATE_ADVICE.get(error.verify_code, _CA_ADVICE)
+            return f"The certificate of Postgres is not trusted: {error.verify_message.rstrip('.')}. {advice}"
+        case ssl.SSLError():
+            return f"TLS to Postgres failed ({error.reason}): check sslmode and the certificate files in the URL"
+        case asyncpg.ClientConfigurationError() if "root certificate" in str(error):
+            return f"The certificate of Postgres cannot be checked. {_CA_ADVICE}, or sslrootcert=system for a public CA"
+        case asyncpg.TargetServerAttributeNotMatched():
+            return "No Postgres server of the URL matches target_session_attrs: the journal needs the primary"
+        case asyncpg.PostgresError() if str(error).startswith(("unrecognized configuration", "unsupported startup")):
+            return f"Postgres refused an option: {error}. Remove it from the URL"
         case asyncpg.ClientConfigurationError():
-            return f"The address of Postgres is invalid: {str(error).splitlines()[0]}; {_ADDRESS_HELP}"
+            return f"The address of Postgres is invalid: {str(error).splitlines()[0]}; {URL_HELP}"
         case asyncpg.QueryCanceledError():
             return "Postgres did not finish in time: search for less, for example one type or a shorter time"
         case asyncpg.PostgresError():

@@ -2,14 +2,29 @@
 --
 -- A reader of the stream learns from `unjournaled_at` that changes are missing because the journal was off.
 --
+-- A new queue gets the setting after its first jobs, which may have ended by then. So the script writes ended jobs to the
+-- stream. The reader finds the unfinished ones itself.
+--
 -- KEYS[1] guard   none   never exists, see lib/queue.lua
 -- KEYS[2] meta    hash   settings, last sequence, next fencing number, sweep times
 -- KEYS[3] changes stream ids of changed jobs
 -- ARGV[1] setting text refuse:<entries>, accept:<entries> or off
 -- ARGV[2] is_known int 1: also if the queue has no job, because Postgres has jobs of it
+-- ARGV[3] is_new int 1: the journal was on in other queues when this one was created
 -- returns ok, not_found (the queue never had a job)
 -- flags allow-oom
 -- uses queue
+
+-- Writes the latest 10,000 jobs of each ended state, 1,000 in an entry.
+local function write_ended_jobs(K)
+  for _, state in ipairs({ 'completed', 'cancelled', 'dead' }) do
+    local ids = ignore_damage(redis.pcall('ZRANGE', PREFIX .. state, -10000, -1))
+    for first = 1, #ids, 1000 do
+      ignore_damage(redis.pcall('XADD', K.changes, '*', 'ids', table.concat(ids, ' ', first, math.min(first + 999, #ids))))
+    end
+  end
+end
+
 local function set_queue_journal(K, A)
   if A[2] == '0' and redis.call('EXISTS', K.meta) == 0 then
     return 'not_found'
@@ -20,6 +35,8 @@ local function set_queue_journal(K, A)
     redis.call('HDEL', K.meta, 'journaled')
   elseif before == 'off' then
     redis.call('HSET', K.meta, 'unjournaled_at', NOW_TEXT)
+  elseif not before and A[3] == '1' then
+    write_ended_jobs(K)
   end
   redis.call('HSET', K.meta, 'journal', A[1])
   return 'ok'

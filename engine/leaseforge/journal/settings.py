@@ -1,22 +1,11 @@
 """Settings of the Postgres journal."""
 
 from dataclasses import dataclass
-from urllib.parse import urlsplit
 
 from leaseforge.config import seconds, setting
+from leaseforge.journal.url import postgres_url
 
 DAY_S = 86_400.0
-
-
-def postgres_url(text: str) -> str:
-    """Checks the URL of a Postgres database. The message never contains the URL, which may have a password."""
-    try:
-        url = urlsplit(text)
-    except ValueError:
-        url = urlsplit("")
-    if url.scheme not in ("postgresql", "postgres"):
-        raise ValueError("must be a URL such as postgresql://user:password@host:5432/database")
-    return text
 
 
 @dataclass(frozen=True, slots=True)

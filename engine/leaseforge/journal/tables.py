@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
+from itertools import islice
 from typing import NamedTuple
 
 import msgspec
@@ -19,6 +20,7 @@ REMOVED = "removed"
 FIRST_ID = "00000000-0000-0000-0000-000000000000"
 PAGE = 1000
 """Jobs read at once."""
+_PAGE_WITH_CONTENT = 10
 
 # One statement for all jobs is faster than one for each. Postgres has no arrays of arrays of different lengths, so the
 # tags of a job are one text. A job can be enqueued again under its old id, so `created_at` decides before `rev`.
@@ -151,17 +153,20 @@ async def find_newer(connection: Connection, queue: str, ids: Sequence[str]) -> 
 async def read_jobs(
     connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
 ) -> AsyncIterator[tuple[JobRecord, int]]:
-    """Yields the jobs as Redis last stored them, each with its rev. Deleted ones are cancelled. Needs a transaction."""
+    """Yields the jobs as Redis last stored them, each with its rev. Deleted ones are cancelled."""
     query = (
         "SELECT id, type, state, rev, record, payload, result FROM leaseforge.jobs"
         " WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
     )
-    async for row in connection.cursor(query, queue, list(ids), only_unfinished, prefetch=10):
-        if row["state"] == REMOVED:
-            fields = {"type": row["type"].encode(), "state": JobState.CANCELLED.encode()}
-        else:
-            fields = read_record_fields(row)
-        yield JobRecord(str(row["id"]), fields, row["payload"], row["result"]), row["rev"]
+    # No cursor: after an error its named statement would stay on a connection that PgBouncer gives to others.
+    remaining = iter(ids)
+    while page := list(islice(remaining, _PAGE_WITH_CONTENT)):
+        for row in await connection.fetch(query, queue, page, only_unfinished):
+            if row["state"] == REMOVED:
+                fields = {"type": row["type"].encode(), "state": JobState.CANCELLED.encode()}
+            else:
+                fields = read_record_fields(row)
+            yield JobRecord(str(row["id"]), fields, row["payload"], row["result"]), row["rev"]
 
 
 def read_record_fields(row: Row) -> dict[str, bytes]:

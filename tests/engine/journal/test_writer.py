@@ -23,9 +23,10 @@ from leaseforge.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import system_key
-from leaseforge.transitions.enqueue import register_queue
+from leaseforge.transitions.enqueue import enqueue_call, register_queue
 from leaseforge.transitions.operator import delete_job
 from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
 from tests.engine.journal.postgres import PostgresServer
 from tests.engine.journal.test_copying import states
 from tests.engine.journal.test_reconcile import fill, run_all
@@ -68,6 +69,22 @@ async def test_a_queue_that_never_had_a_job_does_not_stop_the_others(
     assert progress.error == ""
     assert await states(database) == {job_id: "ready"}
     assert (await reconcile(store, journal_dsn)).queues == 1
+
+
+@pytest.mark.parametrize("has_producer_survived", [True, False])
+async def test_first_job_of_a_new_queue_is_copied_also_if_it_ends_at_once(
+    journal_dsn: str, store: Store, line: LiveQueue, database: Connection, has_producer_survived: bool
+) -> None:
+    job = new_job("work", queue=line.name)
+    line.run(register_queue(line.name))
+    line.run(enqueue_call(line.name, [job]))
+    line.settle(line.claim_one(), Outcome.COMPLETE)
+    if has_producer_survived:
+        line.run(register_queue(line.name, anew=True))
+
+    await reconcile(store, journal_dsn)
+
+    assert await states(database) == {job.id: "completed"}
 
 
 @pytest.mark.one_server

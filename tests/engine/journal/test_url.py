@@ -76,7 +76,7 @@ async def test_options_of_providers_work(postgres: PostgresServer, query: str, m
         (f"sslmode=verify-full&sslrootcert={__file__}", "check sslmode and the certificate files"),
         ("target_session_attrs=standby", "needs the primary"),
         ("gssencmode=require", "replace gssencmode"),
-        ("colour=blue", '"colour". Remove it'),
+        ("sslmode=disable&colour=blue", '"colour". Remove it'),
     ],
     ids=lambda value: value[:24],
 )

@@ -362,9 +362,6 @@ def check_queue_name(name: str) -> str:
     return name
 
 
-LIMIT_NAMES = ("max_running", "rate", "burst", "keep_ms", "keep", "dead_keep_ms", "dead_keep", "key_limit")
-"""In the order of the arguments of configure.lua."""
-
 LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
     "max_running": (1, 1_000_000),
     "rate": (0.001, limits.MAX_RATE),
@@ -374,8 +371,11 @@ LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
     "dead_keep_ms": (60_000, 10 * 365 * 86_400_000),
     "dead_keep": (0, 10_000_000),
     "key_limit": (1, limits.MAX_KEY_LIMIT),
+    "stuck_after_ms": (1000, 365 * 86_400_000),
 }
 """Lowest and highest value of each limit."""
+LIMIT_NAMES = tuple(LIMIT_BOUNDS)
+"""In the order of the arguments of configure.lua."""
 
 
 def check_limits(changes: Mapping[str, float | None]) -> Mapping[str, float | None]:

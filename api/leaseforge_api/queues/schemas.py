@@ -47,6 +47,7 @@ class LimitsShown(Struct, frozen=True):
     keep: int | None
     dead_keep_seconds: float | None
     dead_keep: int | None
+    stuck_after_seconds: float | None
 
 
 class Queue(Struct, frozen=True):
@@ -91,6 +92,7 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
     `burst` (default: a tenth of the rate). Completed and cancelled jobs are kept for `keep_seconds`, and at most `keep`
     of each. `dead_keep_seconds` and `dead_keep` are the same for dead jobs.
     `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
+    A job that runs longer than `stuck_after_seconds` opens an incident.
     """
 
     max_running: Annotated[int, _bounds("max_running")] | UnsetType | None = UNSET
@@ -101,6 +103,7 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
     keep: Annotated[int, _bounds("keep")] | UnsetType | None = UNSET
     dead_keep_seconds: Annotated[float, _bounds("dead_keep_ms", per=1000)] | UnsetType | None = UNSET
     dead_keep: Annotated[int, _bounds("dead_keep")] | UnsetType | None = UNSET
+    stuck_after_seconds: Annotated[float, _bounds("stuck_after_ms", per=1000)] | UnsetType | None = UNSET
     reason: Reason | None = None
 
     def changes(self) -> dict[str, float | None]:
@@ -114,6 +117,7 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
             "keep": self.keep,
             "dead_keep_ms": _ms(self.dead_keep_seconds),
             "dead_keep": self.dead_keep,
+            "stuck_after_ms": _ms(self.stuck_after_seconds),
         }
         return {name: value for name, value in asked.items() if not isinstance(value, UnsetType)}
 
@@ -163,4 +167,5 @@ def limits_shown(limits: QueueLimits) -> LimitsShown:
         keep=limits.keep,
         dead_keep_seconds=seconds(limits.dead_keep_ms),
         dead_keep=limits.dead_keep,
+        stuck_after_seconds=limits.stuck_after,
     )

@@ -42,9 +42,9 @@ COLUMNS: Columns = {
 name_argument = click.argument("name")
 
 
-def _limit_type(name: str, number: type[float]) -> SettingType:
+def _limit_type(name: str, number: type[float], *, per: int = 1) -> SettingType:
     """Creates the type of an option that takes a number within the bounds of the limit, or `off`."""
-    low, high = LIMIT_BOUNDS[name]
+    low, high = (bound if per == 1 else bound // per for bound in LIMIT_BOUNDS[name])
 
     def parse(text: str) -> float | str:
         if text == "off":
@@ -128,6 +128,13 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
 )
 @click.option("--max-running", type=_limit_type("max_running", int), metavar="N|off", help="jobs that run at once")
 @click.option("--key-limit", type=_limit_type("key_limit", int), metavar="N|off", help="running jobs of each key")
+@click.option(
+    "--stuck-after",
+    "stuck_after_seconds",
+    type=_limit_type("stuck_after_ms", float, per=1000),
+    metavar="SECONDS|off",
+    help="run time after which a job opens an incident",
+)
 @reason_option
 @json_option
 def set_limits(name: str, reason: str | None, as_json: bool, **options: float | str | None) -> None:
@@ -137,7 +144,7 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
     """
     changes = {field: None if value == "off" else value for field, value in options.items() if value is not None}
     if not changes:
-        raise click.UsageError("give at least one of --rate, --burst, --max-running and --key-limit")
+        raise click.UsageError("give at least one of --rate, --burst, --max-running, --key-limit and --stuck-after")
     with api_client() as client:
         queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()
     if as_json:

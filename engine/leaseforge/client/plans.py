@@ -54,6 +54,7 @@ class LimitChanges(TypedDict, total=False):
     keep_for: Seconds | None
     dead_keep: int | None
     dead_keep_for: Seconds | None
+    stuck_after: Seconds | None
 
 
 def check_timeout(timeout: Seconds) -> float:
@@ -237,7 +238,8 @@ def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:
     if unknown := [name for name in limits if name not in names]:
         raise BadInput([FieldProblem(name, f"is not a limit: use {', '.join(names)}") for name in unknown])
     changes: dict[str, Any] = dict(limits)
-    for name, stored_name in (("keep_for", "keep_ms"), ("dead_keep_for", "dead_keep_ms")):
+    durations = {"keep_for": "keep_ms", "dead_keep_for": "dead_keep_ms", "stuck_after": "stuck_after_ms"}
+    for name, stored_name in durations.items():
         if name in changes:
             ms = changes[stored_name] = to_ms(changes.pop(name), name)
             low, high = LIMIT_BOUNDS[stored_name]

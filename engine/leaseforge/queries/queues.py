@@ -27,6 +27,7 @@ class QueueLimits:
     can save up `burst` of them (default: a tenth of the rate). Completed and cancelled jobs are deleted after `keep_ms`
     or when there are more than `keep` of each. `dead_keep_ms` and `dead_keep` are the same for dead jobs.
     `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
+    A job that runs longer than `stuck_after_ms` opens an incident. It is not stopped.
     """
 
     max_running: int | None = None
@@ -37,6 +38,7 @@ class QueueLimits:
     dead_keep_ms: int | None = None
     dead_keep: int | None = None
     key_limit: int | None = None
+    stuck_after_ms: int | None = None
 
     @property
     def keep_for(self) -> float | None:
@@ -47,6 +49,11 @@ class QueueLimits:
     def dead_keep_for(self) -> float | None:
         """`dead_keep_ms` in seconds."""
         return None if self.dead_keep_ms is None else self.dead_keep_ms / 1000
+
+    @property
+    def stuck_after(self) -> float | None:
+        """`stuck_after_ms` in seconds."""
+        return None if self.stuck_after_ms is None else self.stuck_after_ms / 1000
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,21 +49,21 @@ end
 
 local function read_queue(K, A)
   local meta = redis.call('HMGET', K.meta, 'paused', 'seq', 'max_running', 'rate', 'burst', 'keep_ms', 'keep',
-    'dead_keep_ms', 'dead_keep', 'key_limit', 'held', 'turns_from', 'paused_until', 'paused_by')
+    'dead_keep_ms', 'dead_keep', 'key_limit', 'stuck_after_ms', 'held', 'turns_from', 'paused_until', 'paused_by')
   if not meta[2] and redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
   local limits, sizes = {}, {}
-  for i = 3, 10 do
+  for i = 3, 11 do
     limits[i - 2] = meta[i] or false
   end
   for i, state in ipairs({ 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead', 'deleted' }) do
     sizes[i] = redis.call('ZCARD', K[state])
   end
-  local oldest = sizes[1] > 0 and oldest_ready(K, meta[12]) or -1
+  local oldest = sizes[1] > 0 and oldest_ready(K, meta[13]) or -1
   -- A queue without workers has no sweep that would end its pause.
-  local until_ms = int_or_zero(meta[13])
-  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[14] or '' } or {}
+  local until_ms = int_or_zero(meta[14])
+  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[15] or '' } or {}
   return { NOW, pause, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
-    math.max(0, int_or_zero(meta[11])) }
+    math.max(0, int_or_zero(meta[12])) }
 end

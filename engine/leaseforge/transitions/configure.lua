@@ -16,6 +16,7 @@
 -- ARGV[6] dead_keep_ms int   maximum age of dead jobs
 -- ARGV[7] dead_keep    int   maximum number of dead jobs
 -- ARGV[8] key_limit    int   maximum number of running jobs of one key
+-- ARGV[9] stuck_after_ms int run time after which a job is reported as stuck
 -- returns ok
 -- flags allow-oom
 -- uses queue
@@ -24,7 +25,7 @@ local function configure(K, A)
   -- Creates the queue, also if no limit is left.
   redis.call('HSETNX', K.meta, 'seq', '0')
   local changes = { max_running = A[1], rate = A[2], burst = A[3], keep_ms = A[4], keep = A[5],
-    dead_keep_ms = A[6], dead_keep = A[7], key_limit = A[8] }
+    dead_keep_ms = A[6], dead_keep = A[7], key_limit = A[8], stuck_after_ms = A[9] }
   for name, value in pairs(changes) do
     if value == '' then
       redis.call('HDEL', K.meta, name)

@@ -148,6 +148,7 @@ LIMITS = {
     "keep": 500,
     "dead_keep_seconds": 86_400.0,
     "dead_keep": 1000,
+    "stuck_after_seconds": 90.0,
 }
 
 

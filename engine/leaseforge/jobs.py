@@ -270,7 +270,7 @@ class JobError:
 class Attempt:
     """An attempt that did not complete.
 
-    `outcome` is failed, timeout, snoozed, crashed, released, lost or cancelled.
+    `outcome` is failed, timeout, snoozed, crashed, released, restarted, lost or cancelled.
     """
 
     number: int
@@ -286,10 +286,11 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """Progress that a running job reported."""
+    """Progress that a running job reported. `at` is None if a worker of an older release stored it."""
 
     percent: int
     note: str
+    at: datetime | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

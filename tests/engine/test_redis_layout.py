@@ -94,6 +94,7 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
     line.add(delay_ms=60_000)
     line.run(configure_queue(line.name, {"max_running": 50, "rate": 1000.0, "burst": 100, "keep": 5}))
     line.run(configure_queue(line.name, {"keep_ms": 60_000, "dead_keep": 5, "dead_keep_ms": 60_000}))
+    line.run(configure_queue(line.name, {"stuck_after_ms": 60_000}))
 
     claimed = line.claim_one()
     line.run(progress_call(line.name, claimed.id, claimed.token, percent=5))

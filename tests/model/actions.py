@@ -21,6 +21,7 @@ APT: Mapping[str, frozenset[JobState]] = {
     "retry": frozenset({JobState.DEAD}),
     "requeue": frozenset({JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD}),
     "cancel": frozenset({JobState.SCHEDULED, JobState.READY, JobState.RUNNING, JobState.RETRYING}),
+    "restart": frozenset({JobState.RUNNING}),
     "reprioritise": frozenset({JobState.READY, JobState.SCHEDULED, JobState.RETRYING}),
     "reschedule": frozenset({JobState.READY, JobState.SCHEDULED, JobState.RETRYING}),
     "promote": frozenset({JobState.SCHEDULED, JobState.RETRYING}),
@@ -135,7 +136,9 @@ class PassTime:
 class Operate:
     """`apt` picks a job that the action is meant for, else it is any ever asked for, one that is gone included."""
 
-    kind: Literal["retry", "requeue", "cancel", "promote", "delete", "restore", "erase", "reprioritise", "reschedule"]
+    kind: Literal[
+        "retry", "requeue", "cancel", "promote", "delete", "restore", "erase", "reprioritise", "reschedule", "restart"
+    ]
     pick: int
     apt: bool
     repeats: bool
@@ -297,7 +300,13 @@ _POISON = st.builds(PassTime, steps=st.just(25), swept=st.just(True), lost_claim
 _OPERATE = st.builds(
     Operate,
     kind=st.sampled_from(
-        [*["retry", "requeue", "cancel", "delete", "restore"] * 2, "promote", "erase", "reprioritise", "reschedule"]
+        [
+            *["retry", "requeue", "cancel", "delete", "restore", "restart"] * 2,
+            "promote",
+            "erase",
+            "reprioritise",
+            "reschedule",
+        ]
     ),
     pick=_PICK,
     apt=st.sampled_from([True, True, True, False]),

@@ -337,7 +337,7 @@ class AttemptModel(QueueState):
         """A running attempt says how far it is: ok, cancelled or fenced."""
         answer = self._heard(job_id, token)
         if answer != "fenced":
-            self.jobs[job_id].progress = words
+            self.jobs[job_id].progress, self.jobs[job_id].progress_at = words, self.now
         return answer
 
     def log(self, job_id: str, token: str, first: int, lines: Sequence[str]) -> str:

@@ -113,7 +113,8 @@ for _, key in ipairs(redis.call('KEYS', 'lf:{*}:*')) do
     elseif string.find(name, '^index:') then
       move_scores(key)
     elseif string.find(name, '^job:[^:]*$') then
-      move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at', 'deleted_at', 'due' })
+      move_fields(key, { 'created_at', 'ready_at', 'started_at', 'finished_at', 'scheduled_at', 'deleted_at', 'due',
+        'progress_at' })
     elseif string.find(name, ':history$') then
       move_entries(key, 's', 'e')
     elseif string.find(name, ':log$') then

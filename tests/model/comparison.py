@@ -23,6 +23,7 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
+from leaseforge.transitions.restart import restart_job
 from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import sweep_call
 from tests.model import actions, queue_model
@@ -182,6 +183,9 @@ class Comparison(WorkerComparison):
                 case "cancel":
                     plan = cancel_job(job_id, action_id=operation)
                     expected = model.cancel(job_id, operation)
+                case "restart":
+                    plan = restart_job(job_id, action_id=operation)
+                    expected = model.restart(job_id, operation)
                 case "promote":
                     plan = promote_job(job_id, action_id=operation)
                     expected = model.promote_job(job_id, operation)

@@ -18,7 +18,9 @@ STATES = tuple(str(state) for state in JobState)
 ENDED = frozenset({"completed", "cancelled", "dead", "deleted"})
 COARSE = (300, 3600, 86400)
 
-_TIMES = frozenset({"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due"})
+_TIMES = frozenset(
+    {"created_at", "ready_at", "scheduled_at", "started_at", "finished_at", "deleted_at", "due", "progress_at"}
+)
 _WHOLE = frozenset(
     {"priority", "seq", "attempts", "attempts_base", "failures", "recoveries", "replays", "releases", "rev"}
     | {"unique_ttl", "holds", "size", "follow_ups"}
@@ -63,6 +65,7 @@ class JobPicture:
     last_op: str | None = None
     cancel_requested: str | None = None
     progress: str | None = None
+    progress_at: int | None = None
     logged: str | None = None
     rev: int = 0
     size: int = 0

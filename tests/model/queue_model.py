@@ -173,6 +173,28 @@ class QueueModel(AttemptModel):
             self._end(job_id, "cancelled")
         return "ok", job.state
 
+    def restart(self, job_id: str, operation: str) -> tuple[str, str]:
+        """ok, already_done, not_found or conflict, and the state."""
+        job = self.jobs.get(job_id)
+        if job is None or job.state == "deleted":
+            return "not_found", ""
+        if job.last_op == operation:
+            return "already_done", job.state
+        if job.state != "running":
+            return "conflict", job.state
+        self._add_history(job, "restarted", job.token, ("", "", ""))
+        job.last_op, job.token = operation, ""
+        job.rev += 1
+        if job.cancel_requested:
+            job.cancel_requested = None
+            self._end(job_id, "cancelled")
+        else:
+            job.releases += 1
+            self._put_back(job_id, job)
+            self._count("released")
+        self._wake()
+        return "ok", job.state
+
     def change_waiting(self, job_id: str, operation: str, *, priority: int = 0, delay_ms: int = 0) -> tuple[str, str]:
         """Reschedules a job if there is a delay, and reprioritises it otherwise."""
         job = self.jobs.get(job_id)
@@ -225,7 +247,7 @@ class QueueModel(AttemptModel):
             return "conflict", holder
         del self.places[job_id]
         job.failures = job.recoveries = 0
-        job.error = job.error_kind = job.reason = job.fp = job.progress = None
+        job.error = job.error_kind = job.reason = job.fp = job.progress = job.progress_at = None
         job.finished_at = job.result = None
         job.attempts_base = job.attempts
         job.replays += 1

@@ -18,6 +18,7 @@ from leaseforge.transitions.operator import (
     restore_job,
     retry_job,
 )
+from leaseforge.transitions.restart import restart_job
 from leaseforge.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.validation import new_job
 from tests.model.script_calls import script_call
@@ -265,6 +266,7 @@ class RowCase:
 _OPERATIONS: Mapping[Event, Callable[..., Any]] = {
     Event.CANCEL: cancel_job,
     Event.PROMOTE_JOB: promote_job,
+    Event.RESTART: restart_job,
     Event.RETRY: retry_job,
     Event.REQUEUE: requeue_job,
     Event.RESTORE: restore_job,

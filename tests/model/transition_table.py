@@ -40,6 +40,7 @@ class Event(StrEnum):
     STOP = "stop"
     RECOVER = "recover"
     CANCEL = "cancel"
+    RESTART = "restart"
     RETRY = "retry"
     REQUEUE = "requeue"
     DELETE = "delete"
@@ -227,7 +228,13 @@ def _operated() -> list[Row]:
     replayed = [Effect.NEW_BUDGETS, Effect.LAST_PLACE]
     rows += [_row(Event.RETRY, State.DEAD, State.READY, "ok", [new], replayed)]
     rows += [_row(Event.REQUEUE, state, State.READY, "ok", [new], replayed) for state in ENDED]
-    for event in (Event.PROMOTE_JOB, Event.CANCEL, Event.RETRY, Event.REQUEUE):
+    fenced, released = [Effect.NO_TOKEN, Effect.FORGET_STOP], [Effect.RELEASED, Effect.OLD_PLACE]
+    rows += [
+        _row(Event.RESTART, State.RUNNING, State.READY, "ok", [new, When.NO_STOP], fenced + released),
+        _row(Event.RESTART, State.RUNNING, State.CANCELLED, "ok", [new, When.STOP_WANTED], fenced),
+        *_stays(Event.RESTART, (*WAITING, *ENDED), "conflict", new),
+    ]
+    for event in (Event.PROMOTE_JOB, Event.CANCEL, Event.RESTART, Event.RETRY, Event.REQUEUE):
         rows += _stays(event, STORED, "already_done", again)
         rows += _stays(event, (State.GONE, State.DELETED), "not_found", new)
     return [*rows, *_stays(Event.DELETE, (State.GONE, State.DELETED), "not_found")]

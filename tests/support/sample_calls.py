@@ -80,6 +80,7 @@ from leaseforge.transitions.operator import (
     resume_call,
     retry_call,
 )
+from leaseforge.transitions.restart import restart_call
 from leaseforge.transitions.waiting import reprioritise_call, reschedule_call
 from leaseforge.transitions.worker import (
     HELD_GIL,
@@ -177,6 +178,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "reprioritise": reprioritise_call(queue, job_id, action_id="op", priority=1),
         "reschedule": reschedule_call(queue, job_id, action_id="op", at_ms=0, delay_ms=1),
         "bulk_count_moved": count_moved_call(queue, "op", {job_id: "well"}, limit=1),
+        "restart": restart_call(queue, job_id, action_id="op"),
         "promote_job": promote_call(queue, job_id, action_id="op"),
         **bulk_samples(queue, job_id),
         **journal_samples(queue, job_id),

@@ -26,7 +26,7 @@
 
 -- Fields that belong to the attempt that was lost, to its place in the queue, or to the journal's copy.
 local DROPPED = { token = true, settled = true, ready_at = true, progress = true, logged = true, cancel_requested = true,
-  arrival = true }
+  progress_at = true, arrival = true }
 
 local function unpack_strings(packed)
   local values, at = {}, 1

@@ -128,7 +128,7 @@ def read_job(
         key=fields.get("key"),
         key_limit=int_or_zero(fields.get("key_limit")) or None,
         cancel_requested=fields.get("cancel_requested") == "1",
-        progress=read_progress(fields.get("progress")),
+        progress=read_progress(fields.get("progress"), fields.get("progress_at")),
         group=fields.get("fp"),
     )
 
@@ -180,10 +180,10 @@ def _error(fields: Fields, attempts: Sequence[Attempt]) -> JobError | None:
     return JobError(kind, fields.get("error", ""))
 
 
-def read_progress(text: str | None) -> Progress | None:
+def read_progress(text: str | None, at: str | None = None) -> Progress | None:
     """Converts the progress field; None if the handler reported no progress."""
     percent, _, note = (text or "").partition(" ")
-    return Progress(int(percent), note) if percent.isdecimal() else None
+    return Progress(int(percent), note, datetime_or_none(at)) if percent.isdecimal() else None
 
 
 def fence_of_token(token: Any) -> int:

@@ -1,4 +1,4 @@
--- progress: stores how far a running job is
+-- progress: stores how far a running job is, and the time
 --
 -- KEYS[1] guard  none never exists, see lib/queue.lua
 -- KEYS[2] counts hash totals of all transitions
@@ -14,6 +14,6 @@ local function progress(K, A)
     count('fenced')
     return 'fenced'
   end
-  redis.call('HSET', record_key(A[1]), 'progress', A[3])
+  redis.call('HSET', record_key(A[1]), 'progress', A[3], 'progress_at', NOW_TEXT)
   return values[3] == '1' and 'cancelled' or 'ok'
 end

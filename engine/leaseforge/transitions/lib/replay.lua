@@ -30,7 +30,7 @@ local function replay(K, id, action_id, may_replay, payload, search)
     retake_holds(id, values[1])
   end
   redis.call('HDEL', key, 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
-    'cancel_requested')
+    'progress_at', 'cancel_requested')
   redis.call('UNLINK', key .. ':out')
   redis.call('HSET', key, 'state', 'ready', 'seq', text(seq), 'ready_at', text(NOW), 'last_op', action_id,
     'attempts_base', text(int_or_zero(values[4])), 'replays', plus_one(values[5]),

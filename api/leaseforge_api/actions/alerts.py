@@ -6,9 +6,11 @@ from datetime import UTC, datetime
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.observability import log_events
+from leaseforge.typed_text import lower_scheme, unquote
 from leaseforge_api.actions.context import ActionContext
+from leaseforge_api.alerts.destinations import DestinationError
 from leaseforge_api.alerts.model import AlertFilter, AlertRule, Message, find_problems
-from leaseforge_api.alerts.sender import AlertSender, DestinationError
+from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.alerts.store import change_rule, get_rule
 
 
@@ -16,6 +18,7 @@ async def save_rule(
     context: ActionContext, sender: AlertSender, name: str, url: str, filter: AlertFilter, *, is_new: bool = False
 ) -> AlertRule:
     """Creates a rule or, unless `is_new`, replaces it. An empty `url` keeps the stored one. Raises BadInput."""
+    url = lower_scheme(unquote(url))
     problems = list(find_problems(name, filter))
     try:
         service = await sender.check(url) if url else ""

@@ -7,14 +7,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
-from urllib.parse import quote, unquote, urlencode
+from urllib.parse import quote, urlencode
 
 import anyio
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
-from leaseforge.errors import LeaseforgeError
 from leaseforge.packages import install_command
+from leaseforge_api.alerts.destinations import TEAMS, Destination, DestinationError, parse_destination
 from leaseforge_api.alerts.model import AlertRule, Message
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.oidc.fetching import is_allowed_address
@@ -24,34 +24,8 @@ if TYPE_CHECKING:
     from apprise import NotifyBase
 
 TIMEOUT_S = 15
-MAX_URL = 2000
-
-_FIXED_HOST = {
-    "slack://": "Slack",
-    "https://hooks.slack.com/services/": "Slack",
-    "pagerduty://": "PagerDuty",
-    "discord://": "Discord",
-    "tgram://": "Telegram",
-    "gchat://": "Google Chat",
-    "pover://": "Pushover",
-}
-SERVICES = _FIXED_HOST | {
-    "mailtos://": "Email",
-    "mailto://": "Email",
-    "jsons://": "Webhook",
-    "json://": "Webhook",
-    "workflows://": "Microsoft Teams",
-    "mmosts://": "Mattermost",
-}
-"""By the start of the URL. Other Apprise schemes can act on the server's machine."""
-OPTIONS = ("to", "cc", "bcc", "from", "user", "pass", "smtp", "mode", "channel", "thread", "region", "priority", "pa")
-"""Other Apprise options can read local files, follow redirects or hide failures."""
-_WITH_MENTIONS = ("Discord", "Google Chat", "Mattermost", "Microsoft Teams", "Telegram")
+_WITH_MENTIONS = ("Discord", "Google Chat", "Mattermost", TEAMS, "Telegram")
 """A job type such as `@everyone` must not notify a whole chat. Apprise escapes for Slack."""
-
-
-class DestinationError(LeaseforgeError):
-    """A destination is invalid or did not take a message. The text never contains the URL."""
 
 
 class AlertSender:
@@ -79,8 +53,9 @@ class AlertSender:
 
     async def check(self, url: str) -> str:
         """Validates a URL and returns the name of its service."""
-        await anyio.to_thread.run_sync(self._load_plugin, url, {})
-        return _find_service(url)
+        destination = parse_destination(url)
+        await anyio.to_thread.run_sync(self._load_plugin, destination, {})
+        return destination.service
 
     async def send(self, rule: AlertRule, message: Message) -> None:
         """Sends one message in a thread. Waits at most `TIMEOUT_S`."""
@@ -94,27 +69,26 @@ class AlertSender:
             "PagerDuty": {"action": "map", "dedup": message.incident_id, "click": link},
             "Webhook": {":event": message.event, ":incident_id": message.incident_id, ":link": link},
         }
-        plugin = self._load_plugin(self.decrypt(rule.encrypted_url), options.get(rule.service, {}))
+        plugin = self._load_plugin(parse_destination(self.decrypt(rule.encrypted_url)), options.get(rule.service, {}))
         from apprise import Apprise
 
         levels = {"opened": "failure" if message.is_critical else "warning", "closed": "success", "test": "info"}
         title, body = f"[{self._environment}] {message.title}", f"{message.text}\n{link}"
         if rule.service in _WITH_MENTIONS:
             title, body = (re.sub("[@<]", "\\g<0>\N{ZERO WIDTH SPACE}", text) for text in (title, body))
-        with Apprise(plugin).notify(body, title, levels[message.event], body_format="text") as result:
-            if result:
-                return
-            if status := re.search(r"error=(\d{3})\b", " ".join(entry.message for entry in result.logs())):
-                raise DestinationError(f"the destination answered with HTTP status {status[1]}")
-        raise DestinationError("the destination is unreachable or refused the message: check the URL and its password")
+        apprise = Apprise(plugin, log_level=logging.DEBUG)
+        with apprise.notify(body, title, levels[message.event], body_format="text") as result:
+            if not result:
+                raise DestinationError(_explain(rule.service, [entry.message for entry in result.logs()]))
 
-    def _load_plugin(self, url: str, options: Mapping[str, str]) -> "NotifyBase":
-        service = _find_service(url)
+    def _load_plugin(self, destination: Destination, options: Mapping[str, str]) -> "NotifyBase":
         if not find_spec("apprise"):
             raise DestinationError(f"the server needs the extra `alerts`: {install_command('alerts')}")
         from apprise import Apprise, AppriseAsset
 
-        logging.getLogger("apprise").propagate = False  # its lines contain parts of URLs
+        logger = logging.getLogger("apprise")
+        logger.propagate = False  # its lines contain parts of URLs
+        logger.setLevel(logging.DEBUG)  # only this level names the cause of a connection error
         asset = AppriseAsset(
             app_id="Leaseforge",
             app_desc="Leaseforge",
@@ -123,15 +97,18 @@ class AlertSender:
             image_url_logo="",
             http_redirects=False,
         )
-        address, _, query = url.partition("?")
         # Encoded again, so that Apprise sees exactly the options that were checked.
-        query = urlencode({**_parse_options(query), **options}, quote_via=quote, safe=":")
+        query = urlencode({**destination.options, **options}, quote_via=quote, safe=":")
         plugin = None
         with suppress(ValueError, TypeError):
-            plugin = Apprise.instantiate(f"{address}?{query}".rstrip("?"), asset=asset)
+            plugin = Apprise.instantiate(f"{destination.address}?{query}".rstrip("?"), asset=asset)
         if plugin is None:
-            raise DestinationError(f"this is not a complete {service} URL: compare it with docs/alerts.md")
-        if service not in _FIXED_HOST.values():
+            raise DestinationError(f"this is not a complete {destination.service} URL: compare it with docs/alerts.md")
+        if destination.path:
+            plugin.fullpath = destination.path
+        if destination.query:
+            plugin.params = destination.query  # type: ignore[attr-defined]  # only webhooks have a query
+        if not destination.has_fixed_host:
             self._check_host(getattr(plugin, "smtp_host", "") or plugin.host)
         return plugin
 
@@ -147,20 +124,15 @@ class AlertSender:
             raise DestinationError("the host has a private address: add it to LEASEFORGE_ALERT_PRIVATE_HOSTS")
 
 
-def _find_service(url: str) -> str:
-    if len(url) > MAX_URL or not re.fullmatch(r"[!-~]*", url):
-        raise DestinationError(f"the URL must be at most {MAX_URL:,} ASCII characters without spaces")
-    for start, service in SERVICES.items():
-        if url.startswith(start):
-            return service
-    if url.startswith(("http://", "https://")):
-        raise DestinationError("for a webhook, replace https:// with jsons:// or http:// with json://")
-    raise DestinationError(f"the URL must start with one of {', '.join(SERVICES)}")
-
-
-def _parse_options(query: str) -> dict[str, str]:
-    pairs = (part.partition("=") for part in query.split("&") if part)
-    options = {unquote(name): unquote(value) for name, _, value in pairs}
-    if not all(name in OPTIONS or re.fullmatch(r"\+[\w-]+", name) for name in options):
-        raise DestinationError(f"the URL may only have the options {', '.join(OPTIONS)} and +Header")
-    return options
+def _explain(service: str, logs: list[str]) -> str:
+    """Returns advice for a failed message. It copies no text from the logs, because they contain secrets."""
+    status = next((match[1] for line in logs if (match := re.match(r"Failed to .*error=(\d{3})\b", line))), None)
+    if (service, status) == ("Slack", "200"):
+        return "Slack refused the message: check the token, and invite the bot to the channel"
+    if status:
+        advice = ": paste the URL that the workflow shows" if (service, status) == (TEAMS, "404") else ""
+        return f"the destination answered with HTTP status {status}{advice}"
+    if any(line.startswith("Socket Exception") and "CERTIFICATE_VERIFY_FAILED" in line for line in logs):
+        variable = "SSL_CERT_FILE" if service == "Email" else "REQUESTS_CA_BUNDLE"
+        return f"the certificate is not trusted: check its host name and expiry, or add its authority to {variable}"
+    return "the destination is unreachable or refused the message: check the URL and its password"

@@ -12,8 +12,9 @@ from leaseforge.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.store.leader import elect_leader
+from leaseforge_api.alerts.destinations import DestinationError
 from leaseforge_api.alerts.model import AlertRule, Message, find_due_messages
-from leaseforge_api.alerts.sender import TIMEOUT_S, AlertSender, DestinationError
+from leaseforge_api.alerts.sender import TIMEOUT_S, AlertSender
 from leaseforge_api.alerts.store import change_rule, list_rules
 from leaseforge_api.incidents.model import IncidentRecord
 from leaseforge_api.incidents.store import list_open

@@ -26,7 +26,7 @@ async def test_rule_is_saved_tested_and_deleted_without_showing_its_url(
 ) -> None:
     client.headers.update(admin)
     with serve_webhook() as webhook:
-        saved = await client.put(RULE, json={"url": webhook.url})
+        saved = await client.put(RULE, json={"url": f' "{webhook.url.replace("json", "Http")}?code=hunter2"\r\n'})
         assert (await client.post(f"{RULE}/test")).json() == {"delivered": True, "error": None}
     assert "test" in webhook.events
     assert not (await client.post(f"{RULE}/test")).json()["delivered"]

@@ -13,8 +13,9 @@ import pytest
 from leaseforge.alerts.calls import MAX_RULES
 from leaseforge.errors import BadInput
 from leaseforge.store.async_store import Store
+from leaseforge_api.alerts.destinations import DestinationError
 from leaseforge_api.alerts.model import AlertFilter, AlertRule, QuietHours, find_due_messages
-from leaseforge_api.alerts.sender import AlertSender, DestinationError
+from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.alerts.store import change_rule, get_rule
 from leaseforge_api.background.alert_dispatcher import dispatch_alerts
 from leaseforge_api.incidents.model import Incident, IncidentRecord, Signals
@@ -108,7 +109,7 @@ async def test_several_servers_send_one_message_on_open_and_one_on_close(
 @pytest.mark.parametrize("status", [500, 307])
 async def test_failed_message_is_retried_later_and_blocks_no_other(store: Store, webhook: Webhook, status: int) -> None:
     await add_rule(store, webhook.url)
-    await add_rule(store, "json://127.0.0.1:1", "broken")
+    await add_rule(store, "json://chat.internal", "broken")
     await store.run(sync_incidents([WARNING, CRITICAL], NOW))
     webhook.status = lambda message: status if "charge" in message["title"] else 200
     for _ in range(2):
@@ -176,7 +177,7 @@ async def test_number_of_rules_is_limited(store: Store) -> None:
     [
         ("https://hooks.slack.com/services/T1/B1/C1", "Slack"),
         ("slack://xoxb-1-2-abc/#ops", "Slack"),
-        ("mailtos://user:password@example.com?smtp=8.8.8.8&to=ops@example.com", "Email"),
+        ("mailtos://user:password@example.com?smtp=chat.internal&to=ops@example.com", "Email"),
         ("workflows://chat.internal/workflow/signature", "Microsoft Teams"),
         ("mmosts://chat.internal/token", "Mattermost"),
         ("discord://1234567890/token", "Discord"),
@@ -192,16 +193,15 @@ async def test_listed_services_are_accepted(url: str, service: str) -> None:
     ("url", "error"),
     [
         ("syslog://", "must start with"),
-        ("https://example.com/hook", "jsons://"),
-        ("json://8.8.8.8 syslog://", "without spaces"),
+        ("json://chat.internal syslog://", "without spaces"),
         ("slack://", "not a complete"),
         ("json://[", "not a complete"),
         ("json://localhost", "private address"),
-        ("json://8.8.8.8@169.254.169.254", "private address"),
+        ("json://chat.internal@169.254.0.7", "private address"),
         ("json://[::1]", "private address"),
         ("json://2130706433", "private address"),
         ("mailto://user:password@example.com?smtp=10.0.0.1", "private address"),
-        ("json://8.8.8.8?redirect=yes", "only have the options"),
+        ("json://chat.internal?redirect=yes", "only have the options"),
         ("slack://T1/B1/C1?%74emplate=/etc/passwd", "only have the options"),
     ],
 )

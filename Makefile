@@ -14,12 +14,12 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Folders that start servers and workers by the dozen, for `make test-fast` to leave out.
 SLOW := tests/bench tests/cluster tests/deploy tests/examples tests/faults tests/soak
 # What the tests with the mark `system` need, by the names in .ci/ensure.
-PROGRAMS := compose crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis shell-tools
+PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis shell-tools traefik
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-all test-system test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto
+.PHONY: help run test test-all test-system test-kubernetes test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto
 .PHONY: lock build images clean browser programs
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
@@ -40,6 +40,10 @@ test-system: browser programs ## run the tests that need Postgres, nginx and oth
 	$(call pytest,0,system,e2e)
 
 test-all: test test-system ## run both groups
+
+test-kubernetes: .venv/.installed-dev ## of test-system, only Kubernetes: apply all manifests to a real kube-apiserver
+	@.ci/ensure control-plane crd-models kubectl prometheus traefik
+	$(BIN)/pytest tests/deploy/test_kubernetes_*.py
 
 test-fast: .venv/.installed-dev ## run the tests that start no processes, without the browser
 	$(call pytest,2,not system and not slow,$(SLOW:%=--ignore=%))
@@ -69,7 +73,7 @@ bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ,
 	$(BIN)/python -m bench.peers $(ARGS)
 
 matrix: browser programs ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers
-	@.ci/ensure caddy traefik
+	@.ci/ensure caddy
 	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
 	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
 	LEASEFORGE_TEST_SERVER=secure $(BIN)/pytest tests/api tests/console tests/worker \

@@ -20,7 +20,7 @@ from tests.support import Databases, OwnServer, reset_ignored_signals, start_ser
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server
 from tests.support.processes import ProcessGroup, StartProcess
-from tests.support.programs import RUNNING_TEST
+from tests.support.programs import RUNNING_TEST, find_program
 from tests.support.secure_redis import IS_SECURE, secure_stores, take_refusals
 from tests.support.servers import IS_CLUSTER
 
@@ -30,7 +30,7 @@ settings.load_profile("leaseforge")
 
 MARKS_BY_FIXTURE = {
     "slow": {"processes", "shared_server", "certified", "simple", "installation"},
-    "system": {"postgres", "prometheus", "promtool", "certified", "faketime", "composition", "kubernetes"},
+    "system": {"postgres", "prometheus", "promtool", "certified", "faketime", "composition"},
 }
 """A test gets a mark if it uses one of these fixtures, directly or through another fixture."""
 
@@ -146,6 +146,12 @@ def pgbouncer(postgres: PostgresServer) -> Iterator[PgBouncer]:
     """A PgBouncer in front of `postgres`."""
     with closing(PgBouncer(postgres)) as pooler:
         yield pooler
+
+
+@pytest.fixture(scope="session")
+def promtool() -> str:
+    """The path of Prometheus' tool."""
+    return find_program("promtool")
 
 
 @pytest.fixture(scope="session")

@@ -6,14 +6,11 @@ networking:
   podSubnet: 10.244.0.0/16
 nodes:
   - role: control-plane
-    labels:
-      # Where ingress-nginx' manifest for kind wants to run.
-      ingress-ready: "true"
     extraPortMappings:
-      # Plain http, so for this machine alone.
+      # The node port of kind-traefik.yaml. Plain http, so for this machine alone.
       - listenAddress: 127.0.0.1
         hostPort: 8080
-        containerPort: 80
+        containerPort: 30080
         protocol: TCP
   - role: worker
   - role: worker

@@ -11,6 +11,11 @@ SERVICES = {"leaseforge-server", "leaseforge-gateway"}
 MAX_PROCESSES = 64
 # Where clouds tell a machine its credentials.
 METADATA = (ip_address("169.254.169.254"), ip_address("fd00:ec2::254"))
+HTTPS_ONLY = {
+    "nginx": ("nginx.ingress.kubernetes.io/force-ssl-redirect", "true"),
+    "traefik": ("traefik.ingress.kubernetes.io/router.tls", "true"),
+}
+"""By Ingress class, the annotation that keeps plain http away."""
 
 
 @everywhere
@@ -101,8 +106,9 @@ def is_reached_by_https_only(manifests: Sequence[Manifest]) -> Iterator[str]:
     for ingress in of_kind(manifests, "Ingress"):
         secured = {host for tls in ingress["spec"].get("tls", ()) if tls.get("secretName") for host in tls["hosts"]}
         hosts = {rule.get("host") for rule in ingress["spec"]["rules"]}
-        redirects = ingress["metadata"]["annotations"].get("nginx.ingress.kubernetes.io/force-ssl-redirect")
-        if hosts != secured or {address} != {f"https://{host}" for host in hosts} or redirects != "true":
+        annotation, value = HTTPS_ONLY[ingress["spec"]["ingressClassName"]]
+        is_https_only = ingress["metadata"]["annotations"].get(annotation) == value
+        if hosts != secured or {address} != {f"https://{host}" for host in hosts} or not is_https_only:
             yield ingress["metadata"]["name"]
 
 

@@ -44,7 +44,10 @@ def build_with(variant: str, additions: Mapping[str, Any]) -> Sequence[Manifest]
         shutil.copytree(KUBERNETES, tree)
         file = tree / folder / "kustomization.yaml"
         kustomization = yaml.safe_load(file.read_text("utf-8"))
-        kustomization["components"] = [f"../../components/{name}" for name in components]
+        kustomization["components"] = [
+            *kustomization.get("components", ()),
+            *(f"../../components/{name}" for name in components),
+        ]
         for name, entries in additions.items():
             kustomization[name] = [*kustomization.get(name, ()), *entries]
         file.write_text(yaml.safe_dump(kustomization), encoding="utf-8")

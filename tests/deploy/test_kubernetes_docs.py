@@ -75,7 +75,7 @@ def printed_patch(text: str) -> str:
 
 
 def test_another_ingress_controller_is_let_in_by_the_patch_that_is_printed(tmp_path: Path) -> None:
-    patch = printed_patch("traefik")
+    patch = printed_patch("haproxy")
     here = tmp_path.resolve()
     above = {"resources": [os.path.relpath(KUBERNETES / "overlays/prod", here)]}
     (here / "kustomization.yaml").write_text(yaml.safe_dump(above | yaml.safe_load(patch)), encoding="utf-8")
@@ -83,9 +83,9 @@ def test_another_ingress_controller_is_let_in_by_the_patch_that_is_printed(tmp_p
     patched = build(here)
 
     ingress, policy = named(patched, "Ingress", "leaseforge"), named(patched, "NetworkPolicy", "ingress-to-server")
-    assert ingress["spec"]["ingressClassName"] == "traefik"
+    assert ingress["spec"]["ingressClassName"] == "haproxy"
     assert not any("nginx" in annotation for annotation in ingress["metadata"]["annotations"])
-    assert yaml.safe_dump(policy).count("kubernetes.io/metadata.name: traefik") == 1
+    assert yaml.safe_dump(policy).count("kubernetes.io/metadata.name: haproxy-controller") == 1
     others = [each for each in rendered("prod") if each["metadata"]["name"] not in ("leaseforge", "ingress-to-server")]
     assert all(each in patched for each in others)
     assert {name: list(rule(patched)) for name, rule in EVERYWHERE.items()} == {name: [] for name in EVERYWHERE}

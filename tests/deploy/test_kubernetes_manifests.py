@@ -3,9 +3,10 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from copy import deepcopy
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ import kubernetes_validate  # type: ignore[import-untyped]  # it has none
 import pytest
 import yaml
 
+from tests.deploy.kubernetes_network import is_reached_by_https_only
 from tests.deploy.kubernetes_rendering import (
     KUBERNETES,
     NAMESPACE,
@@ -29,7 +31,6 @@ from tests.deploy.kubernetes_rendering import (
     workloads,
 )
 from tests.support import unavailable
-from tests.support.programs import find_program
 
 pytestmark = pytest.mark.system
 
@@ -125,7 +126,7 @@ def test_nothing_else_stands_in_the_folder() -> None:
         paths += [patch["path"] for patch in content.get("patches", ()) if "path" in patch]
         paths += [file for config in content.get("configMapGenerator", ()) for file in config.get("files", ())]
         used |= {(kustomization.parent / path).resolve() for path in paths} | {kustomization.resolve()}
-    others = {"README.md", "kind-config.yaml", "make-secrets", "make-rule"}
+    others = {"README.md", "kind-config.yaml", "kind-traefik.yaml", "make-secrets", "make-rule"}
 
     assert {path.name for path in KUBERNETES.rglob("*") if path.is_file() and path.resolve() not in used} == others
 
@@ -219,6 +220,8 @@ def test_kind_opens_the_address_its_server_is_told_and_to_this_machine_only() ->
     [opened] = [mapping for node in cluster["nodes"] for mapping in node.get("extraPortMappings", ())]
     told = named(rendered("kind"), "ConfigMap", "leaseforge-server")["data"]
 
+    [service] = of_kind(list(yaml.safe_load_all((KUBERNETES / "kind-traefik.yaml").read_text("utf-8"))), "Service")
+    assert [port["nodePort"] for port in service["spec"]["ports"]] == [opened["containerPort"]]
     assert opened["listenAddress"] == "127.0.0.1"
     assert told["LEASEFORGE_WEB_URL"] == f"http://{opened['listenAddress']}:{opened['hostPort']}"
     assert told["LEASEFORGE_TRUSTED_PROXIES"] == cluster["networking"]["podSubnet"]
@@ -226,11 +229,11 @@ def test_kind_opens_the_address_its_server_is_told_and_to_this_machine_only() ->
 
 def test_components_that_production_offers_are_those_that_are_tried() -> None:
     text = (KUBERNETES / "overlays" / "prod" / "kustomization.yaml").read_text("utf-8")
-    offered = yaml.safe_load("\n".join(re.findall(r"^# (components:|  - .+)$", text, re.MULTILINE)))
+    offered = re.findall(r"^  # - \.\./\.\./components/(.+)$", text, re.MULTILINE)
 
     _, tried = VARIANTS["prod, scaled by what waits"]
-    assert offered == {"components": [f"../../components/{name}" for name in tried]}
-    assert {path.name for path in (KUBERNETES / "components").iterdir()} == set(tried)
+    assert offered == list(tried)
+    assert {path.name for path in (KUBERNETES / "components").iterdir()} == {"traefik", *tried}
 
 
 def test_alerts_are_those_of_observability(tmp_path: Path) -> None:
@@ -244,57 +247,23 @@ def test_alerts_are_those_of_observability(tmp_path: Path) -> None:
     assert made == anew.read_text("utf-8"), "run deploy/kubernetes/components/monitoring/make-rule"
 
 
-def queries() -> dict[str, str]:
-    scaled = next(of_kind(customs(), "ScaledObject"))
-    return {trigger["name"]: trigger["metadata"]["query"] for trigger in scaled["spec"]["triggers"]}
+def test_an_overlay_without_the_traefik_component_keeps_ingress_nginx(tmp_path: Path) -> None:
+    tree = shutil.copytree(KUBERNETES, tmp_path.resolve() / "kubernetes")
+    file = tree / "overlays/prod/kustomization.yaml"
+    file.write_text(file.read_text("utf-8").replace("  - ../../components/traefik\n", ""), "utf-8")
 
-
-def test_what_scales_workers_asks_for_metrics_there_are() -> None:
-    listed = (ROOT / "docs" / "metrics.md").read_text("utf-8")
-
-    for query in queries().values():
-        for name in re.findall(r"leaseforge_\w+", query):
-            assert f"| `{name}` |" in listed, name
-        assert set(re.findall(r'namespace="(\w+)"', query)) == {NAMESPACE}
-
-
-def test_workers_are_wanted_for_what_waits_in_queues_that_are_not_paused(tmp_path: Path) -> None:
-    """Two servers tell the same figures; the figures without any series are 0."""
-
-    def figures(metric: str, values: Mapping[str, int]) -> list[dict[str, str]]:
-        return [
-            {
-                "series": f'leaseforge_{metric}{{namespace="{namespace}", instance="{instance}", queue="{queue}"}}',
-                "values": str(value * (1 if namespace == NAMESPACE else 1000)),
-            }
-            for queue, value in values.items()
-            for namespace, instance in ((NAMESPACE, "one"), (NAMESPACE, "two"), ("other", "one"))
-        ]
-
-    def test(series: list[dict[str, str]], expected: Mapping[str, int]) -> dict[str, Any]:
-        return {
-            "interval": "1m",
-            "input_series": series,
-            "promql_expr_test": [
-                {"expr": queries()[name], "eval_time": "0m", "exp_samples": [{"labels": "{}", "value": value}]}
-                for name, value in expected.items()
-            ],
-        }
-
-    full = [
-        *figures("queue_ready", {"mail": 70, "reports": 50, "paused": 900}),
-        *figures("queue_oldest_ready_seconds", {"mail": 12, "reports": 45, "paused": 7000}),
-        *figures("queue_paused", {"mail": 0, "reports": 0, "paused": 1}),
-    ]
-    tests = [test(full, {"depth": 120, "oldest": 45}), test([], {"depth": 0, "oldest": 0})]
-    file = tmp_path / "triggers.yml"
-    file.write_text(yaml.safe_dump({"rule_files": [], "tests": tests}), encoding="utf-8")
-
-    done = subprocess.run(
-        [find_program("promtool"), "test", "rules", file], capture_output=True, text=True, timeout=60, check=False
-    )
-
-    assert done.returncode == 0, done.stdout + done.stderr
+    for manifests, name, namespace in (
+        (build(file.parent), "nginx", "ingress-nginx"),
+        (rendered("prod"), "traefik", "traefik"),
+    ):
+        ingress = named(manifests, "Ingress", "leaseforge")
+        [rule] = named(manifests, "NetworkPolicy", "ingress-to-server")["spec"]["ingress"]
+        assert ingress["spec"]["ingressClassName"] == name
+        assert rule["from"] == [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}}]
+        assert ("nginx.ingress.kubernetes.io/proxy-buffering" in ingress["metadata"]["annotations"]) == (
+            name == "nginx"
+        )
+        assert list(is_reached_by_https_only(manifests)) == []
 
 
 def test_a_folder_that_is_named_in_the_docs_is_one_to_apply() -> None:

@@ -27,6 +27,7 @@ def traefik(folder: Path, servers: Sequence[int], *, way: Way = Way.OWN_HOST, po
         static["entryPoints"][name]["address"] = f"127.0.0.1:{own}"
     assert static["providers"]["file"]["directory"] == "/etc/traefik/dynamic"
     static["providers"]["file"]["directory"] = str(dynamic)
+    static["global"] = {"checkNewVersion": False}
     # It would get a certificate there.
     del static["certificatesResolvers"]
 

@@ -26,11 +26,6 @@ HTTP = httpx.Client(timeout=60, limits=httpx.Limits(max_keepalive_connections=0)
 LOOKS = {"Authorization": f"Bearer {TOKEN}"}
 
 
-@pytest.fixture(scope="session")
-def promtool() -> str:
-    return find_program("promtool")
-
-
 @dataclass(frozen=True)
 class Installation:
     """What runs, and what went through it."""

@@ -1,4 +1,5 @@
-# The trigger that asks for most workers counts. Paused queues ask for none: nobody could work on them.
+# The trigger that asks for the most workers wins. Both count only the work of this Deployment: `job` is its name.
+# If the metrics of the servers or of the workers are missing, both results are empty and the number stays.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -25,28 +26,29 @@ spec:
   triggers:
     - type: prometheus
       name: depth
-      # One worker for each so many ready jobs: set it to what one of yours drains in a minute.
+      # Ready jobs in the queues that these workers serve. More workers cannot help a paused or limited queue.
       metricType: AverageValue
       metadata:
         serverAddress: http://prometheus-operated.monitoring.svc:9090
         query: >-
           sum(
-          max by (queue) (leaseforge_queue_ready{namespace="leaseforge"})
-          unless max by (queue) (leaseforge_queue_paused{namespace="leaseforge"}) == 1
-          ) or vector(0)
+          max by (queue) (
+          leaseforge_queue_ready{namespace="leaseforge"} * (1 - leaseforge_queue_paused) * (1 - leaseforge_queue_limited)
+          )
+          and on (queue) leaseforge_worker_queue_info{namespace="leaseforge", job="leaseforge-worker"}
+          )
+        # Ready jobs for each worker: set it to what one of yours finishes in a minute.
         threshold: "100"
-        # Without an answer the number stays as it is.
         ignoreNullValues: "false"
     - type: prometheus
-      name: oldest
-      # Twice as many workers if the oldest ready job has waited for twice as long.
+      name: busy
+      # The share of slots that run a job. It keeps busy workers, and adds a quarter more while all slots are full.
       metricType: Value
       metadata:
         serverAddress: http://prometheus-operated.monitoring.svc:9090
         query: >-
-          max(
-          max by (queue) (leaseforge_queue_oldest_ready_seconds{namespace="leaseforge"})
-          unless max by (queue) (leaseforge_queue_paused{namespace="leaseforge"}) == 1
-          ) or vector(0)
-        threshold: "30"
+          sum(leaseforge_active_workers{namespace="leaseforge", job="leaseforge-worker"})
+          / sum(leaseforge_worker_slots{namespace="leaseforge", job="leaseforge-worker"})
+          and on () leaseforge_queue_ready{namespace="leaseforge"}
+        threshold: "0.8"
         ignoreNullValues: "false"

@@ -4,16 +4,17 @@ kind: Kustomization
 namespace: leaseforge
 resources:
   - ../../base
-# The gRPC gateway, if you need it:
-# components:
-#   - ../../components/gateway
+components:
+  - ../../components/traefik
+  # The gRPC gateway, if you need it:
+  # - ../../components/gateway
 configMapGenerator:
   - name: leaseforge-server
     behavior: merge
     literals:
       - LEASEFORGE_ENVIRONMENT=kind
       - LEASEFORGE_WEB_URL=http://127.0.0.1:8080
-      # The pods of kind-config.yaml, ingress-nginx among them.
+      # The pods of kind-config.yaml, Traefik among them.
       - LEASEFORGE_TRUSTED_PROXIES=10.244.0.0/16
 patches:
   # A laptop has no room to spare.

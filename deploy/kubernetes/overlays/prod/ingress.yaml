@@ -4,6 +4,9 @@ metadata:
   name: leaseforge
   annotations:
     # With cert-manager, which makes the Secret below: cert-manager.io/cluster-issuer: letsencrypt
+    traefik.ingress.kubernetes.io/router.entrypoints: websecure
+    traefik.ingress.kubernetes.io/router.tls: "true"
+    # Takes their place without components/traefik.
     nginx.ingress.kubernetes.io/force-ssl-redirect: "true"
 spec:
   tls:

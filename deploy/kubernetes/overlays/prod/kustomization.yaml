@@ -6,13 +6,15 @@ namespace: leaseforge
 resources:
   - ../../base/application
   - network-policies.yaml
-# The gateway, the journal and alerts if you need them, the others once their operators are in the cluster:
-# components:
-#   - ../../components/gateway
-#   - ../../components/journal
-#   - ../../components/alerts
-#   - ../../components/monitoring
-#   - ../../components/keda
+components:
+  # Remove this line if the cluster runs ingress-nginx.
+  - ../../components/traefik
+  # The gateway, the journal and alerts if you need them, the others once their operators are in the cluster:
+  # - ../../components/gateway
+  # - ../../components/journal
+  # - ../../components/alerts
+  # - ../../components/monitoring
+  # - ../../components/keda
 images:
   # With `digest: sha256:...` in place of newTag an image cannot be another one tomorrow.
   - name: leaseforge-server

@@ -15,6 +15,7 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from leaseforge.compat import read_variable
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.store.url import parse_redis_url
 from leaseforge.times import parse_duration
@@ -151,7 +152,7 @@ def host_and_port(text: str) -> tuple[str, int]:
 
 def _read_text(declared: Setting, environ: Mapping[str, str]) -> str | None:
     """Returns the value of the variable or, for a secret, of the file that the `_FILE` variable names."""
-    text = environ.get(declared.env)
+    text = read_variable(declared.env, environ)
     if text is not None and not unquote(text):
         text = None
     file = unquote(environ.get(f"{declared.env}_FILE", "")) if declared.secret else ""

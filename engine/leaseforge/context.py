@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
 
-from leaseforge import limits
+from leaseforge import compat, limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.observability import tracing
@@ -181,7 +181,7 @@ class Context(Generic[State]):
     @overload
     def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def enqueue(
-        self, task: AnyTask | NewJob | str, payload: object = None, /, **options: Unpack[JobOptions]
+        self, task: AnyTask | NewJob | str = compat.BY_KEYWORD, payload: object = None, /, **options: Unpack[JobOptions]
     ) -> JobRef[Any]:
         """Enqueues a follow-up job, which is stored only if this attempt completes.
 

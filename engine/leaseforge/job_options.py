@@ -4,7 +4,7 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import Any, Unpack
 
-from leaseforge import limits
+from leaseforge import compat, limits
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import JobOptions, NewJob, to_ms
 from leaseforge.validation import new_job, plain_job
@@ -36,6 +36,8 @@ def job_from_options(
     """`named_job` for callers that have the options in a dictionary. They override `queue` and `priority`."""
     if _PLAIN.issuperset(options) and None not in options.values():
         return plain_job(name, payload, options.get("queue", queue), options.get("priority", priority))
+    if not compat.JOB_OPTIONS.isdisjoint(options):
+        payload, options = compat.convert_job_options(payload, options)
     arguments: dict[str, Any] = {"queue": queue, "priority": priority}
     problems: list[FieldProblem] = []
     for option, value in options.items():
@@ -63,7 +65,8 @@ def _to_argument(option: str, value: Any) -> dict[str, Any]:
     known = JobOptions.__annotations__
     if option not in known:
         similar = difflib.get_close_matches(option, known, n=1)
-        advice = f"did you mean {similar[0]}?" if similar else "pass the task's data as one positional payload"
+        unit = ", in seconds" if similar and similar[0] in _DURATIONS else ""
+        advice = f"did you mean {similar[0]}{unit}?" if similar else "pass the task's data as one positional payload"
         raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
     if value is None:
         return {}

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, cast, overload
 
-from leaseforge import payloads
+from leaseforge import compat, payloads
 from leaseforge.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.isolation import Isolation
 from leaseforge.job_options import job_from_options, named_job
@@ -214,6 +214,8 @@ def build_job(
     target: AnyTask | NewJob | str, payload: object, options: JobOptions, *, default_queue: str = "default"
 ) -> NewJob:
     """Returns the job for the arguments of an `enqueue` method. `default_queue` applies to a task given by name."""
+    if target is compat.BY_KEYWORD:
+        target = compat.take_job_type(options)
     if isinstance(target, str):
         return job_from_options(target, payload, options, default_queue)
     if isinstance(target, Task):
@@ -271,6 +273,7 @@ def task(
     memory_mb: int | None = None,
     cpu_time: Seconds | None = None,
 ) -> TaskDecorator: ...
+@compat.accept_old_task_options
 def task(
     function: Callable[..., Any] | None = None,
     /,

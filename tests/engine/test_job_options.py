@@ -79,7 +79,7 @@ def test_run_task_uses_the_same_options() -> None:
         (charge.function, 5, {}, "with @task"),
         (tidy.job(), None, {"delay": 1}, "when you create it"),
         (charge, None, {"cents": 5}, "one positional payload"),
-        (tidy, None, {"delay_ms": 5}, r"did you mean delay\?"),
+        (tidy, None, {"delay_msec": 5}, r"did you mean delay, in seconds\?"),
         (tidy, None, {"delay": -1, "priority": "high"}, "delay.* from 0 to 315,360,000 seconds.*priority"),
         *((tidy, None, {"delay": value}, "or a timedelta") for value in ("5", True, float("nan"), float("inf"))),
         (tidy, None, {"unique": ""}, r"unique\b.*empty"),

@@ -143,10 +143,11 @@ def around(registry: Registry, name: str) -> list[str]:
         ("unused", ["author_tasks"], "author_hooks:app", ["outer", "inner"]),
         ("unused", ["author_tasks"], "author_hooks", ["outer", "inner"]),
         ("unused", ["author_tasks", "author_hooks"], None, ["outer", "inner"]),
-        ("unused", ["author_tasks"], None, []),
+        ("unused", ["author_tasks"], None, ["x"]),
     ],
 )
-def test_only_the_middleware_of_the_app_applies(
+@pytest.mark.filterwarnings("ignore:Middleware at the top of a module")
+def test_middleware_of_a_module_applies_only_without_an_app(
     write: Write, tmp_path: Path, imported: str, targets: list[str], app: str | None, hooks: list[str]
 ) -> None:
     write("author_hooks.py", HOOKS + "unused = Hooks('x')\napp = App(middleware=[Hooks('outer'), Hooks('inner')])\n")

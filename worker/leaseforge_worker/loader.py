@@ -13,6 +13,7 @@ from leaseforge.app import App
 from leaseforge.errors import LeaseforgeError
 from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, Task, TaskError
+from leaseforge_worker import compat
 
 
 class LoadError(LeaseforgeError):
@@ -29,15 +30,19 @@ def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path |
     add_to_import_path(folder or Path.cwd())
     apps = {} if app is None else _named_apps(app)
     tasks: list[AnyTask] = []
+    modules = []
     for target in targets:
         module_name, _, attribute = target.partition(":")
         module = _import(module_name, target)
         tasks += _tasks_of(module, attribute, target)
         apps |= _apps_of(module)
+        modules.append(module)
     if targets and not tasks:
         raise LoadError(f"no tasks in {', '.join(targets)}: also name the modules that have the tasks")
     if len(apps) > 1:
         raise LoadError(f"a worker has one App, but found {' and '.join(apps.values())}: keep one and import it")
+    if not apps:
+        tasks = compat.apply_module_middleware(tasks, modules)
     try:
         registry = Registry(tasks, app=next(iter(apps), None))
         registry.task_references()
@@ -93,13 +98,13 @@ def _place(error: Exception) -> str:
 def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
     if attribute:
         value = _get_attribute(module, attribute)
-        tasks = list(value) if isinstance(value, list | tuple) else [value]
+        tasks = list(value) if isinstance(value, list | tuple | Registry) else [value]
         if not all(isinstance(task, Task) for task in tasks):
             advice = f"write only '{module.__name__}'" if isinstance(value, App) else "put @task before the function"
             raise LoadError(f"'{target}' is not a task or a list of tasks: {advice}")
         return tasks
     tasks = [value for value in vars(module).values() if isinstance(value, Task)]
-    if not tasks and not _apps_of(module):
+    if not tasks and not _apps_of(module) and not compat.middleware_of(module):
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
     return tasks
 

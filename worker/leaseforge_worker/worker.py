@@ -23,6 +23,7 @@ from leaseforge.store.inspection import check_at_start
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.workers.model import WorkerState
+from leaseforge_worker import compat
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.loop import LANES
 from leaseforge_worker.claiming.slots import Slots
@@ -45,6 +46,8 @@ from leaseforge_worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from leaseforge_worker.tracing import JobTraces
+else:
+    __getattr__ = compat.find_worker_class
 
 log = structlog.get_logger()
 
@@ -310,7 +313,7 @@ class BaseWorker(BackgroundRunner):
     def _stop_stuck(self) -> None:
         """Stops the worker, because abandoned handlers hold all slots and it cannot run jobs any more."""
         if not self._is_stopping:
-            log.error(log_events.WORKER_STUCK, worker=self.run_id)
+            compat.log_error_with_old_name(log, log_events.WORKER_STUCK, worker=self.run_id)
             self._is_stuck = True
             self.ask_to_stop()
 

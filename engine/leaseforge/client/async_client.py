@@ -9,9 +9,11 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
+from leaseforge.client.compat import accept_old_calls
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
+from leaseforge.compat import BY_KEYWORD
 from leaseforge.jobs import ENDED, Durability, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.observability import tracing
 from leaseforge.queries.error_groups import list_error_groups
@@ -35,6 +37,7 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 
+@accept_old_calls
 class AsyncClient:
     """Enqueues and manages jobs. Use a client in one event loop at a time, and close it before the loop ends.
 
@@ -88,7 +91,11 @@ class AsyncClient:
     @overload
     async def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     async def enqueue(
-        self, task: Task[Any, Any] | NewJob[Any] | str, payload: object = None, /, **options: Unpack[JobOptions]
+        self,
+        task: Task[Any, Any] | NewJob[Any] | str = BY_KEYWORD,
+        payload: object = None,
+        /,
+        **options: Unpack[JobOptions],
     ) -> JobRef[Any]:
         """Enqueues a job for a task, given as object or by name. The options override those of `@task`.
 

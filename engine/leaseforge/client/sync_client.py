@@ -6,8 +6,10 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
+from leaseforge.client.compat import accept_old_calls
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
+from leaseforge.compat import BY_KEYWORD
 from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.held_keys import HeldKey, list_held_keys
@@ -29,6 +31,7 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 
+@accept_old_calls
 class Client:
     """Enqueues and manages jobs. Threads can share a client.
 
@@ -68,7 +71,11 @@ class Client:
     @overload
     def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def enqueue(
-        self, task: Task[Any, Any] | NewJob[Any] | str, payload: object = None, /, **options: Unpack[JobOptions]
+        self,
+        task: Task[Any, Any] | NewJob[Any] | str = BY_KEYWORD,
+        payload: object = None,
+        /,
+        **options: Unpack[JobOptions],
     ) -> JobRef[Any]:
         """Enqueues a job for a task, given as object or by name. The options override those of `@task`.
 

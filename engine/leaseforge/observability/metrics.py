@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4 as CONTENT_TYPE
 
+from leaseforge.compat import add_old_loops
 from leaseforge.observability.heartbeats import LoopHeartbeats
 
 __all__ = [
@@ -120,7 +121,7 @@ def process_metrics(heartbeats: LoopHeartbeats) -> Iterator[Metric]:
     build.add_metric([version("leaseforge")], 1)
     yield build
     ages = GaugeMetricFamily("leaseforge_loop_age_seconds", "Time since a loop's last sign of life", labels=["loop"])
-    for loop, age in heartbeats.ages_s().items():
+    for loop, age in add_old_loops(heartbeats.ages_s()).items():
         ages.add_metric([loop], age)
     yield ages
     crashes = CounterMetricFamily(

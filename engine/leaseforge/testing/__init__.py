@@ -6,6 +6,15 @@
 `leaseforge.testing.fixtures` has pytest fixtures for tests that need a server.
 """
 
+from functools import partial
+from typing import TYPE_CHECKING
+
+from leaseforge import compat
+from leaseforge.jobs import to_ms
 from leaseforge.testing.task_runner import TaskNotCompleted, TaskResult, run_task, run_task_async
 
 __all__ = ["TaskNotCompleted", "TaskResult", "run_task", "run_task_async"]
+
+if not TYPE_CHECKING:
+    __getattr__ = partial(compat.find_old_name, __name__)
+    compat.add_old_attribute(TaskResult, "retry_in_ms", "retry_in, in seconds", lambda result: to_ms(result.retry_in))

@@ -12,6 +12,7 @@ from leaseforge.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.call import Call
 from leaseforge.transitions.worker import log_call, progress_call
+from leaseforge_worker.compat import log_error_with_old_name
 from leaseforge_worker.loops.supervisor import PeriodicLoop
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
@@ -124,7 +125,9 @@ class ProgressReporter:
                 for job in reporting:
                     await self._send(queue, [job])
                 return
-            log.error(log_events.PROGRESS_REFUSED, queue=queue, job_id=reporting[0].claim.id, error=str(error))
+            log_error_with_old_name(
+                log, log_events.PROGRESS_REFUSED, queue=queue, job_id=reporting[0].claim.id, error=str(error)
+            )
             replies = [ResultCode.OK] * len(calls)
         else:
             if calls:

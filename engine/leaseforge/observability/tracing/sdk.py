@@ -131,5 +131,6 @@ class _LogThrottle(logging.Handler):
         self._logged_at = now
         fields: dict[str, Any] = {"message": truncate(record.getMessage(), 300)}
         if self._suppressed:
-            fields["suppressed"], self._suppressed = self._suppressed, 0
+            fields["suppressed"] = fields["unsaid"] = self._suppressed  # `unsaid` is its old name
+            self._suppressed = 0
         log.warning(log_events.TRACING_TROUBLE, **fields)

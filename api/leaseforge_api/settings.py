@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from leaseforge.compat import find_removed_settings
 from leaseforge.config import EngineSettings, host_and_port, read_settings, seconds, setting
 from leaseforge.errors import FieldProblem, SettingsError
 from leaseforge.journal.settings import JournalSettings
@@ -89,6 +90,7 @@ class ServerSettings:
         engine = _read(EngineSettings, environ, problems)
         oidc = _read(OidcSettings, environ, problems)
         journal = _read(JournalSettings, environ, problems)
+        problems += find_removed_settings(environ)
         if oidc is not None and auth is not None:
             oidc = _completed(oidc, auth, problems)
         if problems or http is None or auth is None or engine is None or oidc is None or journal is None:

@@ -1,5 +1,6 @@
 """Today's examples and those of every release run unchanged."""
 
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -9,7 +10,7 @@ import pytest
 from leaseforge import Client, JobState
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT
 
-FOLDERS = [ROOT / "examples", *sorted(Path(__file__).parent.glob("[2f]*/examples"))]
+FOLDERS = [ROOT / "examples", *sorted(Path(__file__).parent.glob("*/examples"))]
 PROGRAMS = ("produce", "in_program")
 
 
@@ -31,7 +32,7 @@ def test_examples_do_what_they_say(examples, redis_url, processes):
 
     printed = run(processes, "produce", examples, redis_url)
 
-    made = [line.split() for line in printed.splitlines() if line.endswith((" created", " duplicate"))]
+    made = re.findall(r"^([0-9a-f-]{36}) (\w+)$", printed, re.MULTILINE)
     assert [answer for _, answer in made] == ["created", "duplicate", *["created"] * 4]
     assert made[0][0] == made[1][0]
     with Client(redis_url) as client:

@@ -1,14 +1,15 @@
 """Request and response types for bulk operations."""
 
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
 from leaseforge import limits
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.search.query import MAX_QUERY_LENGTH, parse_query
+from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery
+from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, Reason, instant_or_none
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -29,13 +30,14 @@ class BulkOperationRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """
 
     action: BulkAction
-    q: Annotated[str, Meta(min_length=1, max_length=MAX_QUERY_LENGTH, examples=["state:failed type:send_email"])]
+    q: Annotated[str, Meta(min_length=1, max_length=MAX_QUERY_LENGTH, examples=["state:failed type:send_email"])] = ""
     to_queue: str | None = None
     priority: Annotated[int, Meta(ge=limits.MIN_PRIORITY, le=limits.MAX_PRIORITY)] | None = None
     at: Annotated[datetime, Meta(tz=True)] | None = None
     reason: Reason | None = None
     rate_per_second: Annotated[int, Meta(ge=1, le=limits.MAX_OPERATION_RATE)] = 1000
     stop_at_failure_rate: Annotated[float, Meta(ge=0, le=1)] | None = None
+    filter: compat.Filter | None = None
 
 
 class BulkStep(Struct, frozen=True, forbid_unknown_fields=True):
@@ -121,19 +123,21 @@ class BulkOperationShown(Struct, frozen=True):
     ready_at: Instant | None
     started_at: Instant | None
     ended_at: Instant | None
+    filter: dict[str, Any]
 
 
 def order_from(asked: BulkOperationRequest, *, created_by: str) -> BulkRequest:
     """Converts the request for the engine."""
-    return BulkRequest(
+    request = BulkRequest(
         action=asked.action,
-        query=parse_query(asked.q),
+        query=JobQuery(),
         created_by=created_by,
         change=BulkChange(asked.to_queue, asked.priority, asked.at),
         reason=asked.reason or "",
         rate_per_second=asked.rate_per_second,
         stop_at_failure_rate=asked.stop_at_failure_rate,
     )
+    return compat.select_jobs(request, asked.q or None, asked.filter)
 
 
 def pace_from(asked: BulkRun) -> BulkPace | None:
@@ -192,4 +196,5 @@ def operation_shown(operation: BulkOperation) -> BulkOperationShown:
         ready_at=instant_or_none(operation.ready_at),
         started_at=instant_or_none(operation.started_at),
         ended_at=instant_or_none(operation.ended_at),
+        filter=compat.show_filter(order),
     )

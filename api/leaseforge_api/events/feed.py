@@ -19,6 +19,7 @@ from leaseforge.limits import MAX_PAGE
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.store.async_store import Store
+from leaseforge_api.compat import list_notices
 from leaseforge_api.events.schemas import (
     EventTopic,
     GoneEvent,
@@ -46,6 +47,7 @@ _NAMES = {
     EventTopic.WORKERS: "worker",
     EventTopic.OPERATIONS: "operation",
     EventTopic.INCIDENTS: "incident",
+    EventTopic.NOTICES: "notice",
 }
 
 
@@ -105,6 +107,7 @@ class EventFeed:
         found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
         found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
         found |= {(EventTopic.INCIDENTS, key): incident_shown(one) for key, one in snapshot.incident_records.items()}
+        found |= {(EventTopic.NOTICES, key): one for key, one in list_notices(snapshot.incidents).items()}
         self._note(found, died, snapshot.now)
         return self._number
 

@@ -28,7 +28,7 @@ async def index(
         return await read_job_page(store, job_query, page)
     own = await read_job_page(store, job_query.narrow(creator=identity.username), page)
     # These numbers include the jobs of others: they would reveal whether `order:4711` exists.
-    return structs.replace(own, searched=UNSET, of=UNSET)
+    return structs.replace(own, searched=UNSET, of=UNSET if own.of is UNSET else None)
 
 
 job_lists_router = Router("/jobs", route_handlers=[index], dependencies=JOB_QUERY, tags=["jobs"])

@@ -35,7 +35,7 @@ class JobPage(Struct, frozen=True):
     """One page of jobs. Only the first page has `counts`. `total` is exact, or null if the jobs were not counted.
 
     If it is null, the server searched `searched` of `of` jobs for this page. Callers who may only read their own jobs
-    get neither number. A page may have few items although `next` leads to more.
+    get no `searched`, and `of` is null. A page may have few items although `next` leads to more.
     """
 
     items: list[JobShown]
@@ -43,7 +43,7 @@ class JobPage(Struct, frozen=True):
     next: str | None
     counts: MatchCounts | UnsetType = UNSET
     searched: int | UnsetType = UNSET
-    of: int | UnsetType = UNSET
+    of: int | UnsetType | None = UNSET
 
 
 class Moment(Struct, frozen=True, forbid_unknown_fields=True):

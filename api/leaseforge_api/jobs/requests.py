@@ -12,6 +12,7 @@ from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.jobs import NewJob
 from leaseforge.observability.trace_context import TraceContext
 from leaseforge.validation import check_json_depth, new_job
+from leaseforge_api import compat
 from leaseforge_api.field_types import Reason
 from leaseforge_api.server.bodies import MAX_PROBLEMS
 
@@ -60,6 +61,7 @@ class JobRequest(Struct, frozen=True, forbid_unknown_fields=True):
     key_limit: Annotated[int, Meta(ge=1, le=limits.MAX_KEY_LIMIT)] | None = None
     tags: list[str] = []
     durability: Literal["local", "journal"] = "local"
+    backoff: compat.Backoff | None = None
 
 
 class EnqueueManyRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -157,6 +159,9 @@ def job_from(
         raise BadInput([FieldProblem(prefix + "scheduled_at", "cannot be combined with delay_seconds")])
     payload = NO_PAYLOAD if request.payload is UNSET else request.payload
     check_json_depth(bytes(payload), prefix + "payload")
+    delays = request.retry_delay_seconds, request.max_retry_delay_seconds
+    if request.backoff is not None:
+        delays = compat.read_backoff(request.backoff, delays, prefix)
     try:
         return new_job(
             request.type,
@@ -168,8 +173,8 @@ def job_from(
             idempotency_key=idempotency_key,
             max_attempts=request.max_attempts,
             timeout_ms=_ms(request.timeout_seconds),
-            backoff_base_ms=_ms(request.retry_delay_seconds),
-            backoff_cap_ms=_ms(request.max_retry_delay_seconds),
+            backoff_base_ms=_ms(delays[0]),
+            backoff_cap_ms=_ms(delays[1]),
             keep_result_ms=_ms(request.keep_result_seconds),
             unique_key=request.unique_key,
             unique_ttl_ms=round(request.unique_ttl_seconds * 1000),

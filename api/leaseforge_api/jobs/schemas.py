@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from leaseforge.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge.transitions.enqueue import due_ms
+from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.identity import Identity
@@ -122,6 +123,7 @@ class JobShown(Struct, frozen=True):
     lease: LeaseShown | None
     traceparent: str | None
     created_by: str | None
+    backoff: compat.Backoff | None
     history: list[AttemptShown] | UnsetType = UNSET
     payload: Raw | UnsetType = UNSET
     payload_base64: str | UnsetType = UNSET
@@ -149,6 +151,7 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         timeout_seconds=seconds(options.timeout_ms),
         retry_delay_seconds=options.retry_delay,
         max_retry_delay_seconds=options.max_retry_delay,
+        backoff=compat.show_backoff(options),
         keep_result_seconds=options.keep_result,
         created_at=instant_or_none(job.created_at),
         scheduled_at=instant_or_none(job.scheduled_at),
@@ -270,6 +273,7 @@ def created_job_shown(job: NewJob, created_ms: int, *, with_payload: bool) -> Jo
         _from_request(job, job.id, JobState.SCHEDULED if due_at else JobState.READY, due_at),
         retry_delay_seconds=job.options.retry_delay,
         max_retry_delay_seconds=job.options.max_retry_delay,
+        backoff=compat.show_backoff(job.options),
         keep_result_seconds=job.options.keep_result,
         created_at=instant_of(created_ms / 1000),
         due_at=due_at,

@@ -5,11 +5,13 @@ msgspec, which also decodes the requests.
 """
 
 import re
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import msgspec
 
+from leaseforge_api.compat import hide_old_fields
 from leaseforge_api.errors import MEDIA_TYPE, Problem
 from leaseforge_api.paging import PageResponse
 from leaseforge_auth.audit.entries import MAX_REASON
@@ -59,6 +61,7 @@ def document(schema: dict[str, Any], *, root_path: str = "") -> dict[str, Any]:
         for path, operations in schema["paths"].items()
     }
     schemas = schema["components"]["schemas"] | _structs()
+    hide_old_fields(schemas)
     schemas = {name: schemas[name] for name in sorted(_needed(paths, schemas))}
     _add_examples(paths, _take_examples(schemas))
     problems = {
@@ -146,10 +149,15 @@ def _is_optional(schema: dict[str, Any]) -> bool:
 def _structs() -> dict[str, Any]:
     """The schemas of all our structs by name."""
     found = sorted(set(_subclasses(msgspec.Struct)), key=lambda one: one.__name__)
-    own = [one for one in found if _SCHEMA_MODULE.fullmatch(one.__module__) and "[" not in one.__name__]
+    own = [one for one in found if _SCHEMA_MODULE.fullmatch(one.__module__) and _is_declared(one)]
     lists = [PageResponse[one] for one in own]  # type: ignore[valid-type]  # each is a type of its own
     _, schemas = msgspec.json.schema_components([Problem, *own, *lists], ref_template=f"{_REF}{{name}}")
     return schemas
+
+
+def _is_declared(struct: type[Any]) -> bool:
+    """False for generic variants, and for the structs that Litestar makes from the signatures in our modules."""
+    return getattr(sys.modules[struct.__module__], struct.__name__, None) is struct
 
 
 def _needed(paths: Any, schemas: Mapping[str, Any]) -> set[str]:

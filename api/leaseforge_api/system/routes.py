@@ -14,6 +14,7 @@ from leaseforge.queries.queues import list_queues, sum_totals
 from leaseforge.store.async_store import Store
 from leaseforge.workers.model import WorkerState, separate_claimed_ahead
 from leaseforge.workers.queries import list_all_workers
+from leaseforge_api.compat import repeat_with_old_kinds
 from leaseforge_api.live.poller import Live
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health
@@ -71,7 +72,7 @@ async def health(
     progress = request.app.state.journal
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)
-    found = [finding(incident) for incident in (await live.snapshot()).incidents]
+    found = list(repeat_with_old_kinds(finding(incident) for incident in (await live.snapshot()).incidents))
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))
 
 

@@ -42,7 +42,8 @@ async def export_jobs(
     if payloads:
         action_of(ctx.request).exempt_from_quota()
     ctx.audit(filter=str(query), format=format.value, payloads=payloads)
-    log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user)
+    old_fields = {"list": "jobs", "whole": payloads}
+    log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user, **old_fields)
 
     async def has_ended() -> bool:
         return bool(await sessions.ended([ctx.request.auth]))

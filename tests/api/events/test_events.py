@@ -37,7 +37,7 @@ from tests.support import eventually
 
 pytestmark = pytest.mark.slow
 
-ALL = ["queues", "jobs", "workers", "operations", "incidents"]
+ALL = ["queues", "jobs", "workers", "operations", "incidents", "notices"]
 
 
 @dataclass

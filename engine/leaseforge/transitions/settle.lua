@@ -4,7 +4,8 @@
 -- gets fenced. A token that has settled its job already gets already_done. Both leave the job as it is.
 --
 -- complete   completed; the only outcome that stores follow-ups, and `keep_until` for trim.lua
--- fail       retrying, or dead when no attempts are left or the failure is permanent
+-- fail       retrying, or dead when no attempts are left or the failure is permanent; a snooze instead for the
+--            first `spare` failures that name this limit, with a delay that grows by `spare_step` up to `spare_delay`
 -- snooze     retrying, without counting a failure
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
 -- release    ready at its old place, without charge
@@ -46,6 +47,13 @@ local function settle_unsuccessful(K, id, values, outcome, detail)
     fields[#fields + 1] = value
   end
   local state, group
+  if outcome == 'fail' and detail.spare then
+    local spared = int_or_zero(redis.call('HGET', key, 'spared')) + 1
+    if spared <= detail.spare then
+      set('spared', text(spared))
+      outcome, detail.delay = 'snooze', math.min(spared * detail.spare_step, detail.spare_delay)
+    end
+  end
   if outcome == 'fail' then
     failures = int_or_zero(failures) + 1
     set('failures', text(failures))
@@ -96,7 +104,7 @@ local function settle_unsuccessful(K, id, values, outcome, detail)
   end
   add_to_history(id, { n = int_or_zero(attempts), o = detail.outcome or ENDED_AS[outcome],
     w = worker or '', f = string.match(token, '^%d+'), s = tonumber(started_at) or NOW, e = NOW,
-    k = detail.kind or '', m = detail.message or '', t = detail.traceback or '', r = detail.release })
+    k = detail.kind or '', m = detail.message or '', t = detail.traceback or '', r = detail.release, a = detail.abandoned })
   redis.call('HSET', key, 'state', state, unpack(fields))
   count_state(job_type, nil, state)
   return state

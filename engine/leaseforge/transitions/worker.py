@@ -66,6 +66,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind`, `error_message` and
     `frame` decide the error group. `release` is the version of the application's code.
     Snooze: the job waits for `delay_ms`. The error is stored in its history only.
+    `abandoned`: the code of the attempt has not ended. `is_spared`: the worker is at fault, not the job. The first 100
+    such failures of a job are snoozes.
     """
 
     id: str
@@ -85,6 +87,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     keep_result_ms: int = 0
     frame: str = ""
     release: str = ""
+    abandoned: bool = False
+    is_spared: bool = False
 
 
 class ExchangeResult(msgspec.Struct, frozen=True):
@@ -150,7 +154,7 @@ def exchange_call(
             settlement.token,
             _OUTCOME_BYTES[outcome],
             settlement.result,
-            _pack_error(settlement) if outcome in _WITH_ERROR else _pack_retention(settlement),
+            _pack_error(settlement) if outcome in _WITH_ERROR else _pack_detail(settlement),
             pack_follow_ups(queue, settlement.follow_ups) if settlement.follow_ups else b"",
         )
         follow_ups += len(settlement.follow_ups)
@@ -258,10 +262,14 @@ def _read_sweep(raw: Sequence[Any]) -> SweepResult:
 
 
 _WITH_ERROR = frozenset({Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH})
+_SPARE = {"spare": 100, "spare_step": 250, "spare_delay": 10_000}
+"""The limit of spared failures, and their delays in milliseconds: about 13 minutes in all."""
 _OUTCOME_BYTES = {outcome: outcome.value.encode() for outcome in Outcome}
 
 
-def _pack_retention(settlement: Settlement) -> bytes:
+def _pack_detail(settlement: Settlement) -> bytes:
+    if settlement.abandoned:
+        return _pack({"abandoned": True})
     return _pack({"keep": settlement.keep_result_ms}) if settlement.keep_result_ms else b""
 
 
@@ -279,6 +287,10 @@ def _pack_error(settlement: Settlement) -> bytes:
         detail["permanent"] = settlement.permanent
     if settlement.timed_out:
         detail["outcome"] = "timeout"
+    if settlement.abandoned:
+        detail["abandoned"] = True
+    if settlement.is_spared:
+        detail |= _SPARE
     if settlement.release:
         detail["release"] = settlement.release
     if settlement.outcome is Outcome.FAIL:

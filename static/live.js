@@ -65,9 +65,15 @@
       // The user's own action may have removed it. An immediate reload would cancel that action's redirect.
       if (!document.querySelector("dialog:modal")) setTimeout(reload, Date.now() - submittedAt < STALE_MS ? STALE_MS : 0);
     } else if (data) {
-      await htmx.swap({ text: data, sourceElement: frame, target: frame, swap: "none" });
+      await htmx.swap({ text: withoutSelectedLists(data), sourceElement: frame, target: frame, swap: "none" });
     }
     showState();
+  }
+
+  // Rows must neither move nor disappear while some are selected.
+  function withoutSelectedLists(partials) {
+    const hasSelection = (id) => document.getElementById(id)?.querySelector("[data-select-row]:checked");
+    return partials.replace(/<hx-partial hx-target="#([\w-]+)".*?<\/hx-partial>/gs, (partial, id) => (hasSelection(id) ? "" : partial));
   }
 
   function showState() {

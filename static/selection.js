@@ -1,11 +1,20 @@
 // Row selection. The form [data-selection] appears when rows are selected, and [data-selected-count] shows their number.
 // The checkbox [data-select-all="1204"] selects all matches, also those on other pages.
+// A button shows if its [data-for-states] has one of the [data-states] of the selection.
 "use strict";
 (() => {
   const find = (selector) => document.querySelector(selector);
   const rows = () => [...document.querySelectorAll("[data-select-row]")];
   const check = (boxes, isChecked) => boxes.forEach((box) => (box.checked = isChecked));
   let anchor = null;
+
+  function showActions(states) {
+    if (!states.length) return;
+    const buttons = [...document.querySelectorAll("[data-for-states]")];
+    for (const button of buttons) button.hidden = !button.dataset.forStates.split(" ").some((state) => states.includes(state));
+    const first = buttons.find((button) => !button.hidden);
+    for (const button of buttons) button.classList.toggle("primary", button === first);
+  }
 
   function update() {
     const all = find("[data-select-all]:checked");
@@ -18,7 +27,11 @@
     }
     const count = all ? Number(all.dataset.selectAll) : selected.reduce((sum, box) => sum + Number(box.dataset.selectRow), 0);
     const text = all && !count ? "All" : count.toLocaleString("en");
-    find("[data-selection]")?.toggleAttribute("data-active", selected.length > 0);
+    const bar = find("[data-selection]");
+    // live.js skips a list with selected rows, so the list has to catch up now.
+    if (bar?.hasAttribute("data-active") && !selected.length) document.dispatchEvent(new Event("live:restart"));
+    bar?.toggleAttribute("data-active", selected.length > 0);
+    showActions((all ? [all, ...selected] : selected).flatMap((box) => box.dataset.states.split(" ")).filter(Boolean));
     for (const label of document.querySelectorAll("[data-selected-count]")) {
       if (label.textContent !== text) label.textContent = text;
     }

@@ -89,8 +89,9 @@ def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     boxes.nth(0).check()
     boxes.nth(2).click(modifiers=["Shift"])
     boxes.nth(1).uncheck()
-    dead_jobs(product, served_queue)  # the list grows, the selection stays
-    expect(boxes).to_have_count(6)
+    dead_jobs(product, served_queue)
+    expect(page.locator("#states [aria-current]")).to_have_text("Failed 6")
+    expect(boxes).to_have_count(5)  # rows do not move while some are selected
     expect(bar.get_by_role("status")).to_have_text("2 selected")
     bar.get_by_role("button", name="Delete…").click()
     console.dialog.get_by_role("button", name="Delete 2 jobs").click()

@@ -1,8 +1,10 @@
 """The selection bar below a list, and the actions that it offers."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
-from leaseforge.bulk.model import BulkAction, BulkRequest
+from leaseforge.bulk.model import ACTION_STATES, BulkAction, BulkRequest
+from leaseforge.jobs import JobState
 from leaseforge.search.query import JobQuery
 from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
@@ -23,11 +25,24 @@ LABELS = {
 
 @dataclass(frozen=True, slots=True)
 class SelectionBar:
-    """The bar of the list of `query`. `total` is the number of matching jobs, if known."""
+    """The bar of the list of `query`. `total` is the number of matching jobs, if known.
+
+    `states` are those of the matching jobs, if known. The bar hides the actions that fit none of them.
+    """
 
     query: JobQuery
     total: int | None
     can_select_all: bool
+    states: Collection[JobState] | None = None
+
+    def states_for(self, action: BulkAction) -> tuple[JobState, ...]:
+        """The states of the rows for which the bar offers an action. A failed job is retried, not requeued."""
+        states = ACTION_STATES[action]
+        return tuple(state for state in states if action is not BulkAction.REQUEUE or state is not JobState.DEAD)
+
+    def is_offered(self, action: BulkAction) -> bool:
+        """Whether the action fits a job of the list. selection.js narrows this down to the selected rows."""
+        return self.states is None or any(state in self.states for state in self.states_for(action))
 
     def actions_for(self, identity: Identity) -> list[tuple[BulkAction, str]]:
         """Returns the actions that fit the list and that the user may run, with their labels."""
@@ -41,6 +56,6 @@ class SelectionBar:
         ]
 
 
-def selection_bar(query: JobQuery, total: int | None) -> SelectionBar:
+def selection_bar(query: JobQuery, total: int | None, states: Collection[JobState] | None = None) -> SelectionBar:
     """Builds the bar of a job list. Selecting all matches needs a filter."""
-    return SelectionBar(query, total, can_select_all=bool(query.terms))
+    return SelectionBar(query, total, can_select_all=bool(query.terms), states=states)

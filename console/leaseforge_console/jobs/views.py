@@ -95,7 +95,9 @@ class JobList:
     @property
     def selection(self) -> SelectionBar:
         """The bar of bulk actions."""
-        return selection_bar(self.query, self.total)
+        by_state = self.counts.by_state
+        states = None if by_state is None else [state for state in self.query.states if by_state.get(state)]
+        return selection_bar(self.query, self.total, states)
 
 
 @dataclass(frozen=True, slots=True)

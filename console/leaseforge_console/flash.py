@@ -3,7 +3,7 @@
 import base64
 import binascii
 import hmac
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import msgspec
 from litestar.datastructures import Cookie
@@ -16,11 +16,15 @@ _LIFETIME_S = 60
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A button in a toast, such as Undo. `path` is relative to /console. With `is_post`, the button posts to it."""
+    """A button in a toast, such as Undo. `path` is relative to /console.
+
+    With `is_post`, the button posts to it. If it also has `fields`, the response is a dialog.
+    """
 
     label: str
     path: str
     is_post: bool = False
+    fields: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

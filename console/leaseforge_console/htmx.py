@@ -34,6 +34,11 @@ def toast_headers() -> dict[str, str]:
     return {"HX-Retarget": "#toasts", "HX-Reswap": "beforeend", "HX-Reselect": ".toast"}
 
 
+def dialog_headers() -> dict[str, str]:
+    """Makes htmx show the response as the next dialog, although the form expects a page."""
+    return {"HX-Retarget": "#dialog", "HX-Reselect": "#confirm", "HX-Reswap": "innerHTML"}
+
+
 def replace_headers(part: str = "#confirm") -> dict[str, str]:
     """Makes htmx replace one element, by default the dialog, with the same element of the response."""
     return {"HX-Retarget": part, "HX-Reselect": part, "HX-Reswap": "outerMorph"}

@@ -1,7 +1,6 @@
 """Says before a deletion whether it can be undone, and offers Undo after it."""
 
 from typing import Any
-from urllib.parse import quote_plus
 
 from litestar import Response
 
@@ -28,14 +27,9 @@ async def deletion_notice(store: Store) -> str:
     return CANNOT_UNDO if await is_deletion_final(store) else CAN_UNDO
 
 
-def undo_query(operation_id: str) -> str:
-    """The query for the jobs deleted by an operation or a purge."""
-    return f"state:deleted operation:{operation_id}"
-
-
-def undo_path(operation_id: str) -> str:
-    """The page that restores the jobs deleted by an operation or a purge."""
-    return f"/operations/new?action=restore&q={quote_plus(undo_query(operation_id), safe=':')}"
+def undo_fields(operation_id: str) -> dict[str, str]:
+    """The form for /operations that restores the jobs deleted by an operation or a purge."""
+    return {"action": "restore", "q": f"state:deleted operation:{operation_id}", "all": "1"}
 
 
 async def redirect_after_delete(ctx: RequestContext, path: str, job: Job) -> Response[Any]:
@@ -53,5 +47,5 @@ def redirect_after_purge(ctx: RequestContext, path: str, text: str, purge: Purge
     """Redirects to `path`, and offers to restore the jobs that Redis has kept."""
     if erased := purge.removed - purge.restorable:
         text += f" {erased:,} cannot be restored."
-    link = Link(label="Undo", path=undo_path(purge.operation)) if purge.restorable else None
+    link = Link("Undo", "/operations", is_post=True, fields=undo_fields(purge.operation)) if purge.restorable else None
     return ctx.redirect(path, Flash("good", text, link))

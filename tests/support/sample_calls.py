@@ -40,6 +40,7 @@ from leaseforge.queries.held_keys import held_keys_call
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.queries.moves import read_move_call
 from leaseforge.queries.queues import get_queue, list_queue_names
+from leaseforge.queries.restorable import DeletionPeriod, restorable_call
 from leaseforge.schedules import calls as schedules
 from leaseforge.search import sets
 from leaseforge.search.composition import composition_call
@@ -60,6 +61,7 @@ from leaseforge.statistics.history import (
     roll_up_call,
     sample_waiting_call,
 )
+from leaseforge.statistics.memory import job_sizes_call
 from leaseforge.statistics.releases import Release, list_releases, record_releases
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
 from leaseforge.store.leader import elect_leader
@@ -167,6 +169,8 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "sample_waiting": sample_waiting_call(queue),
         "read_waiting": _first(get_waiting([queue])),
         "record_releases": record_releases([Release(datetime(2026, 1, 1, tzinfo=UTC), "4f2a")]),
+        "sample_job_sizes": job_sizes_call(queue),
+        "find_restorable": restorable_call(queue, [DeletionPeriod("op", datetime.now(UTC), datetime.now(UTC))]),
         "read_releases": list_releases(),
         "save_incident": incidents.save_incident_call("eviction", b"", b"{}"),
         "read_open_incidents": incidents.open_incidents_call(),

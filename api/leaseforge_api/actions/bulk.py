@@ -60,9 +60,14 @@ async def _describe_errors(store: Store, request: BulkRequest) -> str:
     if not selected and len(queues) == 1:
         selected = tuple(BulkGroup(queues[0], key) for key in request.query.values("group"))
     groups = [await store.run(get_error_group(each.queue, each.group)) for each in selected[:MAX_NAMED_ERRORS]]
-    names = [group.title[: MAX_ABOUT // len(groups)] for group in groups if group]
+    names = [_shorten(group.title, MAX_ABOUT // len(groups)) for group in groups if group]
     more = len(selected) - len(names)
     return "; ".join(names) + (f" and {more} more" if names and more else "")
+
+
+def _shorten(text: str, limit: int) -> str:
+    """Cuts a long text at the end of a word."""
+    return text if len(text) <= limit else f"{text[:limit].rsplit(' ', 1)[0][: limit - 1]}…"
 
 
 async def run_operation(

@@ -5,12 +5,13 @@
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 
 from leaseforge.errors import JobNotFound
 from leaseforge.jobs import Job, JobState, ResultCode
 from leaseforge.observability import log_events
-from leaseforge.queries.jobs import get_job
+from leaseforge.queries.jobs import get_job, get_job_summary
 from leaseforge.store.call import Plan
 from leaseforge.transitions import operator, waiting
 from leaseforge_api.actions.context import ActionContext
@@ -105,6 +106,10 @@ async def delete_kept_job(
 
 
 async def _run(context: ActionContext, event: str, job_id: str, plan: Plan[ResultCode]) -> ResultCode:
+    # The action itself reports a missing job, or that it has already been done.
+    with suppress(JobNotFound):
+        job = await context.store.run(get_job_summary(job_id, with_deleted=True))
+        context.note(type=job.type, queue=job.queue)
     result = await context.store.run(plan)
     context.log(event, job_id=job_id)
     return result

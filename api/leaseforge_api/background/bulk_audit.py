@@ -23,6 +23,8 @@ def bulk_audit_entry(work: BulkProgress) -> Entry:
         "run": operation.run,
         **audit_fields(operation.order.query),
     }
+    scope = {"type": work.job_type, "queue": operation.queues[0] if len(operation.queues) == 1 else ""}
+    detail |= {name: value for name, value in scope.items() if value}
     return Entry(
         id=uuid.uuid5(uuid.NAMESPACE_OID, f"{operation.id} {operation.run} {operation.state}").hex,
         step=Step.OUTCOME,

@@ -14,7 +14,7 @@ import structlog
 from leaseforge import limits
 from leaseforge.bulk.actions import discard_operation
 from leaseforge.bulk.calls import LEADER_ROLE, OPEN, list_operations_call, save_progress_call
-from leaseforge.bulk.fields import count_fields, found_fields, operation_from
+from leaseforge.bulk.fields import count_fields, error_fields, found_fields, operation_from
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkOperation, BulkState
 from leaseforge.bulk.steps import (
     FINISHED,
@@ -26,6 +26,7 @@ from leaseforge.bulk.steps import (
     drop_empty_queues,
     drop_progress,
     forward_moved_jobs,
+    list_errors,
     load_progress,
     sample_jobs,
 )
@@ -183,6 +184,7 @@ class BulkRunner:
         sample = await self._store.run(sample_jobs(work))
         queues = [queue for queue in work.queues if work.by_queue[queue].found]
         fields = found_fields(queues, sample, is_cut=work.is_cut)
+        fields |= error_fields(await self._store.run(list_errors(work)), work.trial_size)
         answer = await self._save(active, BulkState.COLLECTING, BulkState.READY, **fields)
         if answer is ResultCode.OK:
             await self._store.run(drop_empty_queues(work))

@@ -1,5 +1,6 @@
 """The audit log and its export."""
 
+from dataclasses import replace
 from typing import Annotated
 
 from litestar import Response, get
@@ -8,6 +9,8 @@ from litestar.params import QueryParameter
 from litestar.response import Stream
 
 from leaseforge.errors import BadInput
+from leaseforge.queries.queues import list_queue_names
+from leaseforge.queries.restorable import find_restorable
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
@@ -30,6 +33,9 @@ async def show_audit(
     except BadInput as error:
         found, errors = Found((), 0, 0, None), by_field(error)
     page = audit_page(query, found, errors, is_first=before is None)
+    if deletions := [row.deletion for row in page.rows if row.deletion]:
+        queues = await ctx.store.run(list_queue_names())
+        page = replace(page, restorable=await ctx.store.run(find_restorable(queues, deletions)))
     return await ctx.render("audit/index.html", page, PageInfo("Audit log", "audit"), status=400 if errors else 200)
 
 

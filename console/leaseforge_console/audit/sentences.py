@@ -1,6 +1,7 @@
 """Turns audit entries into sentences such as "deleted 300 failed jobs of sync_hubspot in crm"."""
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from leaseforge_auth.audit.entries import Entry, Result
@@ -40,6 +41,7 @@ _PHRASES = {
     "dlq.mark_known": "mark an error as known",
     "schedule.skip": "skip the next run of {}",
     "schedule.pause_all": "pause all schedules",
+    "schedule.resume_all": "resume all schedules",
     "schedule.preview": "preview a schedule",
     "worker.dismiss": "dismiss the crash of {}",
     "bulk.create": "prepare operation {}",
@@ -117,13 +119,13 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
         return phrase, f"“{entry.detail['title']}”"
     match entry.action, entry.detail:
         case "bulk.run", {"action": str(action), "total": int(total), "done": int(done)}:
-            noun, scope = _selection(str(entry.detail.get("q", "")))
+            noun, scope = _selection(entry.detail)
             part = f"{done:,} of " if is_bulk_result(entry) and done != total else ""
             phrase, name = f"{action} {{}}{scope}", part + plural(total, noun)
         case "queue.purge", {"removed": int(removed)}:
-            phrase = f"delete {plural(removed, 'job')} from {{}}"
+            phrase = f"purge {plural(removed, 'job')} from {{}}"
         case "dlq.purge", {"removed": int(removed)}:
-            phrase = f"delete {plural(removed, 'failed job')} from {{}}"
+            phrase = f"purge {plural(removed, 'failed job')} from {{}}"
             name = str(entry.detail.get("queue") or "all queues")
         case "dlq.purge", _:
             name = "failed jobs"
@@ -142,18 +144,23 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
             phrase = "export jobs"
         case _ if resource in ("job", "dlq", "bulk"):
             name = short(name)
+            phrase += _scope(entry.detail)
     return phrase, name
 
 
-def _selection(query: str) -> tuple[str, str]:
+def _selection(detail: Mapping[str, object]) -> tuple[str, str]:
     """Splits a simple query into "failed job" and " of charge in payments". Quotes any other query."""
+    query = str(detail.get("q", ""))
     terms = query.split()
     values = {match[1]: match[2] for term in terms if (match := _SIMPLE_TERM.fullmatch(term))}
-    if len(values) != sum(not term.startswith(("id:", "group:", "operation:")) for term in terms):
-        return "job", f" matching {query}"
+    if len(values) != sum(not term.startswith(("id:", "group:", "-group:", "operation:")) for term in terms):
+        return "job", f"{_scope(detail)} matching {query}"
     state = values.get("state", "")
-    scope = "".join(f" {word} {values[key]}" for key, word in (("type", "of"), ("queue", "in")) if key in values)
-    return f"{_STATES.get(state, state)} job".strip(), scope
+    return f"{_STATES.get(state, state)} job".strip(), _scope({**values, **detail})
+
+
+def _scope(values: Mapping[str, object]) -> str:
+    return "".join(f" {word} {values[key]}" for key, word in (("type", "of"), ("queue", "in")) if values.get(key))
 
 
 def _value(value: object) -> str:

@@ -1,6 +1,6 @@
 """Filters and rows of the audit log."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from urllib.parse import urlencode
@@ -8,13 +8,14 @@ from urllib.parse import urlencode
 import msgspec
 
 from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.queries.restorable import DeletionPeriod
 from leaseforge.times import parse_local_time
 from leaseforge.validation import truncate
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_auth.audit.search import Filter, Found, Row
 from leaseforge_console.audit.sentences import Sentence, describe, is_bulk_result
-from leaseforge_console.filters import TIME_ZONE, day, duration, exact, local
-from leaseforge_console.undo import undo_query
+from leaseforge_console.filters import TIME_ZONE, day, duration, exact, from_ms, local
+from leaseforge_console.undo import undo_fields
 
 PAGE_SIZE = 50
 KINDS = {
@@ -83,7 +84,7 @@ class AuditQuery:
 
 @dataclass(frozen=True, slots=True)
 class AuditRow:
-    """One action. `undo_query` finds the jobs that it deleted."""
+    """One action. `deletion` is set if it deleted jobs in the last 24 hours."""
 
     entry: Entry
     sequence: int
@@ -91,7 +92,12 @@ class AuditRow:
     day: str
     sentence: Sentence
     icon: str
-    undo_query: str
+    deletion: DeletionPeriod | None
+
+    @property
+    def undo_fields(self) -> dict[str, str]:
+        """The form that restores the deleted jobs."""
+        return undo_fields(self.deletion.operation) if self.deletion else {}
 
     def facts(self) -> list[tuple[str, str]]:
         """The details, as label and text."""
@@ -115,7 +121,7 @@ class AuditRow:
 
 @dataclass(frozen=True, slots=True)
 class AuditPage:
-    """One page of the log. `damaged` lists the entries that cannot be read."""
+    """One page of the log. `damaged` lists the entries that cannot be read, `restorable` the deletions to undo."""
 
     query: AuditQuery
     found: Found
@@ -124,6 +130,7 @@ class AuditPage:
     is_first: bool
     errors: Mapping[str, str]
     kinds: tuple[str, ...] = tuple(KINDS)
+    restorable: Collection[str] = ()
 
 
 def audit_page(query: AuditQuery, found: Found, errors: Mapping[str, str], *, is_first: bool) -> AuditPage:
@@ -152,9 +159,11 @@ def _row(row: Row, entry: Entry, now: datetime) -> AuditRow:
     heading = {0: "Today", 1: "Yesterday"}.get(days_ago, f"{local(at):%a} {day(at, now)}")
     sentence = describe(entry)
     icon = KINDS.get(sentence.kind, "audit") if entry.result is Result.OK else KINDS.get(entry.result, "warn")
-    undo = ""
+    deletion = None
     if entry.result is Result.OK and now - at < timedelta(days=1):
         is_deletion = is_bulk_result(entry) and entry.detail.get("action") == "delete"
         operation = entry.target if is_deletion else entry.detail.get("undo", "").removeprefix("operation:")
-        undo = undo_query(operation) if operation else ""
-    return AuditRow(entry, row.sequence, at, heading, replace(sentence, end=truncate(sentence.end, 600)), icon, undo)
+        deletion = DeletionPeriod(operation, at, from_ms(entry.at_ms)) if operation else None
+    return AuditRow(
+        entry, row.sequence, at, heading, replace(sentence, end=truncate(sentence.end, 600)), icon, deletion
+    )

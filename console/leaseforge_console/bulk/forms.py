@@ -1,5 +1,8 @@
 """Reads the two forms of an operation: which jobs to change, and how to run it."""
 
+from collections.abc import Sequence
+from dataclasses import replace
+
 from leaseforge import limits
 from leaseforge.bulk.model import (
     REPLAY_ACTIONS,
@@ -12,7 +15,7 @@ from leaseforge.bulk.model import (
     BulkRequest,
 )
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery, parse_query
+from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery, Term, parse_query
 from leaseforge.times import parse_local_time
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
@@ -71,8 +74,35 @@ def default_pace(operation: BulkOperation) -> BulkPace | None:
         return BulkPace(request.rate_per_second, request.stop_at_failure_rate)
     rate = min(max(total // _TARGET_S, _MIN_RATE), _MAX_RATE)
     if request.action in REPLAY_ACTIONS:
-        return BulkPace(rate, _STOP_AT, TRIAL_JOBS if total > TRIAL_JOBS else 0)
+        return BulkPace(rate, _STOP_AT, _trial_size(operation) if total > _trial_size(operation) else 0)
     return BulkPace(rate, request.stop_at_failure_rate)
+
+
+def _trial_size(operation: BulkOperation) -> int:
+    return max(TRIAL_JOBS, operation.trial_size)
+
+
+def read_left_out_errors(form: FormData, operation: BulkOperation) -> list[str]:
+    """Returns the error groups that the confirmation listed and the user has unticked."""
+    if operation.run or not form.text("lists_errors"):
+        return []
+    ticked = form.values("error", limit=limits.MAX_OPERATION_GROUPS)
+    return [error.group for error in operation.errors if error.group not in ticked]
+
+
+def without_errors(operation: BulkOperation, groups: Sequence[str]) -> BulkRequest | None:
+    """Returns the request of an operation without these error groups, or None if no job is left."""
+    if sum(error.count for error in operation.errors if error.group in groups) == operation.counts.total:
+        return None
+    request = operation.order
+    if request.query.values("group"):
+        terms = tuple(term for term in request.query.terms if term.name != "group" or term.value not in groups)
+    else:
+        terms = (*request.query.terms, *(Term("group", group, "-") for group in groups))
+    if not request.groups:
+        return replace(request, query=JobQuery(terms))
+    kept = tuple(each for each in request.groups if each.group not in groups)
+    return replace(request, query=JobQuery(terms).narrow(queue=[each.queue for each in kept]), groups=kept)
 
 
 def count_to_type(operation: BulkOperation) -> str:
@@ -95,5 +125,5 @@ def read_run(form: FormData, operation: BulkOperation) -> tuple[BulkPace | None,
         errors["stop_at"] = "Enter a number from 0 to 100, or leave empty to never stop."
     if errors:
         return None, errors
-    pause_after = TRIAL_JOBS if form.text("how") == "trial" else 0
+    pause_after = _trial_size(operation) if form.text("how") == "trial" else 0
     return BulkPace(int(rate), float(stop_at) / 100 if stop_at else None, pause_after), errors

@@ -14,10 +14,11 @@ from litestar.response import Redirect
 from leaseforge import limits
 from leaseforge.bulk.actions import check_request, get_operation, list_operations
 from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
-from leaseforge.bulk.results import count_results
+from leaseforge.bulk.results import count_results, count_trial_results, list_examples
 from leaseforge.errors import BadInput, FieldProblem, TooManyOwnOperations
 from leaseforge.queries.error_groups import get_error_group
 from leaseforge.queries.jobs import Page
+from leaseforge.queries.restorable import DeletionPeriod, find_restorable
 from leaseforge.search.query import parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_api.actions import bulk as actions
@@ -43,6 +44,7 @@ COUNT_WAIT_S = 2.5
 """If counting takes longer, the page of the operation opens instead of the confirmation."""
 DOUBLE_SUBMIT_S = 10
 RESULTS_TTL_S = 5
+MAX_EXAMPLES = 3
 
 
 async def _load_list(store: Store, _snapshot: Snapshot, tab: str, offset: int) -> Page[BulkOperation]:
@@ -59,14 +61,26 @@ async def _read_view(store: Store, operation_id: str) -> OperationView:
     return OperationView(operation, others=[OperationView(each) for each in others], is_deletion_final=is_final)
 
 
-async def _load_operation(store: Store, _snapshot: Snapshot, operation_id: str, cache: TimedCache) -> OperationView:
+async def _load_operation(store: Store, snapshot: Snapshot, operation_id: str, cache: TimedCache) -> OperationView:
     view = await _read_view(store, operation_id)
     operation = view.operation
+    if operation.order.action is BulkAction.DELETE and operation.started_at:
+        period = DeletionPeriod(operation.id, operation.started_at, operation.ended_at or snapshot.now)
+        return replace(view, can_undo=bool(await store.run(find_restorable(operation.queues, [period]))))
     if operation.order.action not in REPLAY_ACTIONS:
         return view
     key = ("results", operation.id, operation.state, operation.run)
     ttl_s = RESULTS_TTL_S if operation.counts.taken > len(operation.sample) else 0
-    return replace(view, states=await cache.get(key, lambda: store.run(count_results(operation)), ttl_s=ttl_s))
+    results = await cache.get(key, lambda: read_results(store, operation), ttl_s=ttl_s)
+    return replace(view, states=results.states, trial_states=results.trial_states)
+
+
+async def read_results(store: Store, operation: BulkOperation) -> OperationView:
+    """Counts the states of the jobs that ran again. After a trial it also counts them for each error."""
+    view = OperationView(operation, await store.run(count_results(operation)))
+    if view.is_trial_over and view.has_several_errors:
+        return replace(view, trial_states=await store.run(count_trial_results(operation)))
+    return view
 
 
 @get("/operations", **permission(Permission.JOBS_READ))
@@ -139,9 +153,15 @@ async def create_operation(
             return await _render_new(
                 ctx, replace(request, change=BulkChange()), value, " ".join(by_field(error).values())
             )
+    return await _count_jobs(ctx, request, bulk_wakeup)
+
+
+async def _count_jobs(
+    ctx: RequestContext, request: BulkRequest, wakeup: WakeupEvent, suffix: str = ""
+) -> Response[Any]:
     operation_id = await _choose_id(ctx.store, limit_restore(ctx.identity, request))
     try:
-        operation = await actions.create_operation(ctx.action, operation_id, request, wakeup=bulk_wakeup)
+        operation = await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
     except TooManyOwnOperations as error:
         message = f"You have {len(error.own)} open operations. Finish or discard one first."
         return ctx.refuse(f"{HOME}/operations?state=open", message)
@@ -152,7 +172,7 @@ async def create_operation(
     if operation.state is not BulkState.READY:
         return ctx.redirect(_page_of(operation_id))
     # htmx follows a plain redirect, so the confirmation opens on the current page.
-    return Redirect(f"{ctx.console.settings.root_path}{_page_of(operation_id)}/run", status_code=htmx.SEE_OTHER)
+    return Redirect(f"{ctx.console.settings.root_path}{_page_of(operation_id)}/run{suffix}", status_code=htmx.SEE_OTHER)
 
 
 async def _choose_id(store: Store, request: BulkRequest) -> str:
@@ -170,12 +190,19 @@ def _form_key(request: BulkRequest) -> tuple[object, ...]:
 
 
 @get("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS))
-async def confirm_run(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+async def confirm_run(
+    ctx: NamedDependency[RequestContext],
+    operation_id: FromPath[str],
+    is_recount: Annotated[bool, QueryParameter(name="recount")] = False,
+) -> Response[Any]:
     """Asks before starting or continuing."""
     view = await _read_permitted(ctx, operation_id)
     if not view.can_run:
         return ctx.redirect(_page_of(operation_id))
-    return await _render_run(ctx, view, None, {})
+    response = await _render_run(ctx, view, None, {})
+    if is_recount:
+        response.headers.update(htmx.dialog_headers())
+    return response
 
 
 @post("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS, audit="bulk.run"))
@@ -186,6 +213,13 @@ async def run_operation(
     view, form = await _read_permitted(ctx, operation_id), await ctx.form()
     if view.operation.state in (BulkState.RUNNING, BulkState.DONE):
         return ctx.refuse(_page_of(operation_id), "This operation has already started.")
+    if left_out := forms.read_left_out_errors(form, view.operation):
+        request = forms.without_errors(view.operation, left_out)
+        if request is None:
+            return await _render_run(ctx, view, None, {"form": "Select at least one error."})
+        await actions.discard_operation(ctx.action, operation_id)
+        request = replace(request, created_by=ctx.user, reason=ctx.action.reason)
+        return await _count_jobs(ctx, request, bulk_wakeup, "?recount=1")
     pace, errors = forms.read_run(form, view.operation)
     if set(view.running_others) - set(form.text("others", limit=10_000).split(",")):
         errors["form"] = "Another operation has started on these jobs. Confirm again to continue."
@@ -211,8 +245,16 @@ async def _render_run(
     is_one_error = operation.order.action in REPLAY_ACTIONS and len(keys) == len(operation.queues) == 1
     if is_one_error and (group := await ctx.store.run(get_error_group(operation.queues[0], keys[0]))):
         risk = views.describe_risk(group, (worker.release for worker in snapshot.workers_of(group.queue)))
+    examples = await ctx.store.run(list_examples(operation))
     page = views.RunDialog(
-        view, effect, risk, forms.default_pace(operation), forms.count_to_type(operation), form, errors
+        view,
+        effect,
+        risk,
+        examples[:MAX_EXAMPLES],
+        forms.default_pace(operation),
+        forms.count_to_type(operation),
+        form,
+        errors,
     )
     return await ctx.render_dialog(
         "bulk/confirm_run.html", page, PageInfo(view.title, "operations"), snapshot, status=422 if errors else 200

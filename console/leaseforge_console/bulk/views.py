@@ -3,19 +3,26 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
 from urllib.parse import urlencode
 
 from leaseforge.bulk.calls import DROPPED
-from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkOperation, BulkPace, BulkRequest, BulkState
-from leaseforge.jobs import ErrorGroup, JobState
+from leaseforge.bulk.model import (
+    REPLAY_ACTIONS,
+    TRIAL_PER_ERROR,
+    BulkAction,
+    BulkOperation,
+    BulkPace,
+    BulkRequest,
+    BulkState,
+)
+from leaseforge.jobs import ErrorGroup, Job, JobState
 from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
 from leaseforge_console.filters import exact, plural
 from leaseforge_console.forms import FormData
 from leaseforge_console.tables import Pager
-from leaseforge_console.undo import undo_path
+from leaseforge_console.undo import undo_fields
 
 TABS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "": ("All", tuple(BulkState)),
@@ -35,7 +42,7 @@ WORDING = {
     BulkAction.ERASE: ("Erase", "erased", "Payloads and histories are removed. This cannot be undone."),
     BulkAction.MOVE: ("Move", "moved", "Attempts, history and log start again."),
     BulkAction.REPRIORITISE: ("Reprioritise", "reprioritised", ""),
-    BulkAction.RESCHEDULE: ("Reschedule", "rescheduled", ""),
+    BulkAction.RESCHEDULE: ("Reschedule", "rescheduled", "Jobs that arrive later still run as usual."),
 }
 _BADGES = {
     BulkState.COLLECTING: ("scheduled", "Counting"),
@@ -53,6 +60,8 @@ _REFUSALS = {
     "follows_batch": "final job of a batch",
     "fault": "error in Redis",
 }
+_FINDABLE = (BulkAction.CANCEL, BulkAction.PROMOTE, BulkAction.RESTORE, BulkAction.REPRIORITISE, BulkAction.RESCHEDULE)
+"""Actions whose jobs a search for the operation finds afterwards."""
 _RESULTS = {
     "Completed": (JobState.COMPLETED,),
     "Failed again": (JobState.DEAD, JobState.RETRYING),
@@ -72,7 +81,7 @@ def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
     query, change = request.query, request.change
     shown = {"queue", "id", "group" if request.about else "id", "state" if len(request.states) == 1 else "id"}
     rows = {
-        "Errors" if len(request.groups) > 1 else "Error": request.about,
+        "Errors" if len(query.values("group")) > 1 else "Error": request.about,
         "Queue": ", ".join(query.values("queue")) or "All queues",
         "Matching": " ".join(str(term) for term in query.terms if term.sign or term.name not in shown),
         "Selected": plural(len(query.values("id")), "job") if query.values("id") else "",
@@ -103,6 +112,8 @@ class OperationView:
     states: Counter[JobState] = field(default_factory=Counter)
     others: Sequence["OperationView"] = ()
     is_deletion_final: bool = False
+    can_undo: bool = False
+    trial_states: Mapping[str, Counter[JobState]] = field(default_factory=dict)
 
     @property
     def path(self) -> str:
@@ -130,6 +141,27 @@ class OperationView:
     def scope(self) -> list[tuple[str, str]]:
         """Describes the selected jobs."""
         return describe_scope(self.operation.order)
+
+    @property
+    def has_several_errors(self) -> bool:
+        """True if the operation runs jobs again that failed for different reasons."""
+        return len(self.operation.errors) > 1 and self.operation.order.action in REPLAY_ACTIONS
+
+    @property
+    def trial_results(self) -> list[tuple[str, str]]:
+        """The title of each error, and the results of its trial jobs."""
+        rows = []
+        for error in self.operation.errors if self.has_several_errors and self.trial_states else ():
+            found = self.trial_states.get(error.group, Counter())
+            counts = {label: sum(found[state] for state in states) for label, states in _RESULTS.items()}
+            text = ", ".join(f"{count} {label.lower()}" for label, count in counts.items() if count)
+            rows.append((error.title, text or "result unknown"))
+        return rows
+
+    @property
+    def changed_query(self) -> str:
+        """The query for the jobs that the operation has changed last."""
+        return f"operation:{self.operation.id}"
 
     @property
     def left(self) -> int:
@@ -167,9 +199,7 @@ class OperationView:
         if operation.order.action in REPLAY_ACTIONS:
             done += ", result unknown"
             for label, states in _RESULTS.items():
-                query = " ".join(
-                    [f"operation:{operation.id}", *(f"state:{state}" for state in states if self.states[state])]
-                )
+                query = " ".join([self.changed_query, *(f"state:{state}" for state in states if self.states[state])])
                 rows.append((label, sum(self.states[state] for state in states), "/jobs?" + urlencode({"q": query})))
         rest = {
             done: counts.done - sum(count for _, count, _ in rows),
@@ -178,18 +208,18 @@ class OperationView:
             **{f"Skipped: {_REFUSALS.get(kind, kind)}": count for kind, count in counts.failed.items()},
             "Not changed" if operation.state.is_over else "Left": self.left,
         }
-        return [row for row in (*rows, *((label, count, "") for label, count in rest.items())) if row[1] > 0]
+        links = {done: "/jobs?" + urlencode({"q": self.changed_query})} if operation.order.action in _FINDABLE else {}
+        rows += [(label, count, links.get(label, "")) for label, count in rest.items()]
+        return [row for row in rows if row[1] > 0]
+
+    @property
+    def undo_fields(self) -> dict[str, str]:
+        """The form that restores its deleted jobs."""
+        return undo_fields(self.operation.id)
 
     def allows(self, identity: Identity) -> bool:
         """True if the user may run, pause and abort the operation."""
         return can_run(identity, self.operation.order)
-
-    def undo_link(self, now: datetime) -> str:
-        """The page that restores its deleted jobs, or ""."""
-        operation = self.operation
-        has_deleted = operation.order.action is BulkAction.DELETE and operation.counts.done
-        is_recent = now - (operation.ended_at or now) < timedelta(days=1)
-        return undo_path(operation.id) if has_deleted and is_recent and not self.is_deletion_final else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,7 +252,15 @@ class RunDialog:
     view: OperationView
     effect: str
     risk: Sequence[tuple[str, str]]
+    examples: Sequence[Job]
     pace: BulkPace | None
     count_to_type: str
     form: FormData | None
     errors: Mapping[str, str]
+    trial_per_error: int = TRIAL_PER_ERROR
+
+    @property
+    def scope(self) -> list[tuple[str, str]]:
+        """Describes the selected jobs, without the errors if the dialog lists them."""
+        lists_errors = self.view.has_several_errors and not self.view.operation.run
+        return [row for row in self.view.scope if not (lists_errors and row[0] in ("Error", "Errors"))]

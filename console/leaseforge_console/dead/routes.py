@@ -8,7 +8,6 @@ from litestar.params import FromQuery
 
 from leaseforge.bulk.actions import list_operations
 from leaseforge.bulk.model import BulkState
-from leaseforge.bulk.results import count_results
 from leaseforge.jobs import ErrorGroup
 from leaseforge.queries.error_groups import read_largest_groups
 from leaseforge.queries.jobs import Page
@@ -18,6 +17,7 @@ from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console.bulk.routes import read_results
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.context import RequestContext
 from leaseforge_console.dead import views
@@ -34,7 +34,7 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
     groups = await store.run(read_largest_groups(queue, limit=MAX_GROUPS))
     paused = await store.run(list_operations([BulkState.PAUSED]))
     trials = [each for each in paused.items if OperationView(each).is_trial_over][:MAX_TRIALS]
-    return groups, [OperationView(each, await store.run(count_results(each))) for each in trials]
+    return groups, [await read_results(store, each) for each in trials]
 
 
 @get("/failed", **permission(Permission.DLQ_READ))

@@ -4,6 +4,8 @@
 -- `as_of_ms`. No job is changed. The position is stored in the same call, so that a repeated step does nothing,
 -- and another server can continue.
 --
+-- The first 5 jobs of each error go to the front of the list, so that a trial run covers each error.
+--
 -- A source is a list of sets that together have all matching jobs. The first step chooses the smallest source.
 --
 -- KEYS[1] guard    none never exists, see queue.lua
@@ -26,9 +28,15 @@
 local ENTERED = { ready = 'ready_at', running = 'started_at', retrying = 'started_at', scheduled = 'created_at',
   deleted = 'deleted_at' }
 
--- Returns the job's id and version, or nil if it entered its state after `as_of`.
+-- The same as TRIAL_PER_ERROR in model.py.
+local TRIAL_PER_ERROR = 5
+-- Further errors of a queue are not counted, because every reply has the counts.
+local MAX_ERRORS = 100
+
+-- Returns the job's id and version, or nil if it entered its state after `as_of`. Adds type and error to `job`.
 local function chosen_entry(job, as_of)
-  local record = read_record(job.id, 'rev', 'created_at', ENTERED[job.state] or 'finished_at')
+  local record = read_record(job.id, 'rev', 'created_at', ENTERED[job.state] or 'finished_at', 'type', 'fp')
+  job.type, job.fp = record[5] or '', job.state == 'dead' and record[6]
   local entered_at = record[4]
   if job.state == 'retrying' then
     -- Only the history has the end of the last attempt.
@@ -75,12 +83,45 @@ local function collect_from_set(K, walk, limit)
     local job = match_job(walk.matcher, member_id(key, walk.member))
     local entry = job and chosen_entry(job, walk.as_of)
     if entry and not (can_repeat and (walk.seen[job.id] or redis.call('SISMEMBER', K.seen, job.id) == 1)) then
-      walk.entries[#walk.entries + 1] = entry
+      walk.entries[#walk.entries + 1] = { text = entry, type = job.type, error = job.fp }
       walk.seen[job.id] = can_repeat or nil
     end
   end
   if is_at_end then
     walk.stage, walk.score, walk.member = walk.stage + 1, '', ''
+  end
+end
+
+-- Counts a job of an error. Returns whether it is one of the first.
+local function count_error(K, group)
+  local field = 'error:' .. group
+  if redis.call('HEXISTS', K.progress, field) == 0 and redis.call('HINCRBY', K.progress, 'errors', 1) > MAX_ERRORS then
+    return false
+  end
+  return redis.call('HINCRBY', K.progress, field, 1) <= TRIAL_PER_ERROR
+end
+
+-- Adds the jobs to the list, and stores their type if all have the same.
+local function store_entries(K, entries)
+  local progress = redis.call('HMGET', K.progress, 'trial', 'type', 'found')
+  local trial_size, trial, rest = int_or_zero(progress[1]), {}, {}
+  local common_type = int_or_zero(progress[3]) == 0 and entries[1].type or progress[2]
+  for _, entry in ipairs(entries) do
+    table.insert(entry.error and count_error(K, entry.error) and trial or rest, entry.text)
+    common_type = entry.type == common_type and common_type or ''
+  end
+  redis.call('HSET', K.progress, 'trial', text(trial_size + #trial), 'type', common_type)
+  if #trial > 0 then
+    local earlier = trial_size > 0 and redis.call('LRANGE', K.chosen, 0, trial_size - 1) or {}
+    redis.call('LTRIM', K.chosen, trial_size, -1)
+    for _, part in ipairs({ trial, earlier }) do
+      for i = #part, 1, -1 do
+        redis.call('LPUSH', K.chosen, part[i])
+      end
+    end
+  end
+  if #rest > 0 then
+    redis.call('RPUSH', K.chosen, unpack(rest))
   end
 end
 
@@ -105,14 +146,14 @@ local function bulk_collect(K, A)
   end
 
   local is_collected = walk.stage >= #walk.sets
+  if #walk.entries > 0 then
+    store_entries(K, walk.entries)
+  end
   redis.call('HINCRBY', K.progress, 'found', #walk.entries)
   redis.call('HINCRBY', K.progress, 'searched', walk.searched)
   redis.call('HINCRBY', K.progress, 'step', 1)
   redis.call('HSET', K.progress, 'term', A[1], 'source', source, 'stage', walk.stage, 'score', walk.score,
     'member', walk.member, 'collected', is_collected and '1' or '')
-  if #walk.entries > 0 then
-    redis.call('RPUSH', K.chosen, unpack(walk.entries))
-  end
   for id in pairs(walk.seen) do
     redis.call('SADD', K.seen, id)
   end

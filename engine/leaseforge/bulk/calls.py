@@ -20,8 +20,6 @@ OPEN = "bulk-alive"
 DROPPED = "dropped"
 """State filter for operations that were aborted before they ran. "aborted" then means that they ran before."""
 
-_FAILED = "failed:"
-
 
 @dataclass(frozen=True, slots=True)
 class QueueProgress:
@@ -29,7 +27,8 @@ class QueueProgress:
 
     `found` jobs were collected and `at` of them were handled: `done`, `changed`, `gone`, or `failed` by reason. See
     BulkCounts for these and for `well` and `again`. `step` counts the calls that collected jobs.
-    `fault` is the text of the last script error.
+    `fault` is the text of the last script error. `type` is set if all jobs have the same. `errors` counts the failed
+    jobs by error group; the first `trial` jobs are a few of each.
     """
 
     is_collected: bool = False
@@ -44,6 +43,9 @@ class QueueProgress:
     again: int = 0
     failed: tuple[tuple[str, int], ...] = ()
     fault: str = ""
+    type: str = ""
+    trial: int = 0
+    errors: tuple[tuple[str, int], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,11 +143,11 @@ def halt_call(queue: str, operation_id: str, run: int) -> Call[BulkReply]:
 
 def read_progress_call(
     queue: str, operation_id: str, *, sample: int = 0
-) -> Call[tuple[QueueProgress, list[tuple[str, str]]]]:
-    """Reads the progress in a queue, and the id and type of the next `sample` jobs."""
+) -> Call[tuple[QueueProgress, list[list[str]]]]:
+    """Reads the progress in a queue, and the id, type and error group of the next `sample` jobs."""
 
-    def read(raw: Sequence[Any]) -> tuple[QueueProgress, list[tuple[str, str]]]:
-        rows = [(job_id.decode("utf-8", "replace"), job_type.decode("utf-8", "replace")) for job_id, job_type in raw[1]]
+    def read(raw: Sequence[Any]) -> tuple[QueueProgress, list[list[str]]]:
+        rows = [[value.decode("utf-8", "replace") for value in row] for row in raw[1]]
         return _progress(raw[0]), rows
 
     keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen"))
@@ -266,14 +268,20 @@ def _reply(raw: Sequence[Any]) -> BulkReply:
 
 def _progress(flat: Sequence[bytes]) -> QueueProgress:
     fields = read_fields(flat)
-    failed = {name.removeprefix(_FAILED): int_or_zero(n) for name, n in fields.items() if name.startswith(_FAILED)}
     numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
     return QueueProgress(
         **numbers,
         is_collected=bool(fields.get("collected")),
-        failed=tuple(sorted(failed.items())),
+        failed=_counters(fields, "failed:"),
         fault=fields.get("fault", ""),
+        type=fields.get("type", ""),
+        errors=_counters(fields, "error:"),
     )
 
 
-_NUMBERS = ("step", "found", "searched", "at", "done", "changed", "gone", "well", "again")
+def _counters(fields: Fields, prefix: str) -> tuple[tuple[str, int], ...]:
+    names = sorted(name for name in fields if name.startswith(prefix))
+    return tuple((name.removeprefix(prefix), int_or_zero(fields[name])) for name in names)
+
+
+_NUMBERS = ("step", "found", "searched", "at", "done", "changed", "gone", "well", "again", "trial")

@@ -9,6 +9,7 @@ from leaseforge.bulk.model import (
     BulkAction,
     BulkChange,
     BulkCounts,
+    BulkError,
     BulkGroup,
     BulkOperation,
     BulkRequest,
@@ -57,6 +58,11 @@ def found_fields(queues: list[str], sample: list[BulkSample], *, is_cut: bool) -
     }
 
 
+def error_fields(errors: list[BulkError], trial_size: int) -> dict[str, str]:
+    """Returns the fields with the errors of the collected jobs."""
+    return {"errors": msgspec.json.encode(errors).decode(), "trial_size": str(trial_size)}
+
+
 def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
     """Creates an operation from its fields. Returns None if the request is damaged."""
     try:
@@ -97,6 +103,8 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         ended_at=datetime_or_none(fields.get("ended_at")),
         ended_by=fields.get("ended_by"),
         as_of_ms=int_or_zero(fields.get("created_at")),
+        errors=_decoded(fields.get("errors"), tuple[BulkError, ...], ()),
+        trial_size=int_or_zero(fields.get("trial_size")),
     )
 
 

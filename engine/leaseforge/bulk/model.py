@@ -45,6 +45,8 @@ REPLAY_ACTIONS = (BulkAction.RETRY, BulkAction.REQUEUE)
 """Actions that run jobs again."""
 WATCHED_ACTIONS = (*REPLAY_ACTIONS, BulkAction.PROMOTE, BulkAction.MOVE, BulkAction.REPRIORITISE)
 """Actions that can stop when too many of their jobs fail."""
+TRIAL_PER_ERROR = 5
+"""An operation starts with this many jobs of each error in each queue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,12 +181,25 @@ class BulkSample:
 
 
 @dataclass(frozen=True, slots=True)
+class BulkError:
+    """The failed jobs of an operation that have one error. `trial_ids` are the first of them."""
+
+    group: str
+    title: str
+    count: int
+    queue: str
+    """The queue that has the jobs of `trial_ids`."""
+    trial_ids: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class BulkOperation:
     """A stored operation.
 
     Jobs match if they existed at `created_at`. `run` counts how often the operation was started. The last run began at
     `run_at`, after `run_from` jobs. With `is_cut`, more jobs matched than one operation can have. `error` is the reason
-    why it failed or stopped. `queues` are the queues with matching jobs.
+    why it failed or stopped. `queues` are the queues with matching jobs. `errors` are the most frequent errors of
+    its failed jobs. The first `trial_size` jobs cover all errors.
     """
 
     id: str
@@ -208,6 +223,8 @@ class BulkOperation:
     ended_by: str | None
     as_of_ms: int
     pause_after: int = 0
+    errors: tuple[BulkError, ...] = ()
+    trial_size: int = 0
 
 
 def sum_progress(parts: Iterable[QueueProgress], *, searched: int = 0) -> BulkCounts:

@@ -1,19 +1,26 @@
-"""Counts the current states of the jobs that an operation has run again."""
+"""Reads the jobs of an operation: examples, and the current states of those that it has run again."""
 
 from collections import Counter
 
 from leaseforge import limits
 from leaseforge.bulk.model import BulkOperation
-from leaseforge.jobs import ENDED, JobState
+from leaseforge.jobs import ENDED, Job, JobState
+from leaseforge.queries.jobs import job_call
 from leaseforge.search.counts import count_jobs
 from leaseforge.search.query import JobQuery
 from leaseforge.search.scanner import SetScanner
 from leaseforge.search.sets import choose_sets
-from leaseforge.store.call import Plan
+from leaseforge.store.call import Batch, Plan
 
 MAX_READ = 20_000
 """Records that one count reads in each state."""
 _STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYING, JobState.READY, JobState.SCHEDULED)
+
+
+def list_examples(operation: BulkOperation) -> Plan[list[Job]]:
+    """Returns the first jobs that their search fields or tags tell apart."""
+    jobs = yield from Batch([job_call(job.queue, job.id, content=False) for job in operation.sample])
+    return list({job.search or job.tags: job for job in jobs if job and (job.search or job.tags)}.values())
 
 
 def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:
@@ -21,7 +28,8 @@ def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:
     if not operation.counts.done:
         return Counter()
     query = JobQuery().narrow(operation=operation.id)
-    if operation.counts.taken <= len(operation.sample):
+    # A trial takes jobs from every queue, but the sample has those of the first ones.
+    if operation.counts.taken <= len(operation.sample) and not (operation.errors and operation.queues[1:]):
         sample = operation.sample[: operation.counts.taken]
         query = query.narrow(id=[job.id for job in sample], queue=sorted({job.queue for job in sample}))
         return Counter((yield from count_jobs(query)).by_state or {})
@@ -31,6 +39,16 @@ def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:
         if missing := operation.counts.done - counts.total():
             counts[state] = min(missing, (yield from _count_in_state(operation, query, state)))
     return +counts
+
+
+def count_trial_results(operation: BulkOperation) -> Plan[dict[str, Counter[JobState]]]:
+    """Counts the trial jobs of each error group by state. Leaves out jobs that were removed or changed since."""
+    results = {}
+    for error in operation.errors:
+        if error.trial_ids:
+            query = JobQuery().narrow(operation=operation.id, queue=error.queue, id=error.trial_ids)
+            results[error.group] = Counter((yield from count_jobs(query)).by_state or {})
+    return results
 
 
 def _count_in_state(operation: BulkOperation, query: JobQuery, state: JobState) -> Plan[int]:

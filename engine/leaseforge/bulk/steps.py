@@ -5,6 +5,7 @@ runner keeps a copy in `BulkProgress`.
 """
 
 import time
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -19,9 +20,18 @@ from leaseforge.bulk.calls import (
     drop_progress_call,
     read_progress_call,
 )
-from leaseforge.bulk.model import BulkChange, BulkCounts, BulkOperation, BulkRequest, BulkSample, sum_progress
+from leaseforge.bulk.model import (
+    BulkChange,
+    BulkCounts,
+    BulkError,
+    BulkOperation,
+    BulkRequest,
+    BulkSample,
+    sum_progress,
+)
 from leaseforge.jobs import JobState
 from leaseforge.observability import tracing
+from leaseforge.queries.error_groups import get_error_group
 from leaseforge.queries.jobs import job_call
 from leaseforge.queries.queues import list_queue_names
 from leaseforge.search.fields import read_declared_fields
@@ -30,8 +40,11 @@ from leaseforge.search.query import WORD
 from leaseforge.search.sets import index_names
 from leaseforge.store.call import Batch, Plan
 from leaseforge.transitions.follow_ups import forward_follow_ups
+from leaseforge.validation import truncate
 
 SAMPLE_SIZE = 20
+MAX_LISTED_ERRORS = 20
+MAX_ERROR_TITLE = 200
 MAX_WATCHED = 1000
 """Jobs of a queue that are checked at the same time for whether they failed again. Others are not checked."""
 
@@ -57,9 +70,21 @@ class BulkProgress:
         """Returns the totals of all queues."""
         return sum_progress(self.by_queue.values(), searched=self.operation.counts.searched)
 
+    @property
+    def trial_size(self) -> int:
+        """Number of jobs that come first, so that each error is tried."""
+        return sum(progress.trial for progress in self.by_queue.values())
+
+    @property
+    def job_type(self) -> str:
+        """The type that all jobs have, or ''."""
+        types = {progress.type for progress in self.by_queue.values() if progress.found}
+        return types.pop() if len(types) == 1 else ""
+
     def next_to_act_on(self) -> str | None:
-        """Returns the next queue with jobs to change, or None."""
-        return next((queue for queue in self.queues if self.by_queue[queue].at < self.by_queue[queue].found), None)
+        """Returns the next queue with jobs to change, or None. The trial jobs of all queues come first."""
+        unfinished = [queue for queue in self.queues if self.by_queue[queue].at < self.by_queue[queue].found]
+        return min(unfinished, key=lambda queue: self.by_queue[queue].at >= self.by_queue[queue].trial, default=None)
 
     def fault(self) -> str:
         """Returns the text of a script error that affected a single job, or ''."""
@@ -124,8 +149,26 @@ def sample_jobs(work: BulkProgress) -> Plan[list[BulkSample]]:
         if len(samples) >= SAMPLE_SIZE:
             break
         _, rows = yield from read_progress_call(queue, work.operation.id, sample=SAMPLE_SIZE - len(samples))
-        samples += [BulkSample(job_id, queue, job_type) for job_id, job_type in rows]
+        samples += [BulkSample(job_id, queue, job_type) for job_id, job_type, _ in rows]
     return samples
+
+
+def list_errors(work: BulkProgress) -> Plan[list[BulkError]]:
+    """Returns the 20 most frequent errors of the collected jobs."""
+    by_queue = {queue: dict(progress.errors) for queue, progress in work.by_queue.items()}
+    totals = sum(map(Counter, by_queue.values()), Counter[str]())
+    errors, trial_jobs = [], {}
+    for key, count in totals.most_common(MAX_LISTED_ERRORS):
+        _, queue = max((counts.get(key, 0), name) for name, counts in by_queue.items())
+        if queue not in trial_jobs:
+            _, trial_jobs[queue] = yield from read_progress_call(
+                queue, work.operation.id, sample=work.by_queue[queue].trial
+            )
+        group = yield from get_error_group(queue, key)
+        title = "Unknown error" if group is None else "Various errors" if group.is_mixed else group.title
+        ids = tuple(job_id for job_id, _, job_group in trial_jobs[queue] if job_group == key)
+        errors.append(BulkError(key, truncate(title, MAX_ERROR_TITLE), count, queue, ids))
+    return errors
 
 
 def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Plan[tuple[str, int]]:
@@ -135,6 +178,8 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
     """
     order, progress = work.operation.order, work.by_queue[queue]
     work.forwarded.discard(queue)
+    if work.operation.pause_after and progress.at < progress.trial:
+        limit = min(limit, progress.trial - progress.at)
     started_ns = time.time_ns()
     reply = yield from act_call(
         queue,

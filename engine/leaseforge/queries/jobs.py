@@ -35,9 +35,9 @@ def get_job(job_id: str, *, queue: str | None = None, with_deleted: bool = False
     return (yield from _job(job_id, queue, content=True, with_deleted=with_deleted))
 
 
-def get_job_summary(job_id: str, *, queue: str | None = None) -> Plan[Job]:
+def get_job_summary(job_id: str, *, queue: str | None = None, with_deleted: bool = False) -> Plan[Job]:
     """One job without payload, result and history. Faster if `queue` is given. Raises JobNotFound."""
-    return (yield from _job(job_id, queue, content=False))
+    return (yield from _job(job_id, queue, content=False, with_deleted=with_deleted))
 
 
 def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:

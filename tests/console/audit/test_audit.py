@@ -152,7 +152,7 @@ RUN = {"action": "delete", "total": 300, "done": 0, "run": 1, "q": "state:dead t
 @pytest.mark.parametrize(
     ("fields", "text", "path"),
     [
-        ({"detail": {"removed": 12}}, "deleted 12 jobs from mail", "/queues/mail"),
+        ({"detail": {"removed": 12}}, "purged 12 jobs from mail", "/queues/mail"),
         (
             {"result": Result.REFUSED, "status": 403},
             "tried to purge queue mail and was refused: no permission",
@@ -215,7 +215,7 @@ async def test_bulk_deletion_is_one_row_and_a_closed_dialog_is_none(admin: Visit
 
     text = await admin.text("/console/audit?q=delete")
 
-    assert "Today ada deleted 300 failed jobs of sync in crm “wrong <queue>” Undo…" in text
+    assert "Today ada deleted 300 failed jobs of sync in crm “wrong <queue>” Details" in text
     assert "1 entry." in text
     assert "2 entries." in await admin.text("/console/audit?target=5f")
     assert len((await admin.get("/console/audit/export?q=delete")).text.splitlines()) == 4

@@ -21,6 +21,7 @@ from tests.support.bulk_steps import TOMORROW, order
 from tests.support.waiting import eventually
 
 OPERATIONS = "/console/operations"
+AUDIT = "/console/audit"
 RETRY_ALL = {"action": "retry", "q": "state:dead", "all": "1"}
 
 
@@ -55,6 +56,22 @@ async def run(visitor: Visitor, store: Store, path: str, **fields: Any) -> BulkO
 
 async def dead(store: Store, count: int) -> list[str]:
     return [await kill_job(store, "billing") for _ in range(count)]
+
+
+async def fail(store: Store, queue: str, kind: str, count: int) -> list[str]:
+    jobs = [await claim_job(store, queue) for _ in range(count)]
+    for job in jobs:
+        await settle(store, job, Outcome.FAIL, error_kind=kind, error_message="no", max_attempts=1)
+    return [job.id for job in jobs]
+
+
+async def text_with(visitor: Visitor, path: str, expected: str) -> str:
+    text = await visitor.text(path)
+    return text if expected in text else ""
+
+
+async def error_boxes(visitor: Visitor, path: str) -> list[str]:
+    return re.findall(r'name="error"\s+value="(\w+)"', (await visitor.get(f"{path}/run")).text)
 
 
 async def states(store: Store, ids: list[str]) -> list[str]:
@@ -95,8 +112,8 @@ async def test_only_selected_groups_are_retried_and_their_errors_are_named(opera
         )
 
     path = await prepare(operator, all="", group=groups)
-    assert "Errors KeyError: no; OSError: no" in await operator.text(f"{path}/run")
-    await run(operator, store, path)
+    assert "KeyError: no 1 job OSError: no 1 job" in await operator.text(f"{path}/run")
+    await run(operator, store, path, error=[group.partition("/")[2] for group in groups])
 
     assert await states(store, ids) == ["ready", "dead", "dead", "ready"]
     [row] = (await search(store, Filter(action="bulk.create"), before=None, limit=1)).rows
@@ -104,8 +121,56 @@ async def test_only_selected_groups_are_retried_and_their_errors_are_named(opera
     assert row.entry.detail["about"] == "KeyError: no; OSError: no"
 
 
-async def test_large_deletion_needs_the_count_and_can_be_undone(
-    operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
+async def test_trial_tries_and_reports_each_error_of_each_queue(operator: Visitor, store: Store) -> None:
+    first, second = await fail(store, "billing", "KeyError", 12), await fail(store, "billing", "OSError", 7)
+    third = await fail(store, "mail", "TimeoutError", 2)
+    path = await prepare(operator)
+    text = await operator.text(f"{path}/run")
+    assert "KeyError: no 12 jobs OSError: no 7 jobs TimeoutError: no 2 jobs" in text
+    assert "Try 12 first 5 of each error. Then decide about the other 9." in text
+
+    await operator.submit(f"{path}/run", rate="1000", how="trial", error=await error_boxes(operator, path))
+    await wait_for(store, path, "paused")
+    await settle(store, await claim_next(store, "mail"), Outcome.COMPLETE)
+
+    assert [(await states(store, ids)).count("dead") for ids in (first, second, third)] == [7, 2, 0]
+    for page in (path, "/console/failed"):
+        assert "OSError: no: 5 waiting or running TimeoutError: no: 1 completed, 1 waiting" in await operator.text(page)
+    assert (await run(operator, store, path)).counts.done == 21
+
+
+@pytest.mark.parametrize("selection", ["everything", "query", "rows"])
+async def test_unticked_error_is_left_out_after_a_new_count(operator: Visitor, store: Store, selection: str) -> None:
+    ids = await fail(store, "billing", "KeyError", 2) + await fail(store, "mail", "OSError", 1)
+    kept, other = [(await store.run(get_job(job_id))).group for job_id in ids[1:]]
+    fields = {
+        "query": {"q": f"group:{kept} group:{other}"},
+        "rows": {"all": "", "group": [f"billing/{kept}", f"mail/{other}"]},
+    }
+    path = await prepare(operator, **fields.get(selection, {}))
+    assert "Select at least one error." in (await operator.submit(f"{path}/run")).text
+
+    dialog = await operator.submit(f"{path}/run", error=kept, reason="fixed")
+
+    assert "Retry 2 failed jobs?" in dialog.text
+    assert 'value="fixed"' in dialog.text
+    await wait_for(store, path, "aborted")
+    await run(operator, store, dialog.url.path.removesuffix("/run"))
+    assert await states(store, ids) == ["ready", "ready", "dead"]
+
+
+async def test_examples_are_only_jobs_that_differ(operator: Visitor, store: Store) -> None:
+    await store.run(enqueue_jobs([new_job("echo", queue="mail", tags=tags) for tags in ([], ["acme"], ["acme"])]))
+    path = await prepare(operator, action="cancel", q="queue:mail")
+
+    text = await operator.text(f"{path}/run")
+
+    assert (text.count("Examples echo acme"), text.count("echo")) == (1, 1)
+    assert "Go back Cancel 3 jobs" in text
+
+
+async def test_large_deletion_needs_the_count_and_can_be_undone_once(
+    operator: Visitor, admin: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(forms, "TYPE_COUNT_ABOVE", 1)
     ids = await dead(store, 3)
@@ -115,11 +180,12 @@ async def test_large_deletion_needs_the_count_and_can_be_undone(
     await run(operator, store, path, typed="2")
     assert await states(store, ids) == ["deleted", "deleted", "dead"]
 
-    [link] = re.findall(r'href="([^"]*action=restore[^"]*)"', (await operator.get(path)).text)
-    dialog = await operator.submit(link.replace("&amp;", "&"), OPERATIONS)
+    assert "deleted 2 failed jobs of echo in billing" in await eventually(lambda: text_with(admin, AUDIT, "Undo…"))
+    dialog = await operator.submit(path, OPERATIONS)
     await run(operator, store, dialog.url.path.removesuffix("/run"))
 
     assert await states(store, ids) == ["dead"] * 3
+    assert "Undo" not in await operator.text(path) + await admin.text(AUDIT)
 
 
 async def test_delete_dialog_warns_above_80_percent_memory(
@@ -140,6 +206,7 @@ async def test_delete_dialog_warns_above_80_percent_memory(
         assert "cannot be undone" in text
         assert "You can undo this" not in text
     await run(operator, store, path)
+    await run(operator, store, await prepare(operator, action="erase", q="state:deleted"))
     assert "Undo" not in await operator.text(path)
 
 

@@ -1,7 +1,5 @@
 """Actions on one job."""
 
-import html
-import re
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -222,10 +220,8 @@ async def test_undo_of_a_purge_selects_only_its_jobs(operator: Visitor, store: S
     await ready(store)
     purge = "/console/queues/mail/purge"
     await operator.post(purge, hidden_fields((await operator.get(purge)).text, purge))
-    [undo] = re.findall(r'href="([^"]+)">Undo', (await operator.get("/console/queues")).text)
-    fields = hidden_fields((await operator.get(html.unescape(undo))).text, "/console/operations")
 
-    await operator.post("/console/operations", fields | {"action": "restore"})
+    await operator.submit("/console/queues", "/console/operations")
 
     [operation] = (await store.run(list_operations())).items
     assert len((await store.run(find_jobs(operation.order.query))).items) == 1

@@ -1,7 +1,7 @@
 -- Progress of a bulk operation in one queue, for the scripts in bulk/.
 --
 -- It is a hash with term, halted, step, source, stage, score, member, collected, found, searched, at, done, changed,
--- gone, failed:<kind>, well, again and fault.
+-- gone, failed:<kind>, well, again, fault, type, trial, errors and error:<group>.
 -- It is a key of the queue, so that one script can change it together with the queue's jobs.
 
 -- The reply of these scripts: a result code and the current progress.

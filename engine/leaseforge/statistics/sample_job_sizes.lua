@@ -1,0 +1,43 @@
+-- sample_job_sizes: counts the jobs of each state, and measures a few of them
+--
+-- Reads up to 10 jobs, spread evenly over the state, and fewer if they are large. It adds up the lengths of their
+-- values, because a Redis user for Leaseforge need not be allowed to run MEMORY USAGE.
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1...] state text
+-- returns per state: number of jobs, number of measured jobs, their bytes
+-- flags no-writes
+-- uses queue
+local MAX_JOBS, MAX_BYTES = 10, 262144
+
+local function total_length(values)
+  local bytes = 0
+  for _, value in ipairs(values) do
+    bytes = bytes + (value and #value or 0)
+  end
+  return bytes
+end
+
+local function job_size(id)
+  local key = record_key(id)
+  return total_length(ignore_damage(redis.pcall('HGETALL', key)))
+    + total_length(redis.call('MGET', key .. ':in', key .. ':out'))
+    + total_length(ignore_damage(redis.pcall('LRANGE', key .. ':history', 0, -1)))
+    + total_length(ignore_damage(redis.pcall('LRANGE', key .. ':log', 0, -1)))
+end
+
+local function sample_job_sizes(K, A)
+  local rows = {}
+  for i = 1, #A do
+    local state = A[i]
+    local jobs, measured, bytes = redis.call('ZCARD', PREFIX .. state), 0, 0
+    local wanted = math.min(jobs, MAX_JOBS)
+    while measured < wanted and bytes < MAX_BYTES do
+      local rank = math.floor((measured + 0.5) * jobs / wanted)
+      local member = redis.call('ZRANGE', PREFIX .. state, rank, rank)[1]
+      measured, bytes = measured + 1, bytes + job_size(state == 'ready' and entry_id(member) or member)
+    end
+    rows[i] = { jobs, measured, bytes }
+  end
+  return rows
+end

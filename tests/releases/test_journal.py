@@ -8,7 +8,7 @@ from leaseforge import AsyncClient
 from leaseforge.journal.history import JobHistory
 from leaseforge.journal.migrate import migrate
 from leaseforge.journal.reconcile import reconcile
-from tests.engine.journal.conftest import empty_dsn, postgres  # noqa: F401
+from tests.engine.journal.conftest import empty_dsn  # noqa: F401
 from tests.releases.dumps import RELEASES
 
 ENDED = ("completed", "dead", "cancelled")

@@ -14,8 +14,9 @@ from leaseforge.embedded.binary import EmbeddedServerError
 from leaseforge.embedded.server import EmbeddedServer
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.settings import HttpSettings, ServerSettings
+from leaseforge_cli.dev import shop
 from leaseforge_cli.dev.data_folder import DataFolder
-from leaseforge_cli.dev.demo_load import run_demo_load
+from leaseforge_cli.dev.demo_load import close_shop, run_demo_load
 from leaseforge_cli.dev.first_login import Login, banner, first_login, server_environment, worker_environment
 from leaseforge_cli.dev.ports import check_free, local_url, wait_until_ready
 from leaseforge_cli.dev.processes import DevProcesses, StopRequests, child_process
@@ -46,7 +47,7 @@ class WorkerCode:
     show_default=True,
     help="Folder for the embedded Redis data and the signing secret.",
 )
-@click.option("--load/--no-load", default=None, help="Enqueue demo jobs (LEASEFORGE_DEMO_LOAD). Off with a MODULE.")
+@click.option("--load/--no-load", default=None, help="Run the demo shop (LEASEFORGE_DEMO_LOAD). Off with a MODULE.")
 @click.option("--reload", is_flag=True, help="Restart the worker when a Python file below the current folder changes.")
 def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | None, reload: bool) -> None:
     """Run everything on this machine: server, worker and an embedded Redis.
@@ -103,6 +104,7 @@ async def _run_with_redis(
         store = connect(redis_url)
         cleanup.push_async_callback(store.aclose)
         await store.check()
+        await store.run(close_shop())  # an earlier run may have been killed
         environ = {**os.environ, "LEASEFORGE_REDIS_URL": redis_url, DRAIN: f"{settings.drain_s:f}"}
         environ.pop("LEASEFORGE_REDIS_URL_FILE", None)  # the two variables exclude each other
         login = await first_login(store, environ, folder)
@@ -113,6 +115,8 @@ async def _run_with_redis(
             environ, api_port=server_settings.http.api_addr[1], has_demo_load=settings.demo_load
         )
         worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1", *code.arguments]
+        if settings.demo_load:
+            worker_arguments.append(shop.__name__)
         processes = DevProcesses(
             worker=child_process(worker_arguments, worker_environ),
             server=child_process(["server"], server_environ),
@@ -127,7 +131,7 @@ async def _run_with_redis(
 async def _show_login_and_load(
     store: Store, settings: DevSettings, server: ServerSettings, folder: DataFolder, login: Login
 ) -> None:
-    """Waits for the server, prints its address and the login, then enqueues demo jobs if enabled."""
+    """Waits for the server, prints its address and the login, then runs the demo shop if enabled."""
     address, root_path = server.http.api_addr, server.auth.root_path
     await wait_until_ready(address, root_path)
     with contextlib.suppress(OSError):

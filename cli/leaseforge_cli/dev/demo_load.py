@@ -1,84 +1,100 @@
-"""Enqueues a few demo jobs a second, so that the console of `leaseforge dev` has something to show.
+"""Runs the demo shop of `leaseforge dev`: steady orders, a schedule, a batch, and three problems to solve.
 
-Skips queues with many waiting jobs, and enqueues no failing jobs while a queue has enough dead ones.
+A bank does not answer, one customer floods the webhooks, and an export hangs.
 """
 
 import asyncio
+import contextlib
 import random
-from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
-from leaseforge.errors import LeaseforgeError
+from leaseforge import Schedule, limits
+from leaseforge.batches.producer import create_batch
+from leaseforge.errors import LeaseforgeError, ScheduleNotFound
 from leaseforge.jobs import JobState, NewJob
-from leaseforge.queries.queues import QueueInfo, list_queues
+from leaseforge.queries.jobs import list_jobs
+from leaseforge.queries.queues import get_queues
+from leaseforge.schedules.actions import delete_schedule, save_schedule
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
+from leaseforge.store.call import Batch, Plan
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.transitions.operator import cancel_call, configure_queue
+from leaseforge_cli.dev import shop
 
-QUEUES = ("default", "mail", "reports")
-JOBS_PER_SECOND = 3.0
-MAX_WAITING_PER_QUEUE = 100
-MAX_DEAD_PER_QUEUE = 20
-# How often the sizes of queues are read. Meanwhile a queue can exceed its limit by a dozen jobs.
-REFRESH_INTERVAL_S = 4.0
-
-# A task's name, its payload, and further fields of the request.
-Demo: TypeAlias = tuple[str, dict[str, Any], dict[str, Any]]
-
-WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
-
-
-async def run_demo_load(store: Store, *, pick: random.Random | None = None) -> None:
-    """Enqueues until cancelled. Pauses while Redis is unavailable."""
-    random_source = pick or random.Random()
-    clock = asyncio.get_running_loop().time
-    queues: Mapping[str, QueueInfo] = {}
-    refreshed_at = -REFRESH_INTERVAL_S
-    while True:
-        try:
-            if clock() - refreshed_at >= REFRESH_INTERVAL_S:
-                queues = {info.name: info for info in await store.run(list_queues())}
-                refreshed_at = clock()
-            if (job := next_job(queues, random_source)) is not None:
-                await store.run(enqueue_job(job))
-        except LeaseforgeError:
-            await asyncio.sleep(2.0)
-        await asyncio.sleep(random_source.uniform(0.5, 1.5) / JOBS_PER_SECOND)
+CREATOR = "demo-load"
+SCHEDULE = "shop-export"
+FIRST_ORDER = 4701
+FAILING_ORDERS = 24
+FLOOD = 600
+ORDER_EVERY_S = 2.0
+MAX_WAITING = 1000
+"""No orders arrive while a queue of the shop has more waiting jobs, for example because it is paused."""
+_CLOSE_TIMEOUT_S = 2.0
+_QUEUES = sorted({task.queue for task in shop.TASKS})
+_CUSTOMERS = ("globex", "initech", "umbrella", "hooli", "acme")
 
 
-def next_job(queues: Mapping[str, QueueInfo], pick: random.Random) -> NewJob | None:
-    """Returns a random demo job, or None if its queue has enough waiting jobs."""
-    queue = pick.choices(QUEUES, weights=(6, 3, 2))[0]
-    waiting, dead = 0, 0
-    if (info := queues.get(queue)) is not None:
-        waiting = sum(info.counts.get(state, 0) for state in WAITING)
-        dead = info.counts.get(JobState.DEAD, 0)
-    if waiting >= MAX_WAITING_PER_QUEUE:
-        return None
-    kinds: list[Callable[[random.Random], Demo]] = [_echo, _sleep, _later, _pdf]
-    weights = [8, 6, 1, 3]
-    if dead < MAX_DEAD_PER_QUEUE:
-        kinds.append(_fail)
-        weights.append(1)
-    task, payload, fields = pick.choices(kinds, weights=weights)[0](pick)
-    return new_job(task, payload, queue=queue, created_by="demo-load", **fields)
+async def run_demo_load(store: Store) -> None:
+    """Enqueues until cancelled, then closes the shop. Pauses while Redis is unavailable."""
+    is_open = False
+    try:
+        while True:
+            with contextlib.suppress(LeaseforgeError):
+                await store.run(take_orders(1) if is_open else open_shop())
+                is_open = True
+            await asyncio.sleep(random.uniform(0.5, 1.5) * ORDER_EVERY_S)
+    finally:
+        # The export that hangs would delay the worker's stop.
+        with contextlib.suppress(LeaseforgeError, TimeoutError):
+            await asyncio.wait_for(store.run(close_shop()), _CLOSE_TIMEOUT_S)
 
 
-def _echo(pick: random.Random) -> Demo:
-    return "echo", {"greeting": "hello", "number": pick.randrange(1000)}, {"priority": pick.choice((0, 0, 0, 5, 10))}
+def open_shop() -> Plan[None]:
+    """Sets up the queues, and starts the schedule, the batch and the three problems."""
+    yield from configure_queue(shop.call_webhook.queue, {"rate": 1})
+    yield from configure_queue(shop.export_orders.queue, {"stuck_after_ms": 20_000})
+    export = shop.export_orders.job(shop.Export("hamburg"), created_by=CREATOR)
+    yield from save_schedule(SCHEDULE, export, Schedule(every=30))
+    hanging = shop.export_orders.job(shop.Export("lisbon", is_unreachable=True), created_by=CREATOR)
+    yield from enqueue_jobs([export, hanging, *(_webhook("acme", "product.updated") for _ in range(FLOOD))])
+    yield from take_orders(FAILING_ORDERS, bank=shop.FAULTY_BANK)
+    mails = [
+        shop.send_mail.job({"customer": random.choice(_CUSTOMERS), "template": "newsletter"}, delay=3 * number)
+        for number in range(40)
+    ]
+    yield from create_batch(mails, shop.report_newsletter.job(created_by=CREATOR))
 
 
-def _sleep(pick: random.Random) -> Demo:
-    return "sleep", {"duration_ms": pick.randrange(100, 4000)}, {}
+def take_orders(count: int, *, bank: str = "southbank") -> Plan[None]:
+    """Enqueues orders. Their numbers continue after a restart."""
+    queues = {queue.name: queue for queue in (yield from get_queues(_QUEUES))}
+    if any(queue.waiting > MAX_WAITING for queue in queues.values()):
+        return
+    orders = queues.get(shop.place_order.queue)
+    first = FIRST_ORDER + (orders.totals.get("enqueued", 0) if orders else 0)
+    jobs: list[NewJob[Any]] = []
+    for number in range(first, first + count):
+        customer, amount = random.choice(_CUSTOMERS), f"{random.randrange(9, 240)}.50"
+        order = shop.Order(number, customer, amount, bank, card_token=f"tok_{random.getrandbits(48):012x}")
+        jobs.append(shop.place_order.job(order, created_by=CREATOR))
+        if number % 4 == 0:
+            jobs.append(_webhook(customer, "order.placed"))
+    yield from enqueue_jobs(jobs)
 
 
-def _later(pick: random.Random) -> Demo:
-    return "echo", {"greeting": "later"}, {"delay_ms": pick.randrange(20_000, 90_000), "tags": ("delayed",)}
+def close_shop() -> Plan[None]:
+    """Deletes the schedule and cancels the unfinished jobs, because a worker without the shop cannot run them."""
+    with contextlib.suppress(ScheduleNotFound):
+        yield from delete_schedule(SCHEDULE, queue=shop.export_orders.queue)
+    types = {task.name for task in shop.TASKS}
+    for queue in (yield from get_queues(_QUEUES)):
+        ids = []
+        for state in (JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING, JobState.READY):
+            for offset in range(0, min(queue.counts[state], 2 * MAX_WAITING), limits.MAX_PAGE):
+                page = yield from list_jobs(queue.name, state, offset=offset, limit=limits.MAX_PAGE)
+                ids += [job.id for job in page.items if job.type in types]
+        yield from Batch([cancel_call(queue.name, job_id, action_id="close-shop") for job_id in ids])
 
 
-def _pdf(pick: random.Random) -> Demo:
-    return "generate_pdf", {"title": f"Report {pick.randrange(100, 999)}"}, {"tags": ("report",)}
-
-
-def _fail(pick: random.Random) -> Demo:
-    return "fail", {"message": "the demo fails on purpose"}, {"max_attempts": pick.choice((1, 2, 3))}
+def _webhook(customer: str, event: str) -> NewJob[None]:
+    return shop.call_webhook.job({"customer": customer, "event": event}, created_by=CREATOR)

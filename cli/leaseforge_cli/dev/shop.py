@@ -1,0 +1,105 @@
+"""Tasks of the small shop that `leaseforge dev` runs as its demo. They only pretend to call other services.
+
+All names start with `shop`, so that they cannot meet the tasks and queues of a real application.
+"""
+
+import asyncio
+import random
+from typing import Any
+
+import msgspec
+
+from leaseforge import Context, task
+
+FAULTY_BANK = "northbank"
+CHARGE_ATTEMPTS = 2
+
+
+class Order(msgspec.Struct):
+    """An order, and the card that pays for it."""
+
+    order: int
+    customer: str
+    amount: str
+    bank: str
+    card_token: str
+
+
+class Export(msgspec.Struct):
+    """An export to a warehouse. The first attempt for an `is_unreachable` one hangs."""
+
+    warehouse: str
+    is_unreachable: bool = False
+
+
+class GatewayTimeout(Exception):
+    """The bank did not answer."""
+
+
+@task(name="shop.place_order", queue="shop-orders", search=["order", "customer"])
+async def place_order(ctx: Context, order: Order) -> None:
+    """Reserves the goods, then has the card charged."""
+    await _work(0.1)
+    ctx.enqueue(charge_card, order)
+
+
+@task(
+    name="shop.charge_card",
+    queue="shop-payments",
+    search=["order", "customer"],
+    max_attempts=CHARGE_ATTEMPTS,
+    retry_delay=1,
+    timeout=30,
+)
+async def charge_card(ctx: Context, order: Order) -> str:
+    """Charges the card. One bank is down until the attempts are used up, so a manual retry succeeds."""
+    ctx.log(f"Charging {order.amount} EUR at {order.bank}")
+    await _work(0.6)
+    if order.bank == FAULTY_BANK and ctx.attempt <= CHARGE_ATTEMPTS:
+        raise GatewayTimeout(f"{order.bank} did not answer")
+    mail = {"order": order.order, "customer": order.customer}
+    ctx.enqueue(send_mail, mail | {"template": "receipt"})
+    if order.order % 3 == 0:
+        ctx.enqueue(send_mail, mail | {"template": "review"}, delay=random.triangular(300, 3300, 1200))
+    return f"charged {order.amount} EUR"
+
+
+@task(name="shop.send_mail", queue="shop-mail", search=["order", "customer", "template"])
+async def send_mail(_ctx: Context, _mail: dict[str, Any]) -> None:
+    """Sends a mail."""
+    await _work(0.2)
+
+
+@task(name="shop.report_newsletter", queue="shop-mail")
+async def report_newsletter(ctx: Context) -> str:
+    """Runs when all mails of the newsletter have ended."""
+    return f"{ctx.members.completed if ctx.members else 0} mails sent"
+
+
+@task(name="shop.call_webhook", queue="shop-webhooks", search=["customer"])
+async def call_webhook(_ctx: Context, _event: dict[str, Any]) -> None:
+    """Tells a customer's system about an event."""
+    await _work(0.3)
+
+
+@task(name="shop.export_orders", queue="shop-exports", search=["warehouse"])
+async def export_orders(ctx: Context, export: Export) -> None:
+    """Sends the open orders to a warehouse, in ten parts."""
+    for part in range(1, 11):
+        await _send_part(is_lost=export.is_unreachable and ctx.attempt == 1 and part == 4)
+        ctx.progress(10 * part, f"part {part} of 10")
+
+
+async def _send_part(*, is_lost: bool) -> None:
+    reply = asyncio.Event()
+    if not is_lost:
+        await _work(0.4)
+        reply.set()
+    await reply.wait()  # has no timeout
+
+
+async def _work(seconds: float) -> None:
+    await asyncio.sleep(seconds * random.uniform(0.5, 1.5))
+
+
+TASKS = (place_order, charge_card, send_mail, report_newsletter, call_webhook, export_orders)

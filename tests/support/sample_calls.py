@@ -35,6 +35,9 @@ from leaseforge.journal.changes import (
     restore_jobs,
     trim_changes,
 )
+from leaseforge.leases.running import scan_call
+from leaseforge.leases.stalls import batch_change_call, blocked_schedules_call
+from leaseforge.queries.due_times import due_call
 from leaseforge.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.queries.held_keys import held_keys_call
 from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
@@ -210,6 +213,10 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "mark_error_known": _first(mark_error_known(queue, "poison:work")),
         "read_error_groups": error_groups_call(queue, ["0123456789abcdef", "poison:work"]),
         "read_leases": leases_call(queue, [job_id]),
+        "scan_running": scan_call(queue),
+        "read_blocked_schedules": blocked_schedules_call(queue),
+        "read_batch_change": batch_change_call(queue, job_id),
+        "count_due": due_call(queue, [datetime(2026, 1, 1, tzinfo=UTC)]),
         "read_lost": lost_call(queue, "w1"),
         "publish_search_fields": publish_search_fields({"work": ["order"]}),
         "read_held_keys": held_keys_call(queue, 0, 10),

@@ -6,6 +6,7 @@ from datetime import datetime
 
 from leaseforge.jobs import ErrorGroup
 from leaseforge.journal.lag import JournalLag
+from leaseforge.leases.stalls import Stalls
 from leaseforge.schedules.model import ScheduleInfo
 from leaseforge.statistics.history import Point, Rate
 from leaseforge.store.server_report import ServerReport
@@ -26,7 +27,7 @@ class Action:
 class Incident:
     """One open problem. `title` and `cause` are plain text.
 
-    `subject` is the job type, schedule or Redis server. `error` is job data: show it only with `dlq:read`.
+    `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with `dlq:read`.
     `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
     whose dead jobs can be retried.
     """
@@ -49,7 +50,7 @@ class Incident:
     @property
     def job_type(self) -> str:
         """The job type that the incident is about, or ""."""
-        return self.subject if self.queue and self.kind != "schedule_late" else ""
+        return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_")) else ""
 
     @property
     def key(self) -> str:
@@ -104,6 +105,7 @@ class Signals:
     rates: Mapping[str, Rate] = field(default_factory=dict)
     usual_wait_s: Mapping[str, float] = field(default_factory=dict)
     schedules: Sequence[ScheduleInfo] = ()
+    stalls: Stalls = field(default_factory=Stalls)
     throughput: Sequence[Point] = ()
     servers: Sequence[ServerReport] = ()
     failovers: Sequence[Incident] = ()

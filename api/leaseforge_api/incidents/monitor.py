@@ -10,6 +10,7 @@ from dataclasses import replace
 from leaseforge.errors import WrongKeyType
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.journal.lag import read_journal_lag
+from leaseforge.leases.stalls import find_stalls
 from leaseforge.queries.error_groups import read_largest_groups
 from leaseforge.queries.queues import list_queue_names, read_each
 from leaseforge.schedules.calls import names_call, read_call
@@ -78,7 +79,7 @@ class IncidentMonitor:
 
 
 async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
-    """Reads the input of the rules. The cost does not depend on the number of jobs."""
+    """Reads the input of the rules. The cost does not depend on the number of waiting jobs."""
     served = [queue for queue in snapshot.queues if not queue.paused and snapshot.workers_of(queue.name)]
     served.sort(key=lambda queue: -(queue.oldest_ready_s or 0))
     waiting = [queue.name for queue in served if queue.counts[JobState.READY] or queue.counts[JobState.RETRYING]]
@@ -94,6 +95,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
         usual_wait_s={name: await store.run(_read_usual_wait(name)) for name in slow[:MAX_WAIT_HISTORIES]},
         schedules=await store.run(_read_next_schedules()),
+        stalls=await store.run(find_stalls(snapshot.queues, snapshot.now)),
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),

@@ -8,13 +8,14 @@ from functools import lru_cache, partial
 from urllib.parse import quote, urlencode
 
 from leaseforge.errors import BadInput
-from leaseforge.jobs import ErrorGroup, JobState
+from leaseforge.jobs import ENDED, ErrorGroup, JobState
 from leaseforge.queries.queues import QueueInfo
 from leaseforge.search.query import JobQuery
 from leaseforge.store.server_check import CLOCK_SKEW_MS
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
-from leaseforge.workers.model import WorkerState
+from leaseforge.workers.model import WorkerInfo, WorkerState
 from leaseforge_api.incidents.model import Action, FailoverLoss, Incident, Signals
+from leaseforge_api.incidents.stall_rules import check_stalls
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.queues.diagnosis import diagnose
 from leaseforge_auth.access.permissions import Permission
@@ -46,10 +47,10 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *_check_crashes(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
-        *_check_workers(snapshot),
-        *_check_leases(signals),
+        *check_stalls(signals.stalls),
         *_check_schedules(signals),
     ]
+    found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
     if signals.servers and all(report.has_too_few_replicas for report in signals.servers):
         # Healthy workers cannot send their heartbeats either.
         found = [incident for incident in found if incident.kind not in ("worker_lost", "no_worker")]
@@ -213,7 +214,7 @@ def _check_crashes(signals: Signals) -> Iterator[Incident]:
     """Reports unfinished jobs that crashed twice. Once they are dead, their error group continues the incident."""
     by_type: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for job in signals.crashed_jobs:
-        if job.state not in (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD):
+        if job.state not in ENDED:
             by_type[job.queue, job.type].append(job.id)
     for (queue, job_type), ids in by_type.items():
         count = len(set(ids))
@@ -290,9 +291,29 @@ def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iter
         yield backlog("no_worker", f"No worker runs {name}", cause, SEE_WORKERS, is_critical=True)
 
 
-def _check_workers(snapshot: Snapshot) -> Iterator[Incident]:
+def _check_interruptions(snapshot: Snapshot, signals: Signals, *, crashes: Sequence[Incident]) -> Iterator[Incident]:
+    """One crash opens one incident: a crashing job explains lost workers, and these explain lost leases."""
+    crashed_at = {incident.queue: snapshot.now for incident in crashes}
+    unfinished = {job.queue for job in signals.crashed_jobs if job.state not in ENDED}
+    for group in sorted(signals.error_groups, key=lambda group: group.last_at):
+        if group.kind == "poison" and group.queue in crashed_at and group.queue not in unfinished:
+            crashed_at[group.queue] = group.last_at
+    lost = [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]
+    unexplained = [
+        worker
+        for worker in lost
+        if not any(name in worker.queues and worker.last_seen_at <= at for name, at in crashed_at.items())
+    ]
+    yield from _check_workers(unexplained)
+    # A lease expires a while after its worker was last seen.
+    recent = snapshot.now - timedelta(seconds=LEASE_WINDOW_S + NO_WORKER_S)
+    if all(at < recent for at in (*crashed_at.values(), *(worker.last_seen_at for worker in lost))):
+        yield from _check_leases(signals)
+
+
+def _check_workers(lost: Sequence[WorkerInfo]) -> Iterator[Incident]:
     """All lost workers share one incident, because each restart in a crash loop has a new worker id."""
-    if not (lost := [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]):
+    if not lost:
         return
     first, count = min(lost, key=lambda worker: worker.last_seen_at), sum(worker.running_count for worker in lost)
     incident = partial(

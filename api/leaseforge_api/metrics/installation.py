@@ -56,7 +56,8 @@ async def read_installation(store: Store) -> list[Metric]:
     with suppress(ScriptFault):
         families += journal_families(await store.run(read_journal_lag()))
     with suppress(ScriptFault):
-        families.append(incident_family(await store.run(list_open())))
+        records = await store.run(list_open())
+        families += (incident_family(records), stuck_family(infos, records))
     with suppress(StoreError):  # the Redis user may not have permission
         families += memory_families(await store.info())
     return families
@@ -128,6 +129,18 @@ def incident_family(records: Iterable[IncidentRecord]) -> Metric:
         counts["muted" if record.is_muted else severity] += 1
     for severity, count in counts.items():
         family.add_metric([severity], count)
+    return family
+
+
+def stuck_family(infos: Iterable[QueueInfo], records: Iterable[IncidentRecord]) -> Metric:
+    """Stuck jobs of each queue, as the incident rule last counted them. Muting the incident does not change this."""
+    family = GaugeMetricFamily("leaseforge_queue_stuck", "Jobs that run far too long", labels=["queue"])
+    counts = Counter(dict.fromkeys((info.name for info in infos), 0))
+    for record in records:
+        if record.incident.kind == "job_stuck" and record.cleared_at is None:
+            counts[record.incident.queue] += record.incident.count or 0
+    for queue, count in counts.items():
+        family.add_metric([queue], count)
     return family
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from leaseforge.journal.lag import JournalLag
 from leaseforge.statistics.history import Point, Rate
+from leaseforge.workers.leases import LostJob
 from leaseforge.workers.model import WorkerState
 from leaseforge_api.incidents.model import Signals
 from leaseforge_api.incidents.rules import find_incidents
@@ -110,6 +111,29 @@ def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
     groups = [error_group(type=job_type), error_group(type=job_type, kind="poison")]
 
     assert len(find_incidents(snapshot(), Signals(error_groups=groups))) == 2
+
+
+@pytest.mark.parametrize(
+    ("crash", "worker_queue", "seen_ago_s", "expected"),
+    [
+        ({}, "billing", 60, "worker_lost"),
+        ({}, "billing", 3000, "worker_lost leases_lost"),
+        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, "billing", 60, "job_crashes"),
+        ({"crashed_jobs": [LostJob("1", "billing", "pay", "retrying")]}, "mail", 60, "job_crashes worker_lost"),
+        ({"error_groups": [error_group(kind="poison", size=1, last_at=ago(50))]}, "billing", 60, "job_crashes"),
+        (
+            {"error_groups": [error_group(kind="poison", size=1, last_at=ago(70))]},
+            "billing",
+            60,
+            "job_crashes worker_lost",
+        ),
+    ],
+)
+def test_one_crash_opens_one_incident(crash, worker_queue, seen_ago_s, expected):
+    lost = replace(worker(worker_queue, state=WorkerState.LOST), last_seen_at=ago(seen_ago_s))
+    signals = Signals(throughput=[Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)], **crash)
+
+    assert " ".join(incident.kind for incident in find_incidents(snapshot(lost), signals)) == expected
 
 
 def test_workers_are_not_blamed_while_redis_rejects_their_heartbeats() -> None:

@@ -86,6 +86,16 @@ groups:
           summary: "Leases of queue {{ $labels.queue }} run out"
           description: "About {{ $value | humanize }} within 15 minutes: workers die, hang, or do not reach Redis in time."
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/lease-losses.md"
+      - alert: LeaseforgeJobStuck
+        expr: |-
+          max by (queue) (leaseforge_queue_stuck) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A job of queue {{ $labels.queue }} is stuck"
+          description: "Jobs that run far longer than usual: {{ $value }}."
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/job-stuck.md"
       - alert: LeaseforgeLoopStalled
         expr: |-
           leaseforge_loop_age_seconds{loop!="renewal"} > 60

@@ -38,6 +38,7 @@ tests:
       - {eval_time: 20m, alertname: LeaseforgeOldestJobWaits}
       - {eval_time: 20m, alertname: LeaseforgeDeadLettersGrow}
       - {eval_time: 20m, alertname: LeaseforgeLeaseLosses}
+      - {eval_time: 20m, alertname: LeaseforgeJobStuck}
       - {eval_time: 20m, alertname: LeaseforgeLoopStalled}
       - {eval_time: 20m, alertname: LeaseforgeRedisMemoryHigh}
 
@@ -175,6 +176,24 @@ tests:
               summary: Leases of queue mail run out
               description: "About 15 within 15 minutes: workers die, hang, or do not reach Redis in time."
               runbook_url: docs/runbook/lease-losses.md
+
+  - name: a stuck job, reported by two servers until it is restarted
+    interval: 1m
+    input_series:
+      - {series: 'leaseforge_queue_stuck{instance="a",queue="mail"}', values: "0 0 2x3 0x5"}
+      - {series: 'leaseforge_queue_stuck{instance="b",queue="mail"}', values: "0 0 2x3 0x5"}
+      - {series: 'leaseforge_queue_stuck{instance="a",queue="calm"}', values: "0x10"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: LeaseforgeJobStuck}
+      - eval_time: 4m
+        alertname: LeaseforgeJobStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mail}
+            exp_annotations:
+              summary: A job of queue mail is stuck
+              description: "Jobs that run far longer than usual: 2."
+              runbook_url: docs/runbook/job-stuck.md
+      - {eval_time: 7m, alertname: LeaseforgeJobStuck}
 
   - name: loops that stand still, by what is usual for each
     interval: 1m

@@ -1,0 +1,11 @@
+-- read_batch_change: when a member last joined or left a batch whose `then` job still waits
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1] batch text name of the batch; its home is this queue
+-- returns nil, or the time in us, the type of `then`, its counts of members
+-- flags no-writes
+-- uses queue
+local function read_batch_change(K, A)
+  local rev = waiting_state(A[1]) == 'scheduled' and redis.call('HGET', batch_key(A[1]), 'rev')
+  return rev and { rev, unpack(read_record(string.match(A[1], '/(.*)$'), 'type', 'members'), 2) }
+end

@@ -1,0 +1,1 @@
+"""Lists the running jobs of all queues, and finds those that run too long."""

@@ -1,0 +1,114 @@
+"""Incidents for work that neither ends nor fails, on data from Redis."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from leaseforge import Schedule
+from leaseforge.batches.producer import create_batch
+from leaseforge.leases.stalls import find_stalls
+from leaseforge.schedules.actions import get_schedule, pause_schedule, save_schedule
+from leaseforge.schedules.calls import NewRun
+from leaseforge.schedules.firing import record_run, run_id
+from leaseforge.store.keys import queue_key
+from leaseforge.transitions.operator import cancel_job, configure_queue
+from leaseforge.transitions.restart import restart_job
+from leaseforge.transitions.worker import Outcome
+from leaseforge.validation import new_job
+from leaseforge_api.incidents.stall_rules import check_stalls
+from leaseforge_api.live.poller import read_snapshot
+from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
+
+DAY_S = 86_400
+
+
+async def find(store, *, after_s=0):
+    snapshot = await read_snapshot(store)
+    queues = [replace(queue, oldest_ready_s=(queue.oldest_ready_s or 0) + after_s) for queue in snapshot.queues]
+    return list(check_stalls(await store.run(find_stalls(queues, snapshot.now + timedelta(seconds=after_s)))))
+
+
+@pytest.mark.parametrize(
+    ("run_class", "days_ago", "limit_s", "stuck_after_s", "cause"),
+    [
+        (None, 0, None, 600, "for over 10 min. This type has no earlier runs in default."),
+        (40, 0, None, 600, "95% end within 2 s."),
+        (72, 0, None, 2600, "95% end within 5 min."),
+        (72, 6, None, 2600, "95% end within 5 min."),
+        (72, 0, 90, 90, "longer than the 90 s set for default."),
+        (40, 0, 7200, 7200, "longer than the 2 h set for default."),
+    ],
+)
+async def test_job_is_stuck_after_its_threshold(
+    store, redis_client, run_class, days_ago, limit_s, stuck_after_s, cause
+):
+    oldest = await claim_job(store)
+    await claim_job(store)
+    redis_client.hincrby(queue_key("default", f"job:{oldest.id}"), "started_at", -1)
+    await store.run(configure_queue("default", {"stuck_after_ms": limit_s and limit_s * 1000}))
+    if run_class:
+        day = redis_client.time()[0] // DAY_S - days_ago
+        redis_client.hset(queue_key("default", f"stats:{DAY_S}:{day}"), f"run:{run_class}:echo", 100)
+
+    assert await find(store, after_s=stuck_after_s - 60) == []
+    [incident] = await find(store, after_s=stuck_after_s + 1)
+
+    assert (incident.key, incident.count, incident.action.path) == ("job_stuck:default:echo", 2, f"/jobs/{oldest.id}")
+    assert incident.cause.endswith(cause)
+
+
+async def test_metric_counts_stuck_jobs_until_they_are_restarted(store, client, admin):
+    job = await claim_job(store)
+
+    await evaluate_incidents(store, after_s=601)
+    stuck = (await client.get("/metrics", headers=admin)).text
+    await store.run(restart_job(job.id, action_id="one"))
+    await evaluate_incidents(store, after_s=602)
+
+    assert 'leaseforge_queue_stuck{queue="default"} 1.0' in stuck
+    assert 'leaseforge_queue_stuck{queue="default"} 0.0' in (await client.get("/metrics", headers=admin)).text
+
+
+@pytest.mark.parametrize("remedy", ["finish", "pause"])
+async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_client, remedy):
+    await store.run(save_schedule("sync", new_job("echo"), Schedule(every=1)))
+    now_ms = redis_client.time()[0] * 1000
+    found = []
+    for run in range(4):
+        info = await store.run(get_schedule("sync"))
+        await store.run(record_run(info, NewRun(run_id(info, str(run)), now_ms + run, now_ms + 60_000)))
+        found.append(await find(store))
+    job = await claim_next(store, "default")
+
+    *before, [incident] = found
+    assert before == [[], [], []]
+    assert (incident.key, incident.count, incident.job_type) == ("schedule_blocked:default:sync", 3, "")
+    assert incident.action.path == f"/jobs/{job.id}"
+    await (settle(store, job, Outcome.COMPLETE) if remedy == "finish" else store.run(pause_schedule("sync")))
+    assert await find(store) == []
+
+
+@pytest.mark.parametrize(("is_running", "doing"), [(True, "is still running"), (False, "waits for a worker")])
+async def test_batch_stalls_an_hour_after_its_last_change(store, redis_client, is_running, doing):
+    member, then = new_job("echo", queue="mail"), new_job("report")
+    await store.run(create_batch([member], then))
+    await store.run(configure_queue("mail", {"stuck_after_ms": DAY_S * 1000}))
+    if is_running:
+        await claim_next(store, "mail")
+
+    assert await find(store, after_s=3500) == []
+    [incident] = await find(store, after_s=3601)
+    assert (incident.key, incident.action.path) == (f"batch_stalled:default:{then.id}", f"/jobs/{member.id}")
+    assert incident.cause.endswith(f"echo {member.id[:8]}, {doing} in mail.")
+
+    redis_client.hincrby(queue_key("default", f"batch:default/{then.id}"), "rev", 600 * 10**6)
+    assert await find(store, after_s=3601) == []
+    await store.run(cancel_job(then.id, action_id="one"))
+    assert await find(store, after_s=7200) == []
+
+
+async def test_batch_whose_members_are_not_due_is_not_stalled(store):
+    await store.run(create_batch([new_job("echo", delay_ms=DAY_S * 1000)], new_job("report")))
+
+    assert await find(store, after_s=7200) == []

@@ -22,7 +22,7 @@ COMMANDS = {
     "enqueue": ("leaseforge_cli.commands.enqueue:enqueue", "Enqueue a job."),
     "batch": ("leaseforge_cli.commands.enqueue:batch", "Enqueue up to 10,000 jobs as a batch."),
     "gateway": ("leaseforge_cli.commands.gateway:gateway", "Serve the gRPC API."),
-    "jobs": ("leaseforge_cli.commands.jobs:jobs", "List, show, retry, requeue, cancel and delete jobs."),
+    "jobs": ("leaseforge_cli.commands.jobs:jobs", "List, show, retry, requeue, cancel, delete and import jobs."),
     "journal": ("leaseforge_cli.journal.command:journal", "Keep a copy of all jobs in Postgres."),
     "loadgen": ("leaseforge_cli.loadgen.command:loadgen", "Enqueue demo jobs at a constant rate."),
     "login": ("leaseforge_cli.commands.login:login", "Log in to a server."),

@@ -434,6 +434,8 @@ class Job:
     progress: "Progress | None" = None
     group: str | None = None
     is_in_journal: bool = False
+    unique_for: float | None = None
+    """The longest time for which the job holds its `unique_key`, in seconds."""
 
 
 class Enqueued(msgspec.Struct, frozen=True, gc=False):

@@ -103,7 +103,11 @@ async def test_what_is_no_json_is_refused_by_every_route(
 async def test_a_body_too_large_is_refused_by_every_route_announced_or_in_chunks(
     route: Route, client: Client, admin: dict[str, str], kept: str
 ) -> None:
-    limit = MAX_BULK_BODY_BYTES if route.template.startswith(("/api/jobs/bulk", "/api/batches")) else MIB + 65_536
+    limit = (
+        MAX_BULK_BODY_BYTES
+        if route.template.startswith(("/api/jobs/bulk", "/api/jobs/import", "/api/batches"))
+        else MIB + 65_536
+    )
     path = route.path.replace(MISSING_ID, kept).replace("nowhere", "mail")
 
     async def chunks() -> AsyncIterator[bytes]:

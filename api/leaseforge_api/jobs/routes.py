@@ -21,6 +21,7 @@ from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge_api.jobs.enqueuer import Enqueuer
+from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import (
     BulkAnswer,
@@ -186,4 +187,4 @@ def trace_of(scope: Scope) -> TraceContext | None:
     return read_headers(traceparent, ",".join(Headers.from_scope(scope).getall("tracestate", [])))
 
 
-jobs_router = Router("/jobs", route_handlers=[enqueue, enqueue_many, show, log_lines], tags=["jobs"])
+jobs_router = Router("/jobs", route_handlers=[enqueue, enqueue_many, import_jobs, show, log_lines], tags=["jobs"])

@@ -30,6 +30,7 @@ from leaseforge_cli.api_client.output import (
     yes_option,
 )
 from leaseforge_cli.commands.enqueue import DELAY
+from leaseforge_cli.commands.import_jobs import import_jobs
 
 COLUMNS: Columns = {
     "id": lambda job: job["id"],
@@ -46,9 +47,9 @@ at_option = click.option(
 )
 
 
-@click.group()
+@click.group(commands=[import_jobs])
 def jobs() -> None:
-    """List, show, retry, requeue, cancel and delete jobs."""
+    """List, show, retry, requeue, cancel, delete and import jobs."""
 
 
 @jobs.command("list")

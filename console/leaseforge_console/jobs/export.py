@@ -19,7 +19,7 @@ from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.context import RequestContext
-from leaseforge_console.jobs.export_file import MEDIA_TYPES, Format, write_file
+from leaseforge_console.jobs.export_file import MEDIA_TYPES, Excel, Format, write_file
 
 log = structlog.get_logger()
 
@@ -30,6 +30,7 @@ async def export_jobs(
     sessions: NamedDependency[Sessions],
     q: FromQuery[str] = "",
     payloads: FromQuery[bool] = False,
+    excel: FromQuery[Excel | None] = None,
 ) -> Stream:
     """Streams the file. All checks come first, because a later error could only break the download."""
     if payloads and not ctx.identity.can(Permission.PAYLOADS_READ):
@@ -50,7 +51,9 @@ async def export_jobs(
 
     async def chunks() -> AsyncIterator[bytes]:
         with reservation:
-            async for chunk in write_file(ctx.store, query, format=format, with_content=payloads, has_ended=has_ended):
+            async for chunk in write_file(
+                ctx.store, query, format=format, with_content=payloads, has_ended=has_ended, excel=excel
+            ):
                 yield chunk
 
     name = f"jobs-{datetime.now(UTC):%Y%m%d-%H%M%S}.{format}"

@@ -2,18 +2,23 @@
 
 Spreadsheets run cells that start with `=`, `+`, `-` or `@`, so such text gets a leading apostrophe. Some locales split
 cells at `;` even inside quotes, so the same applies after `;` and line ends.
+
+Excel needs a byte order mark to read UTF-8, and semicolons in regions that write decimal commas.
 """
 
+import codecs
 import csv
 import io
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from datetime import datetime
 from enum import StrEnum
-from typing import Any
+from functools import partial
+from typing import Any, Literal
 
 import msgspec
 
+from leaseforge.exported_job import export_options
 from leaseforge.jobs import Job
 from leaseforge.observability.masking import MaskedText, shown
 from leaseforge.search.export import export_jobs
@@ -28,8 +33,14 @@ MAX_JOBS_WITH_PAYLOADS = 10_000
 
 _SIGNS = "=+-@\uff1d\uff0b\uff0d\uff20"
 _FORMULA = tuple(f"{_SIGNS}\t\r")
-_NEW_CELL = re.compile(rf"([;\t\r\n][ \"]*)(?=[{re.escape(_SIGNS)}])")
+_NEW_CELL = {
+    separator: re.compile(rf"([{others}\t\r\n][ \"]*)(?=[{re.escape(_SIGNS)}])")
+    for separator, others in ((",", ";"), (";", ";,"))
+}
+_EXCEL_CELL_LENGTH = 32_767
+Excel = Literal["commas", "semicolons"]
 Value = str | int | list[str] | bool | msgspec.Raw | None
+Writer = Callable[[Mapping[str, Value]], bytes]
 
 
 class Format(StrEnum):
@@ -70,37 +81,47 @@ CONTENTS = ("content_type", "payload", "payload_base64", "payload_masked", "resu
 
 
 async def write_file(
-    store: Store, query: JobQuery, *, format: Format, with_content: bool, has_ended: Callable[[], Awaitable[bool]]
+    store: Store,
+    query: JobQuery,
+    *,
+    format: Format,
+    with_content: bool,
+    has_ended: Callable[[], Awaitable[bool]],
+    excel: Excel | None = None,
 ) -> AsyncIterator[bytes]:
-    """Yields the file in chunks. If it is incomplete, its last line says reason."""
-    write = _csv_line if format is Format.CSV else _json_line
+    """Yields the file in chunks. If it is incomplete, its last line says why."""
+    write: Writer = partial(_csv_line, excel=excel) if format is Format.CSV else _json_line
     limit = MAX_JOBS_WITH_PAYLOADS if with_content else MAX_JOBS
     names = [*COLUMNS, *(CONTENTS if with_content else ())]
     if format is Format.CSV:
-        yield _csv_line(dict.fromkeys(names) | {name: name for name in names})
+        yield (codecs.BOM_UTF8 if excel else b"") + write({name: name for name in names})
     written = 0
     try:
         async for jobs in while_signed_in(export_jobs(store, query, with_content=with_content, limit=limit), has_ended):
             fitting = jobs[: limit - written]
             written += len(fitting)
             if not with_content:
-                yield b"".join([write(_values(job)) for job in fitting])
+                yield b"".join([write(_values(job, format)) for job in fitting])
             else:
                 for job in fitting:
-                    yield await run_sized(content_size(job), _line_with_content, job, write)
+                    yield await run_sized(content_size(job), _line_with_content, job, format, write)
             if len(fitting) < len(jobs):
-                yield _truncation_line(names, limit, format, "there are more")
+                yield _truncation_line(names, limit, format, write, "there are more")
                 return
     except SessionEnded:
-        yield _truncation_line(names, written, format, "your session has ended")
+        yield _truncation_line(names, written, format, write, "your session has ended")
 
 
-def _values(job: Job) -> dict[str, Value]:
-    return {name: read(job) for name, read in COLUMNS.items()}
+def _values(job: Job, format: Format) -> dict[str, Value]:
+    values = {name: read(job) for name, read in COLUMNS.items()}
+    return values | export_options(job) if format is Format.JSONL else values
 
 
-def _line_with_content(job: Job, write: Callable[[Mapping[str, Value]], bytes]) -> bytes:
-    return write(_values(job) | _contents(job))
+def _line_with_content(job: Job, format: Format, write: Writer) -> bytes:
+    values = _values(job, format) | _contents(job)
+    if job.payload is None and format is Format.JSONL:
+        del values["payload"]  # an import must not take a lost payload for null
+    return write(values)
 
 
 def _contents(job: Job) -> dict[str, Value]:
@@ -117,10 +138,10 @@ def _content(name: str, content: MaskedText) -> dict[str, Value]:
     }
 
 
-def _truncation_line(names: list[str], written: int, format: Format, reason: str) -> bytes:
+def _truncation_line(names: list[str], written: int, format: Format, write: Writer, reason: str) -> bytes:
     message = f"CUT: only the first {written:,} jobs are in this file; {reason}"
     if format is Format.CSV:
-        return _csv_line(dict.fromkeys(names) | {names[0]: message})
+        return write(dict.fromkeys(names) | {names[0]: message})
     return msgspec.json.encode({"cut": {"jobs": written, "message": message}}) + b"\n"
 
 
@@ -128,13 +149,22 @@ def _json_line(values: Mapping[str, Any]) -> bytes:
     return msgspec.json.encode(values) + b"\n"
 
 
-def _csv_line(values: Mapping[str, Any]) -> bytes:
+def _csv_line(values: Mapping[str, Any], *, excel: Excel | None) -> bytes:
+    separator = ";" if excel == "semicolons" else ","
+    cells = [_cell(value, separator) for value in values.values()]
     text = io.StringIO(newline="")
-    csv.writer(text).writerow([_cell(value) for value in values.values()])
+    csv.writer(text, delimiter=separator).writerow(map(_fit_excel_cell, cells) if excel else cells)
     return text.getvalue().encode("utf-8", "replace")
 
 
-def _cell(value: Value) -> str | int:
+def _fit_excel_cell(cell: str | int) -> str | int:
+    """Cuts a long text, which Excel would continue in the next row. Excel counts UTF-16 units."""
+    if isinstance(cell, int) or len(units := cell.encode("utf-16-le", "replace")) <= 2 * _EXCEL_CELL_LENGTH:
+        return cell
+    return units[: 2 * _EXCEL_CELL_LENGTH - 2].decode("utf-16-le", "ignore") + "\N{HORIZONTAL ELLIPSIS}"
+
+
+def _cell(value: Value, separator: str) -> str | int:
     match value:
         case None:
             return ""
@@ -143,16 +173,16 @@ def _cell(value: Value) -> str | int:
         case int():
             return value
         case msgspec.Raw():
-            return _escape_formulas(bytes(value).decode())
+            return _escape_formulas(bytes(value).decode(), separator)
         case list():
-            return _escape_formulas(", ".join(value))
+            return _escape_formulas(", ".join(value), separator)
         case _:
-            return _escape_formulas(value)
+            return _escape_formulas(value, separator)
 
 
-def _escape_formulas(text: str) -> str:
+def _escape_formulas(text: str, separator: str) -> str:
     """Keeps spreadsheets from reading the text as a formula."""
-    text = _NEW_CELL.sub(r"\1'", text)
+    text = _NEW_CELL[separator].sub(r"\1'", text)
     return f"'{text}" if text.lstrip(" ").startswith(_FORMULA) else text
 
 

@@ -125,6 +125,7 @@ def read_job(
         history=attempts,
         deletion=_deletion(fields) if state is JobState.DELETED else None,
         unique_key=fields.get("unique_key"),
+        unique_for=int_or_zero(fields.get("unique_ttl")) / 1000 or None,
         key=fields.get("key"),
         key_limit=int_or_zero(fields.get("key_limit")) or None,
         cancel_requested=fields.get("cancel_requested") == "1",

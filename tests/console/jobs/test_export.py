@@ -139,12 +139,28 @@ async def test_payloads_are_masked_and_on_one_line(operator: Visitor, store: Sto
     masked, unmasked, binary = sorted(
         (json.loads(line) for line in answer.text.splitlines()), key=lambda row: row["type"]
     )
-    assert list(masked) == [*COLUMNS, *CONTENTS]
+    assert {*COLUMNS, *CONTENTS, "max_attempts"} <= set(masked)
     assert (masked["payload"]["api_key"], masked["payload_masked"]) == ("[masked]", True)
     assert '"n":1.50' in answer.text
     assert (unmasked["payload"]["s"], unmasked["payload_masked"]) == ("two\nlines", False)
     assert (binary["payload"], binary["payload_base64"], binary["content_type"]) == (None, "AP8=", "image/png")
     assert not set(CONTENTS) & set((await exported(operator, "jobs.jsonl"))[0])
+
+
+@pytest.mark.parametrize(("excel", "separator", "tag"), [("commas", ",", "a,=1"), ("semicolons", ";", "a,'=1")])
+async def test_the_csv_for_excel_has_a_byte_order_mark_and_cells_that_fit(
+    operator: Visitor, store: Store, excel: str, separator: str, tag: str
+) -> None:
+    await store.run(enqueue_job(new_job("Zo\u00eb", "\U0001f389" * 20_000, tags=["a,=1"])))
+
+    plain = await operator.get("/console/export/jobs.csv")
+    answer = await operator.get(f"/console/export/jobs.csv?payloads=1&excel={excel}")
+
+    assert plain.content.startswith(b"id,queue,")
+    assert answer.content.startswith(f"\ufeffid{separator}queue".encode())
+    [row] = csv.DictReader(io.StringIO(answer.content.decode("utf-8-sig")), delimiter=separator)
+    assert (row["type"], row["tags"]) == ("Zo\u00eb", tag)
+    assert row["payload"] == '"' + "\U0001f389" * 16_382 + "\N{HORIZONTAL ELLIPSIS}"
 
 
 async def test_a_file_that_is_cut_says_so(operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,6 +15,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4 as CONTENT_TYP
 
 from leaseforge.compat import add_old_loops
 from leaseforge.observability.heartbeats import LoopHeartbeats
+from leaseforge.typed_text import unquote
 
 __all__ = [
     "CALL_BOUNDS_S",
@@ -166,5 +167,6 @@ def parse_metrics_token(text: str) -> str:
 
 def has_bearer_token(authorization: str | None, token: str) -> bool:
     """Returns whether an Authorization header has this token."""
+    # A scraper may send the quotes that the setting ignores.
     scheme, _, sent = (authorization or "").partition(" ")
-    return scheme.lower() == "bearer" and hmac.compare_digest(sent.strip().encode("utf-8", "replace"), token.encode())
+    return scheme.lower() == "bearer" and hmac.compare_digest(unquote(sent).encode("utf-8", "replace"), token.encode())

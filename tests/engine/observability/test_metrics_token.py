@@ -22,6 +22,7 @@ def test_a_token_is_taken_without_the_line_end_of_its_file() -> None:
     [
         ("Bearer a-token-for-scrapers", True),
         ("bearer  a-token-for-scrapers", True),
+        ('Bearer "a-token-for-scrapers"', True),
         ("Basic a-token-for-scrapers", False),
         ("a-token-for-scrapers", False),
         ("Bearer a-token-for-scraper", False),

@@ -4,8 +4,11 @@ import secrets
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from msgspec import structs
+
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.observability import log_events
+from leaseforge.schedules.timing import clean_zone
 from leaseforge.typed_text import lower_scheme, unquote
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.alerts.destinations import DestinationError
@@ -19,6 +22,8 @@ async def save_rule(
 ) -> AlertRule:
     """Creates a rule or, unless `is_new`, replaces it. An empty `url` keeps the stored one. Raises BadInput."""
     url = lower_scheme(unquote(url))
+    if quiet := filter.quiet_hours:
+        filter = structs.replace(filter, quiet_hours=structs.replace(quiet, timezone=str(clean_zone(quiet.timezone))))
     problems = list(find_problems(name, filter))
     try:
         service = await sender.check(url) if url else ""

@@ -60,7 +60,7 @@ class Schedule:
             object.__setattr__(self, field.name, to_plain(getattr(self, field.name)))
         if isinstance(self.cron, str):
             object.__setattr__(self, "cron", clean_cron(self.cron))
-        object.__setattr__(self, "timezone", _clean_zone(self.timezone))
+        object.__setattr__(self, "timezone", clean_zone(self.timezone))
         if problems := list(self._problems()):
             raise BadInput(problems)
         # Durations are kept as seconds, so that a schedule equals its stored copy.
@@ -163,7 +163,7 @@ def _zone(name: Any) -> tzinfo:
     return UTC if name == "UTC" else ZoneInfo(name)
 
 
-def _clean_zone(zone: object) -> object:
+def clean_zone(zone: object) -> object:
     """Returns the name of a time zone as the database spells it. Returns other values unchanged."""
     if isinstance(zone, tzinfo) and (not isinstance(zone, timezone) or zone == UTC):
         zone = "UTC" if zone == UTC else str(zone)

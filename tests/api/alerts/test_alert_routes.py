@@ -66,3 +66,11 @@ async def test_invalid_rule_is_refused(client: Client, admin: dict[str, str], fi
     answer = await client.put(RULE, json={"filter": filter}, headers=admin)
     assert answer.status_code == 400
     assert error in answer.text
+
+
+async def test_the_time_zone_may_be_in_lower_case(client: Client, admin: dict[str, str]) -> None:
+    filter = {"quiet_hours": {"start": "22:00", "end": "07:00", "timezone": "europe/berlin "}}
+    with serve_webhook() as webhook:
+        saved = await client.put(RULE, json={"url": webhook.url, "filter": filter}, headers=admin)
+        await client.delete(RULE, headers=admin)
+    assert saved.json()["filter"]["quiet_hours"]["timezone"] == "Europe/Berlin"

@@ -5,6 +5,7 @@ import base64
 import re
 import secrets
 import string
+import unicodedata
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import lru_cache
@@ -15,6 +16,7 @@ from argon2 import PasswordHasher, Type, extract_parameters
 from argon2.exceptions import InvalidHashError, VerificationError
 from argon2.low_level import ARGON2_VERSION
 
+from leaseforge.typed_text import unquote
 from leaseforge_auth.errors import TooBusy
 
 MAX_PASSWORD_BYTES = 1024
@@ -61,14 +63,22 @@ class Passwords:
 
     async def hash(self, password: str) -> str:
         """Returns the encoded argon2id hash of a password."""
-        return await self._run(lambda: self._hasher.hash(_as_bytes(password)))
+        return await self._run(lambda: self._hasher.hash(_as_bytes(unicodedata.normalize("NFC", password))))
 
     async def verify(self, encoded: str | None, password: str) -> bool:
-        """Returns whether the password matches. Pass None for an unknown account: it takes the same time."""
-        secret = _as_bytes(password)
-        if len(secret) > MAX_PASSWORD_BYTES:
+        """Returns whether the password matches. Pass None for an unknown account: it takes the same time.
+
+        Keyboards send accents composed or decomposed, and a stored hash may be of either form. Passwords from the
+        settings are stored without surrounding spaces and quotes.
+        """
+        if len(_as_bytes(password)) > MAX_PASSWORD_BYTES:
             return False
-        return await self._run(lambda: self._matches(encoded or self._dummy_hash, secret)) and encoded is not None
+        clean = unquote(password)
+        normalized = (unicodedata.normalize(form, text) for text in (password, clean) for form in ("NFC", "NFD"))
+        forms = dict.fromkeys((password, *normalized))
+        stored = encoded or self._dummy_hash
+        is_match = await self._run(lambda: any(self._matches(stored, _as_bytes(form)) for form in forms))
+        return is_match and encoded is not None
 
     def close(self) -> None:
         """Stops the thread pool. Running checks finish in the background."""

@@ -17,11 +17,12 @@ async def passwords() -> AsyncIterator[Passwords]:
     made.close()
 
 
-async def test_only_the_password_itself_fits_its_hash(passwords: Passwords) -> None:
+async def test_a_password_fits_its_hash_also_as_a_settings_file_spells_it(passwords: Passwords) -> None:
     encoded = await passwords.hash("correct horse")
 
     assert await passwords.verify(encoded, "correct horse")
-    assert not await passwords.verify(encoded, "correct horse ")
+    assert await passwords.verify(encoded, '\ufeff"correct horse"\r')
+    assert not await passwords.verify(encoded, "Correct horse")
 
 
 async def test_a_check_for_nobody_does_the_same_work_and_fails(passwords: Passwords) -> None:

@@ -51,7 +51,7 @@ def build_services(settings: ServerSettings, store: Store, *, is_alone: Callable
     absolute_s = int(auth.session_absolute_s)
     cookie = session_cookie(is_secure=auth.is_https, root_path=auth.root_path, max_age_s=absolute_s)
     sessions = Sessions(store, cookie=cookie, idle_s=int(auth.session_idle_s), absolute_s=absolute_s)
-    api_tokens = ApiTokens(store, is_alone=is_alone)
+    api_tokens = ApiTokens(store, is_alone=is_alone, login_interval_s=settings.oidc.login_interval_s)
     throttle = LoginThrottle(store)
     fetcher = Fetcher((urlsplit(settings.oidc.issuer).hostname or "", *settings.oidc.allowed_hosts))
     return Services(

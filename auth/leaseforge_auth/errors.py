@@ -98,7 +98,7 @@ class LastAdministrator(AuthError):
     """The change would leave no enabled administrator."""
 
     def __init__(self, username: str) -> None:
-        super().__init__(f"{username} is the last enabled administrator: create another one first")
+        super().__init__(f"{username} is the last enabled administrator: create another one first, without an end date")
 
 
 class SessionNotFound(AuthError):

@@ -26,12 +26,12 @@ AUDIT_OPEN = _key("audit:open")
 
 
 def account(username: str) -> str:
-    """Hash: password, roles, epoch, origin, disabled, person."""
+    """Hash: password, roles, epoch, origin, disabled, ends_at, person."""
     return _key(f"account:{username}")
 
 
 def session(session_id: str) -> str:
-    """Hash: username, epoch, created_at, seen_at, address, agent."""
+    """Hash: username, epoch, created_at, seen_at, address, agent, sid, id_token."""
     return _key(f"session:{session_digest(session_id)}")
 
 
@@ -57,7 +57,7 @@ SERVICES = _key("services")
 
 
 def api_token(token_id: str) -> str:
-    """Hash: digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at."""
+    """Hash: digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within."""
     return _key(f"token:{token_id}")
 
 
@@ -102,6 +102,16 @@ def oidc_begun(address: str) -> str:
 def oidc_code(code: str) -> str:
     """Hash: username, epoch. A one-time code that another application exchanges for a token."""
     return _key(f"oidc:code:{_digest(code)}")
+
+
+def oidc_session(digest: str) -> str:
+    """Hash: person, has_token. A session at the provider, named by the digest of issuer and session id."""
+    return _key(f"oidc:session:{digest}")
+
+
+def oidc_logout(jti: str) -> str:
+    """String: marks a used logout token until it expires."""
+    return _key(f"oidc:logout:{_digest(jti)}")
 
 
 def person(digest: str) -> str:

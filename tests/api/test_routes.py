@@ -88,6 +88,7 @@ PUBLIC_ROUTES = {
     "GET /api/auth/oidc/callback",
     "GET /api/auth/oidc/login",
     "POST /api/auth/login",
+    "POST /api/auth/oidc/backchannel-logout",
     "POST /api/auth/oidc/exchange",
     "GET /console/login",
     "POST /console/login",

@@ -23,6 +23,7 @@ from leaseforge_auth.accounts.store import (
     create_account,
     declare_account,
     delete_account,
+    find_username,
     list_accounts,
     note_login,
     read_account,
@@ -35,8 +36,18 @@ from leaseforge_auth.audit.chain import Head
 from leaseforge_auth.audit.entries import Step
 from leaseforge_auth.audit.store import LinkedEntry, append_entry, read_chain_state, read_newest_entries, trim_entries
 from leaseforge_auth.oidc.claims import Person
+from leaseforge_auth.oidc.logout_tokens import LogoutToken
 from leaseforge_auth.oidc.return_url import ReturnUrl
-from leaseforge_auth.oidc.store import PendingLogin, begin_login, sign_in, spend_code, store_code, take_login
+from leaseforge_auth.oidc.store import (
+    PendingLogin,
+    begin_login,
+    log_out,
+    sign_in,
+    spend_code,
+    store_code,
+    store_provider_session,
+    take_login,
+)
 from leaseforge_auth.sessions.store import (
     close_session,
     list_sessions,
@@ -82,6 +93,9 @@ CALLS: list[Call[Any]] = [
     sign_in(Person("https://issuer", "subject", "ada@example.com", frozenset()), [Role.VIEWER]),
     store_code("code", Account("ada", "", (), 1, origin="oidc", is_disabled=False)),
     spend_code("code"),
+    find_username("Ada"),
+    store_provider_session("sid", Person("https://issuer", "subject", "", frozenset()), has_token=True),
+    log_out(LogoutToken("https://issuer", "client", 0, "jti", {}, sub="subject")),
     _read("0123456789abcdef", "digest"),
     _create("id", digest="x", name="n", kind=TokenKind.SERVICE, owner="ada", roles=[], permissions=[], ttl_ms=1000),
     _list(None, offset=0, count=1),

@@ -44,7 +44,7 @@ async def assign(context: ActionContext, users: Users, incident_id: str, assigne
     """Assigns the incident to a user, or removes the assignee. Raises BadInput for an unknown user."""
     if assignee is not None:
         try:
-            await users.show(assignee)
+            assignee = (await users.show(assignee)).username
         except UserNotFound:
             raise BadInput([FieldProblem("assignee", "must be the username of an account")]) from None
     context.note(assignee=assignee)

@@ -1,4 +1,4 @@
-"""Routes for single sign-on: start, callback, and the exchange of a login code for a token.
+"""Routes for single sign-on: start, callback, the exchange of a login code for a token, and logout.
 
 Browsers get a redirect, or an error page if the login fails. Programs get a problem document.
 """
@@ -7,11 +7,11 @@ from typing import Annotated, Any, Final, Literal
 
 from litestar import Request, Router, get, post
 from litestar.di import NamedDependency
-from litestar.params import JSONBody, QueryParameter
+from litestar.params import JSONBody, QueryParameter, URLEncodedBody
 from litestar.response import Redirect
 
 from leaseforge_api.auth.routes import issue_token
-from leaseforge_api.auth.schemas import ExchangeRequest, LoginAnswer
+from leaseforge_api.auth.schemas import ExchangeRequest, LoginAnswer, LogoutRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.route_access import public
 from leaseforge_auth.audit.action import action_of
@@ -72,7 +72,9 @@ async def finish(
     if not done.is_local:
         return Redirect(done.address, status_code=SEE_OTHER)
     agent = request.headers.get("user-agent", "")
-    session = await sessions.create(done.account, address=client_address, agent=agent)
+    session = await sessions.create(
+        done.account, address=client_address, agent=agent, provider_session=done.provider_session
+    )
     if session is None:
         raise SsoLost("account_changed", "the account was changed during the login")
     return Redirect(done.address, status_code=SEE_OTHER, cookies=[sessions.cookie.with_value(session.id)])
@@ -98,10 +100,24 @@ async def exchange(
     )
 
 
+@post(
+    "/backchannel-logout",
+    summary="Receive a logout from the provider",
+    status_code=200,
+    security=[{}],
+    **public(audit="logout.sso"),
+)
+async def log_out(
+    data: URLEncodedBody[LogoutRequest], request: Request[Any, Any, Any], sso: NamedDependency[SingleSignOn]
+) -> None:
+    """Ends a user's sessions when the provider sends a logout token (OpenID Connect Back-Channel Logout)."""
+    await sso.log_out(data.logout_token, action=action_of(request))
+
+
 def is_browser_login(request: Request[Any, Any, Any]) -> bool:
     """True if a browser requests a login address. Errors are then shown as pages."""
     path = request.scope["path"].rstrip("/")
     return path in (LOGIN_PATH, CALLBACK_PATH) and "text/html" in request.headers.get("accept", "")
 
 
-oidc_router = Router("/auth/oidc", route_handlers=[start, finish, exchange], tags=["auth"])
+oidc_router = Router("/auth/oidc", route_handlers=[start, finish, exchange, log_out], tags=["auth"])

@@ -32,6 +32,12 @@ class User(Struct, frozen=True):
     permissions: list[str]
 
 
+class LogoutRequest(Struct, frozen=True):
+    """The form that a single sign-on provider sends when a user's session there ends."""
+
+    logout_token: str
+
+
 class LoginAnswer(Struct, frozen=True):
     """An access token that expires in `expires_in` seconds."""
 

@@ -30,7 +30,10 @@ class NewTokenAnswer(Struct, frozen=True):
 
 
 class Token(Struct, frozen=True):
-    """An API token. `owner` created it; a personal token acts for this account."""
+    """An API token. `owner` created it; a personal token acts for this account.
+
+    From `login_due_at` on, a token of a single sign-on account does not work until its owner logs in again.
+    """
 
     id: str
     name: str
@@ -41,6 +44,7 @@ class Token(Struct, frozen=True):
     created_at: Instant
     expires_at: Instant | None
     last_used_at: Instant | None
+    login_due_at: Instant | None
 
 
 def token(known: ApiToken) -> Token:
@@ -55,6 +59,7 @@ def token(known: ApiToken) -> Token:
         instant_of(known.created_at_ms / 1000),
         instant_or_never(known.expires_at_ms),
         instant_or_never(known.last_used_at_ms),
+        instant_or_never(known.login_due_at_ms),
     )
 
 

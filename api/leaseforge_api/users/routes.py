@@ -37,7 +37,7 @@ async def create(
     users: NamedDependency[Users],
 ) -> Response[Account]:
     """Creates an account."""
-    await create_user(context, users, data.username, roles=data.roles, password=data.password)
+    await create_user(context, users, data.username, roles=data.roles, password=data.password, ends_at=data.ends_at)
     location = f"{request.app.state.root_path}/api/users/{data.username}"
     return Response(account(await users.show(data.username)), status_code=201, headers={"Location": location})
 
@@ -60,9 +60,9 @@ async def change(
     context: NamedDependency[ActionContext],
     users: NamedDependency[Users],
 ) -> Account:
-    """Changes roles or password, or disables the account. Its sessions and access tokens end at once."""
-    if data.roles is UNSET and data.disabled is UNSET and data.password is UNSET:
-        raise BadInput([FieldProblem("", "needs at least one of roles, disabled and password")])
+    """Changes roles, password or end date, or disables the account. Its sessions and access tokens end at once."""
+    if data.roles is UNSET and data.disabled is UNSET and data.password is UNSET and data.ends_at is UNSET:
+        raise BadInput([FieldProblem("", "needs at least one of roles, disabled, password and ends_at")])
     await change_user(
         context,
         users,
@@ -70,6 +70,7 @@ async def change(
         roles=None if data.roles is UNSET else data.roles,
         disabled=None if data.disabled is UNSET else data.disabled,
         password=None if data.password is UNSET else data.password,
+        ends_at=data.ends_at,
     )
     return account(await users.show(username))
 

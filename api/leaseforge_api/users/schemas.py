@@ -1,5 +1,6 @@
 """Request and response types for users and sessions."""
 
+from datetime import datetime
 from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -13,6 +14,7 @@ from leaseforge_auth.sessions.store import SessionInfo
 
 Roles = Annotated[list[Role], Meta(max_length=len(Role))]
 Password = Annotated[str, Meta(min_length=1, max_length=MAX_PASSWORD_BYTES)]
+EndDate = Annotated[datetime, Meta(tz=True, description="From this time on the account counts as disabled.")]
 
 
 class UserRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -22,15 +24,17 @@ class UserRequest(Struct, frozen=True, forbid_unknown_fields=True):
     roles: Roles
     password: Password
     reason: Reason | UnsetType = UNSET
+    ends_at: EndDate | None = None
 
 
 class UserChangeRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes to an account. Missing fields stay as they are."""
+    """Changes to an account. Missing fields stay as they are. `ends_at` null removes the end date."""
 
     roles: Roles | UnsetType = UNSET
     disabled: bool | UnsetType = UNSET
     password: Password | UnsetType = UNSET
     reason: Reason | UnsetType = UNSET
+    ends_at: EndDate | UnsetType | None = UNSET
 
 
 class Account(Struct, frozen=True):
@@ -44,6 +48,7 @@ class Account(Struct, frozen=True):
     created_at: Instant
     changed_at: Instant
     last_login_at: Instant | None
+    ends_at: Instant | None
 
 
 class Session(Struct, frozen=True):
@@ -67,6 +72,7 @@ def account(info: AccountInfo) -> Account:
         instant_of(info.created_at_ms / 1000),
         instant_of(info.changed_at_ms / 1000),
         instant_or_never(info.last_login_at_ms),
+        instant_or_never(info.ends_at_ms),
     )
 
 

@@ -1,14 +1,14 @@
 -- account_change: account -> account
 --
--- Changes roles, password or status of an account. The new epoch ends its sessions and access tokens.
--- Refuses a change that would leave no enabled administrator.
+-- Changes roles, password, status or end date of an account. The new epoch ends its sessions and access tokens.
+-- Refuses a change that would leave no enabled administrator without an end date.
 --
 -- KEYS[1] guard     none  never exists
--- KEYS[2] account   hash  password, roles, epoch, origin, disabled, created_at, changed_at, logged_out_at, last_login_at
+-- KEYS[2] account   hash  password, roles, epoch, origin, disabled, ends_at, created_at, changed_at, logged_out_at, last_login_at
 -- ARGV[1] username  text
 -- ARGV[2] expected  text  the current epoch, '' for any
 -- ARGV[3] everywhere int  1: also end its API tokens
--- ARGV[4...] field roles, disabled or password | value text
+-- ARGV[4...] field roles, disabled, ends_at or password | value text
 -- returns answer (ok, not_found, conflict: the epoch differs, refused: the last administrator)
 -- flags allow-oom
 -- uses account
@@ -21,6 +21,7 @@ local function account_change(K, A)
     return 'conflict'
   end
   local roles, disabled, fields = account[2] or '', account[3] or '', {}
+  local will_end = false
   for i = 4, #A, 2 do
     fields[#fields + 1] = A[i]
     fields[#fields + 1] = A[i + 1]
@@ -28,9 +29,11 @@ local function account_change(K, A)
       roles = A[i + 1]
     elseif A[i] == 'disabled' then
       disabled = A[i + 1]
+    elseif A[i] == 'ends_at' then
+      will_end = A[i + 1] ~= ''
     end
   end
-  if (not is_admin(roles) or disabled == '1') and is_last_admin(A[1]) then
+  if (not is_admin(roles) or disabled == '1' or will_end) and is_last_admin(A[1]) then
     return 'refused'
   end
   fields[#fields + 1] = 'epoch'

@@ -4,21 +4,25 @@
 --
 -- KEYS[1] guard     none  never exists
 -- KEYS[2] accounts  set   usernames
--- KEYS[3] account   hash  password, roles, epoch, origin, disabled, created_at, changed_at, logged_out_at, last_login_at
+-- KEYS[3] account   hash  password, roles, epoch, origin, disabled, ends_at, created_at, changed_at, logged_out_at, last_login_at
 -- ARGV[1] username  text
 -- ARGV[2] password  text  argon2id hash, '' for single sign-on
 -- ARGV[3] roles     text  separated by commas
 -- ARGV[4] origin    text  cli, api or oidc
+-- ARGV[5] ends_at   text  Unix time in ms, '' for never
 -- returns answer (created, conflict: the name is taken)
 -- flags allow-oom
 -- uses account
 local function account_create(K, A)
-  if redis.call('EXISTS', K.account) == 1 then
+  if is_username_taken(K.accounts, A[1]) then
     return 'conflict'
   end
   redis.call('SADD', K.accounts, A[1])
   redis.call('HSET', K.account, 'password', A[2], 'roles', A[3], 'epoch', text(NOW_US), 'origin', A[4],
     'created_at', text(NOW), 'changed_at', text(NOW))
+  if A[5] ~= '' then
+    redis.call('HSET', K.account, 'ends_at', A[5])
+  end
   list_admin(A[1], A[3], '')
   return 'created'
 end

@@ -6,7 +6,7 @@
 -- KEYS[2] accounts  set   usernames
 -- ARGV[1] offset  int
 -- ARGV[2] count   int
--- returns total number, then username, has a password, roles, origin, disabled, created_at, changed_at, last_login_at, epoch each
+-- returns total number, then the reply of account_show for each
 -- flags no-writes
 -- uses account
 local function account_list(K, A)

@@ -1,8 +1,9 @@
 """Login with a password, and accounts defined in the settings."""
 
 import re
+from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
 
@@ -17,6 +18,7 @@ from leaseforge_auth.accounts.store import (
     count_accounts,
     declare_account,
     encode_roles,
+    find_username,
     note_login,
     read_account,
 )
@@ -68,6 +70,7 @@ class PasswordLogin:
         account = await self.check_password(username, password, address=address, host=host, action=action)
         if account is None:
             return None
+        username = account.username
         await self._store.run(note_login(username))
         if self.password_for is not None:
             log.warning(log_events.BREAK_GLASS_USED, username=username)
@@ -81,6 +84,7 @@ class PasswordLogin:
     ) -> Account | None:
         """Returns the account if the password is correct and the account is enabled, otherwise None.
 
+        The letter case of the username matters only if several accounts differ in nothing else.
         An unknown username takes as long as a wrong password. `address` is the client address that the throttle counts.
         The audited `action` begins only after the throttle allows the attempt, so that an attacker cannot fill the
         audit trail. Raises TooManyAttempts, TooBusy, and HttpsRequired for plain HTTP unless the request's `host` is
@@ -88,31 +92,42 @@ class PasswordLogin:
         """
         if not self._is_https and not is_loopback(host):
             raise HttpsRequired
-        await self._throttle.charge(username, address)
+        username = username.strip()
+        await self._throttle.charge(username.lower(), address)
         account = None
         if USERNAME.fullmatch(username):
-            account = await self._store.run(read_account(username))
+            account = await self._store.run(read_account(await self._store.run(find_username(username))))
         if action is not None and not action.has_begun:
             # Unknown usernames are not stored, because users sometimes type their password there.
             action.known(account.username if account else "")
             await begin_login_audit(action, account.username if account else "", account.roles if account else ())
         is_correct = await self._passwords.verify(account.password_hash if account else None, password)
-        is_allowed = self.password_for is None or username in self.password_for
+        is_allowed = await self.allows_password(account.username if account else username)
         if account is None or not is_correct or account.is_disabled or not is_allowed:
             if action is not None:
                 action.note(cause=_cause(account, is_correct=is_correct, is_allowed=is_allowed))
             log.warning(log_events.LOGIN_REFUSED, username=account.username if account else None)
             return None
-        await self._throttle.succeeded(username, address)
+        await self._throttle.succeeded(username.lower(), address)
         return account
+
+    async def allows_password(self, username: str) -> bool:
+        """Returns whether this account may log in with a password."""
+        if self.password_for is None:
+            return True
+        return username in [await self._store.run(find_username(name)) for name in self.password_for]
 
     async def bootstrap(self, declared: Sequence[DeclaredAccount], *, has_sso: bool = False) -> None:
         """Creates and updates the accounts from the settings. Logs a warning if there are no accounts at all.
 
         With `has_sso` there is no warning, because single sign-on creates accounts at the first login.
         """
+        spellings = Counter(account.username.lower() for account in declared)
         for account in declared:
-            await self._declare(account)
+            # Settings that list an address in two spellings mean two accounts.
+            is_single = spellings[account.username.lower()] == 1
+            username = await resolve_username(self._store, account.username) if is_single else account.username
+            await self._declare(replace(account, username=username))
         if not has_sso and await self._store.run(count_accounts()) == 0:
             log.warning(
                 log_events.NO_ACCOUNTS,
@@ -153,6 +168,12 @@ class PasswordLogin:
         if declared.password_hash:
             return known.password_hash == declared.password_hash
         return await self._passwords.verify(known.password_hash, declared.password)
+
+
+async def resolve_username(store: Store, username: str) -> str:
+    """Returns the stored spelling of an e-mail address. Other names must match exactly: `Bob` and `bob` can coexist."""
+    is_address = "@" in username and USERNAME.fullmatch(username)
+    return await store.run(find_username(username)) if is_address else username
 
 
 async def begin_login_audit(action: Action, subject: str, roles: Sequence[Role]) -> None:

@@ -20,7 +20,10 @@ SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE)
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A stored user. Every change that ends sessions and tokens increases `epoch`."""
+    """A stored user. Every change that ends sessions and tokens increases `epoch`.
+
+    `is_disabled` is also true after the account's end date.
+    """
 
     username: str
     password_hash: str
@@ -48,6 +51,8 @@ class AccountInfo:
     changed_at_ms: int
     last_login_at_ms: int | None
     epoch: int
+    ends_at_ms: int | None = None
+    has_ended: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +74,13 @@ def read_account(username: str) -> Call[Account | None]:
         return Account(username, password, decode_roles(roles), int(epoch), origin, disabled == "1")
 
     return Call(SCRIPTS.load("account_read"), keys.named(account=keys.account(username)), (), read)
+
+
+def find_username(username: str) -> Call[str]:
+    """Returns the name of the only account that differs from `username` in letter case, or else `username`."""
+    return Call(
+        SCRIPTS.load("account_find"), keys.named(accounts=keys.ACCOUNTS), (("username", username),), bytes.decode
+    )
 
 
 def count_accounts() -> Call[int]:
@@ -94,13 +106,16 @@ def declare_account(
     return Call(SCRIPTS.load("account_declare"), account_keys, args, read_result_code)
 
 
-def create_account(username: str, *, password_hash: str, roles: Sequence[Role], origin: Origin) -> Call[ResultCode]:
+def create_account(
+    username: str, *, password_hash: str, roles: Sequence[Role], origin: Origin, ends_at_ms: int = 0
+) -> Call[ResultCode]:
     """Creates an account. Returns created, or conflict if the name is taken."""
     args: tuple[tuple[str, Arg], ...] = (
         ("username", username),
         ("password", password_hash),
         ("roles", encode_roles(roles)),
         ("origin", origin),
+        ("ends_at", ends_at_ms or ""),
     )
     account_keys = keys.named(accounts=keys.ACCOUNTS, account=keys.account(username))
     return Call(SCRIPTS.load("account_create"), account_keys, args, read_result_code)
@@ -113,10 +128,12 @@ def change_account(
     roles: Sequence[Role] | None = None,
     disabled: bool | None = None,
     password_hash: str | None = None,
+    ends_at_ms: int | None = None,
     everywhere: bool = False,
 ) -> Call[ResultCode]:
     """Changes an account and ends its sessions and access tokens. `everywhere` also ends its API tokens.
 
+    `ends_at_ms=0` removes the end date.
     Returns ok, not_found, conflict (the epoch is not the expected one) or refused (the last administrator).
     """
     rest: list[Arg] = []
@@ -124,6 +141,8 @@ def change_account(
         rest += ("roles", encode_roles(roles))
     if disabled is not None:
         rest += ("disabled", "1" if disabled else "")
+    if ends_at_ms is not None:
+        rest += ("ends_at", ends_at_ms or "")
     if password_hash is not None:
         rest += ("password", password_hash)
     args: tuple[tuple[str, Arg], ...] = (
@@ -156,7 +175,7 @@ def list_accounts(*, offset: int, count: int) -> Call[tuple[tuple[AccountInfo, .
     """Reads a page of accounts sorted by name, and the total number."""
 
     def read(raw: Sequence[Any]) -> tuple[tuple[AccountInfo, ...], int]:
-        rows = [[value.decode() for value in raw[i : i + 9]] for i in range(1, len(raw), 9)]
+        rows = [[value.decode() for value in raw[i : i + 11]] for i in range(1, len(raw), 11)]
         return tuple(_account_info(*row) for row in rows), int(raw[0])
 
     args: tuple[tuple[str, Arg], ...] = (("offset", offset), ("count", count))
@@ -217,6 +236,8 @@ def _account_info(
     changed: str,
     last_login: str,
     epoch: str,
+    ends_at: str,
+    has_ended: str,
 ) -> AccountInfo:
     return AccountInfo(
         username,
@@ -228,6 +249,8 @@ def _account_info(
         int(changed or 0),
         int(last_login) if last_login else None,
         int(epoch or 0),
+        int(ends_at) if ends_at else None,
+        has_ended == "1",
     )
 
 

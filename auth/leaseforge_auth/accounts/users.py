@@ -6,6 +6,7 @@ limit and is for the command line.
 
 import secrets
 from collections.abc import Sequence
+from datetime import datetime
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import ResultCode
@@ -13,7 +14,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
-from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE
+from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE, resolve_username
 from leaseforge_auth.accounts.passwords import Passwords, password_problem
 from leaseforge_auth.accounts.store import (
     Account,
@@ -53,7 +54,8 @@ class Users:
         return await self._store.run(list_accounts(offset=offset, count=limit))
 
     async def show(self, username: str) -> AccountInfo:
-        """Returns one account. Raises UserNotFound."""
+        """Returns one account. An e-mail address matches in any letter case. Raises UserNotFound."""
+        username = await resolve_username(self._store, username)
         info = await self._store.run(account_info(username)) if USERNAME.fullmatch(username) else None
         if info is None:
             raise UserNotFound(username)
@@ -66,6 +68,7 @@ class Users:
         roles: Sequence[Role],
         password: str = "",
         origin: Origin,
+        ends_at_ms: int = 0,
         by: Identity | None,
     ) -> None:
         """Creates an account. Raises NotPermitted, BadInput, UsernameTaken, TooBusy."""
@@ -73,7 +76,7 @@ class Users:
         if not USERNAME.fullmatch(username):
             raise BadInput([FieldProblem("username", USERNAME_RULE)])
         encoded = await self._hash(username, password) if password or origin != "oidc" else ""
-        call = create_account(username, password_hash=encoded, roles=roles, origin=origin)
+        call = create_account(username, password_hash=encoded, roles=roles, origin=origin, ends_at_ms=ends_at_ms)
         if await self._store.run(call) is not ResultCode.CREATED:
             raise UsernameTaken(username)
 
@@ -84,14 +87,17 @@ class Users:
         roles: Sequence[Role] | None = None,
         disabled: bool | None = None,
         password: str | None = None,
+        ends_at_ms: int | None = None,
         expected_epoch: int | None = None,
         by: Identity | None,
     ) -> None:
-        """Changes roles, status or password. `expected_epoch` makes sure that the account has not changed since.
+        """Changes roles, status, password or end date (0 for none).
 
+        `expected_epoch` makes sure that the account has not changed since.
         Raises NotPermitted, BadInput, UserNotFound, UserFromSettings, UserChanged, LastAdministrator, TooBusy.
         """
         current = await self._manageable(username, by)
+        username = current.username
         _check_roles(by, roles or ())
         if expected_epoch not in (None, current.epoch):
             raise UserChanged(username)
@@ -101,7 +107,12 @@ class Users:
         await self._change(
             username,
             change_account(
-                username, expected_epoch=current.epoch, roles=roles, disabled=disabled, password_hash=encoded
+                username,
+                expected_epoch=current.epoch,
+                roles=roles,
+                disabled=disabled,
+                password_hash=encoded,
+                ends_at_ms=ends_at_ms,
             ),
         )
 
@@ -124,7 +135,7 @@ class Users:
 
     async def end_session(self, username: str, session_id: str, *, by: Identity | None) -> None:
         """Ends one session of an account. Raises NotPermitted, UserNotFound, SessionNotFound."""
-        await self._manageable(username, by)
+        username = (await self._manageable(username, by)).username
         if await self._store.run(revoke_session(username, session_id)) is ResultCode.NOT_FOUND:
             raise SessionNotFound(session_id)
 
@@ -135,14 +146,15 @@ class Users:
 
         Raises NotPermitted, UserNotFound, UserChanged.
         """
-        await self._manageable(username, by)
+        username = (await self._manageable(username, by)).username
         await self._change(username, change_account(username, expected_epoch=expected_epoch, everywhere=True))
 
     async def delete(self, username: str, *, by: Identity | None) -> None:
         """Deletes an account. Raises NotPermitted, UserNotFound, UserFromSettings, LastAdministrator."""
-        if (await self._manageable(username, by)).origin == "settings":
+        account = await self._manageable(username, by)
+        if account.origin == "settings":
             raise UserFromSettings(username)
-        self._raise_for(username, await self._store.run(delete_account(username)))
+        self._raise_for(username, await self._store.run(delete_account(account.username)))
 
     async def _manageable(self, username: str, by: Identity | None) -> AccountInfo:
         """Returns the account if the caller may manage it."""
@@ -172,6 +184,13 @@ def _check_roles(by: Identity | None, roles: Sequence[Role]) -> None:
     """Raises NotPermitted if these roles have permissions that the caller lacks."""
     if by is not None and (missing := permissions_of(roles) - by.permissions):
         raise NotPermitted(", ".join(sorted(missing)))
+
+
+def end_date_ms(ends_at: datetime | None) -> int:
+    """Converts an end date to Unix time in ms, and None to 0. Raises BadInput."""
+    if ends_at is not None and not 2000 <= ends_at.year < 3000:
+        raise BadInput([FieldProblem("ends_at", "must be in the years 2000 to 2999")])
+    return 0 if ends_at is None else round(ends_at.timestamp() * 1000)
 
 
 def generated_password() -> str:

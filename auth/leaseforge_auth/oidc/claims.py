@@ -17,24 +17,33 @@ _NAME_CHARACTERS = 64
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """A user of the provider, identified by issuer and subject. The other fields may change."""
+    """A user of the provider, identified by issuer and subject. The other fields may change.
+
+    `email` is '' if the provider sent none. `name` then names the account, and never grants a role.
+    """
 
     issuer: str
     subject: str
     email: str
     groups: frozenset[str]
+    name: str = ""
 
     @property
     def digest(self) -> str:
         """Key of the account that belongs to this user."""
-        return hashlib.sha256(f"{self.issuer}\0{self.subject}".encode()).hexdigest()
+        return digest_of(self.issuer, self.subject)
 
     @property
     def usernames(self) -> tuple[str, str]:
         """Username for a new account, and an alternative if it is taken."""
-        name = _NOT_IN_NAMES.sub("-", self.email).lstrip("._@+-")[:_NAME_CHARACTERS] or "person"
+        name = _NOT_IN_NAMES.sub("-", self.email or self.name).lstrip("._@+-")[:_NAME_CHARACTERS] or "person"
         suffix = f"-{self.digest[:12]}"
         return name, name[: _NAME_CHARACTERS - len(suffix)] + suffix
+
+
+def digest_of(issuer: str, claim: object) -> str:
+    """Hashes a subject or a session id together with its issuer. Returns '' for a missing claim."""
+    return hashlib.sha256(f"{issuer}\0{claim}".encode()).hexdigest() if _text(claim) else ""
 
 
 def needs_userinfo(claims: Mapping[str, Any], settings: OidcSettings) -> bool:
@@ -63,14 +72,18 @@ def merge_userinfo(claims: Mapping[str, Any], userinfo: Mapping[str, Any], setti
 
 
 def read_person(claims: Mapping[str, Any], settings: OidcSettings) -> Person:
-    """Reads the user from verified claims. Raises SsoDenied if the e-mail address is missing or not verified."""
-    email = _text(claims.get("email")).strip()
+    """Reads the user from verified claims. Raises SsoDenied without a verified e-mail address or a username."""
+    email, name = (_text(claims.get(claim)).strip() for claim in ("email", "preferred_username"))
+    groups = groups_at(claims, settings.groups_claim)
+    # Entra ID sends no address for accounts without a mailbox.
+    if not email and 0 < len(name) <= 254 and name.isprintable():
+        return Person(settings.issuer, claims["sub"], "", groups, name)
     if not email or "@" not in email or len(email) > 254 or not email.isprintable():
         raise SsoDenied("no_email", "the provider sent no valid e-mail address for your account")
     # Some providers send the flag as a string.
     if not settings.trust_email and claims.get("email_verified") not in (True, "true"):
         raise SsoDenied("email_not_verified", f"the provider has not verified your e-mail address {email}")
-    return Person(settings.issuer, claims["sub"], email, groups_at(claims, settings.groups_claim))
+    return Person(settings.issuer, claims["sub"], email, groups)
 
 
 def roles_for(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
@@ -81,7 +94,9 @@ def roles_for(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
         found.append(Role.ADMIN)
     if email in settings.operator_emails or person.groups & set(settings.operator_groups):
         found.append(Role.OPERATOR)
-    return tuple(found) or settings.default_roles
+    # Else users could avoid the check of their address by removing it.
+    gets_default = bool(email) or settings.trust_email
+    return tuple(found) or (settings.default_roles if gets_default else ())
 
 
 def groups_at(claims: Mapping[str, Any], path: str) -> frozenset[str]:

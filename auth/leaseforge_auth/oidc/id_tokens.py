@@ -99,11 +99,20 @@ async def read_id_token(
     """
     if not isinstance(token, str) or not token:
         raise _refused("none", "the provider sent no ID token")
+    claims, algorithm = await verify_signature(token, expected.algorithms, find_key=find_key)
+    _check_claims(claims, algorithm, expected, access_token=access_token, now_s=now_s)
+    return claims
+
+
+async def verify_signature(
+    token: str, algorithms: tuple[str, ...], *, find_key: FindKey
+) -> tuple[Mapping[str, Any], str]:
+    """Returns the unchecked claims and the algorithm of a token with a valid signature. Raises SsoError."""
     if len(token) > MAX_CHARACTERS or token.count(".") != 2:
         raise _refused("form", "the ID token is not a signed JWT")
     header = _header(token)
     algorithm = header.get("alg")
-    if not isinstance(algorithm, str) or algorithm not in expected.algorithms:
+    if not isinstance(algorithm, str) or algorithm not in algorithms:
         raise _refused("algorithm", "the signature algorithm of the ID token is not supported")
     if "crit" in header or "b64" in header:
         raise _refused("crit", "the ID token uses an unsupported extension")
@@ -113,9 +122,7 @@ async def read_id_token(
     key = await find_key(kid=kid, algorithm=algorithm)
     if key is None:
         raise _refused("kid", "the ID token is signed with an unknown key")
-    claims = _verified(token, key)
-    _check_claims(claims, algorithm, expected, access_token=access_token, now_s=now_s)
-    return claims
+    return _verified(token, key), algorithm
 
 
 def _header(token: str) -> Mapping[str, Any]:

@@ -11,13 +11,13 @@
 -- ARGV[2] roles       text separated by commas
 -- ARGV[3] name        text of a new account
 -- ARGV[4] second_name text of a new account if `name` is taken
--- returns answer (created, ok, refused: disabled, empty: no roles, conflict: both names are taken), username, epoch
+-- returns answer (created, ok, refused: disabled or ended, empty: no roles, conflict: both names are taken), username, epoch
 -- flags allow-oom
 -- uses account
 local function oidc_sign_in(K, A)
   local prefix = string.sub(KEYS[1], 1, -6) .. 'account:'
   local username = redis.call('GET', K.person)
-  local stored = username and redis.call('HMGET', prefix .. username, 'person', 'epoch', 'roles', 'disabled') or {}
+  local stored = username and redis.call('HMGET', prefix .. username, 'person', 'epoch', 'roles', 'disabled', 'ends_at') or {}
   if stored[1] == A[1] then
     local account, epoch = prefix .. username, stored[2]
     if stored[3] ~= A[2] then
@@ -25,7 +25,7 @@ local function oidc_sign_in(K, A)
       redis.call('HSET', account, 'roles', A[2], 'epoch', epoch, 'changed_at', text(NOW))
       list_admin(username, A[2], stored[4])
     end
-    if stored[4] == '1' then
+    if is_blocked(stored[4], stored[5]) then
       return { 'refused', username, epoch }
     end
     if A[2] == '' then
@@ -38,7 +38,7 @@ local function oidc_sign_in(K, A)
     return { 'empty', '', '' }
   end
   for _, name in ipairs({ A[3], A[4] }) do
-    if redis.call('EXISTS', prefix .. name) == 0 then
+    if not is_username_taken(K.accounts, name) then
       local epoch = text(NOW_US)
       redis.call('HSET', prefix .. name, 'password', '', 'roles', A[2], 'epoch', epoch, 'origin', 'oidc', 'person', A[1],
         'created_at', text(NOW), 'changed_at', text(NOW), 'last_login_at', text(NOW))

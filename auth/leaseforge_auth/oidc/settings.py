@@ -6,12 +6,13 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from leaseforge.config import boolean, setting
+from leaseforge.config import boolean, seconds, setting
 from leaseforge.errors import FieldProblem, SettingsError
 from leaseforge.typed_text import lower_scheme, split_list
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.oidc.return_url import normalized_return_url
+from leaseforge_auth.tokens.api_tokens import DEFAULT_LOGIN_INTERVAL_S, MAX_TTL_S
 
 CALLBACK_PATH = "/api/auth/oidc/callback"
 LOGIN_PATH = "/api/auth/oidc/login"
@@ -215,6 +216,12 @@ class OidcSettings:
         default=False,
         parse=boolean,
         help="logging out of the console also offers to log out at the provider",
+    )
+    login_interval_s: float = setting(
+        "LEASEFORGE_OIDC_LOGIN_INTERVAL",
+        default=float(DEFAULT_LOGIN_INTERVAL_S),
+        parse=seconds(60, MAX_TTL_S),
+        help="new personal API tokens of single sign-on accounts stop working this long after their owner's last login",
     )
 
     def __post_init__(self) -> None:

@@ -20,7 +20,7 @@ from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.accounts.throttle import LoginThrottle
 from leaseforge_auth.audit.action import Action
 from leaseforge_auth.errors import NotAuthenticated
-from leaseforge_auth.oidc.claims import Person, merge_userinfo, needs_userinfo, read_person, roles_for
+from leaseforge_auth.oidc.claims import Person, digest_of, merge_userinfo, needs_userinfo, read_person, roles_for
 from leaseforge_auth.oidc.errors import (
     SsoDenied,
     SsoError,
@@ -32,12 +32,23 @@ from leaseforge_auth.oidc.errors import (
 )
 from leaseforge_auth.oidc.id_tokens import Expected, read_id_token
 from leaseforge_auth.oidc.login_cookie import BrowserCookie
+from leaseforge_auth.oidc.logout_tokens import read_logout_token
 from leaseforge_auth.oidc.metadata import Metadata
 from leaseforge_auth.oidc.provider import Provider
 from leaseforge_auth.oidc.return_url import parse_return_url, with_code
 from leaseforge_auth.oidc.settings import OidcSettings
-from leaseforge_auth.oidc.store import PendingLogin, begin_login, sign_in, spend_code, store_code, take_login
+from leaseforge_auth.oidc.store import (
+    PendingLogin,
+    begin_login,
+    log_out,
+    sign_in,
+    spend_code,
+    store_code,
+    store_provider_session,
+    take_login,
+)
 from leaseforge_auth.oidc.token_request import authorization_url, fetch_tokens
+from leaseforge_auth.sessions.store import ProviderSession
 
 _BYTES = 32
 _RANDOM = re.compile(r"[A-Za-z0-9_-]{43}", re.ASCII)
@@ -64,6 +75,7 @@ class Finished:
     account: Account
     address: str = field(repr=False)
     is_local: bool
+    provider_session: ProviderSession | None = None
 
 
 class SingleSignOn:
@@ -156,7 +168,23 @@ class SingleSignOn:
         log.info(log_events.LOGIN_SUCCEEDED, username=account.username)
         return account
 
-    async def end_session_url(self, back: str) -> str | None:
+    async def log_out(self, logout_token: str, *, action: Action) -> None:
+        """Ends the sessions that a logout token of the provider names. The audited `action` begins if it is valid.
+
+        Raises SsoOff, BadInput, SsoUnavailable, SsoMisconfigured.
+        """
+        self._check_is_on()
+        token = await read_logout_token(
+            logout_token,
+            await self._provider.metadata(),
+            client_id=self.settings.client_id,
+            find_key=self._provider.key,
+            now_s=self._clock(),
+        )
+        await action.begin(account=f"logout of {token.sub}", is_limited=True)
+        action.known(await self._store.run(log_out(token)))
+
+    async def end_session_url(self, back: str, id_token: str = "") -> str | None:
         """Returns the logout URL of the provider, which redirects to `back`, or None if there is none."""
         if not self.settings.is_on or not self.settings.end_session:
             return None
@@ -167,6 +195,8 @@ class SingleSignOn:
         if not metadata.end_session_endpoint:
             return None
         parameters = {"client_id": self.settings.client_id, "post_logout_redirect_uri": back}
+        if id_token:  # Okta requires it
+            parameters["id_token_hint"] = id_token
         return _with_query(metadata.end_session_endpoint, parameters)
 
     async def _finish(
@@ -185,13 +215,19 @@ class SingleSignOn:
             self._provider.fetcher, metadata, self.settings, code=code, verifier=pending.verifier
         )
         try:
-            person = await self._person(id_token, access_token, pending, metadata)
+            claims = await self._read_claims(id_token, access_token, pending, metadata)
+            person = read_person(claims, self.settings)
         except SsoDenied:
             await begin_login_audit(action, "", ())
             raise
         account = await self._sign_in(person, action)
         await self._throttle.succeeded(throttle_key, address, is_account=False)
-        return await self._complete(account, pending)
+        session = ProviderSession(
+            digest_of(metadata.issuer, claims.get("sid")), str(id_token) if self.settings.end_session else ""
+        )
+        if session.digest:
+            await self._store.run(store_provider_session(session.digest, person, has_token=not pending.target.is_local))
+        return await self._complete(account, pending, session)
 
     async def _take(self, state: str, browser: str) -> PendingLogin:
         taken = await self._store.run(take_login(state, browser))
@@ -201,7 +237,9 @@ class SingleSignOn:
             raise SsoOtherBrowser("other_browser", "the login was started in another browser")
         return taken.pending
 
-    async def _person(self, id_token: object, access_token: str, pending: PendingLogin, metadata: Metadata) -> Person:
+    async def _read_claims(
+        self, id_token: object, access_token: str, pending: PendingLogin, metadata: Metadata
+    ) -> Mapping[str, Any]:
         expected = Expected(metadata.issuer, self.settings.client_id, pending.nonce, metadata.algorithms)
         claims = await read_id_token(
             id_token, expected, find_key=self._provider.key, access_token=access_token, now_s=self._clock()
@@ -212,7 +250,7 @@ class SingleSignOn:
                 message = f"the provider responded with status {response.status} to the request for user information"
                 raise SsoUnavailable("provider_answer", message)
             claims = merge_userinfo(claims, response.document, self.settings)
-        return read_person(claims, self.settings)
+        return claims
 
     async def _sign_in(self, person: Person, action: Action) -> Account:
         roles = roles_for(person, self.settings)
@@ -222,17 +260,19 @@ class SingleSignOn:
         action.note(person=person.digest[:16], email=person.email)
         match signed.answer:
             case ResultCode.REFUSED:
-                raise SsoDenied("account_disabled", f"the account {signed.username} is disabled")
+                raise SsoDenied("account_disabled", f"the account {signed.username} is disabled or has ended")
             case ResultCode.EMPTY:
-                raise SsoDenied("no_role", f"no role is assigned to {person.email}")
+                raise SsoDenied("no_role", f"no role is assigned to {person.email or person.name}")
             case ResultCode.CONFLICT:
-                raise SsoDenied("no_name", f"another account already uses the username for {person.email}")
+                raise SsoDenied(
+                    "no_name", f"another account already uses the username for {person.email or person.name}"
+                )
         return Account(signed.username, "", roles, signed.epoch, origin="oidc", is_disabled=False)
 
-    async def _complete(self, account: Account, pending: PendingLogin) -> Finished:
+    async def _complete(self, account: Account, pending: PendingLogin, session: ProviderSession) -> Finished:
         target = pending.target
         if target.is_local:
-            return Finished(account, self._root_path + target.address, is_local=True)
+            return Finished(account, self._root_path + target.address, is_local=True, provider_session=session)
         code = secrets.token_urlsafe(_BYTES)
         await self._store.run(store_code(code, account, pending.code_challenge))
         return Finished(account, with_code(target, code), is_local=False)

@@ -8,11 +8,14 @@ from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import SCRIPTS, Account, decode_roles, encode_roles
-from leaseforge_auth.oidc.claims import Person
+from leaseforge_auth.oidc.claims import Person, digest_of
+from leaseforge_auth.oidc.logout_tokens import MAX_AGE_S, LogoutToken
 from leaseforge_auth.oidc.return_url import ReturnUrl
 
 LOGIN_TTL_MS = 10 * 60_000
 CODE_TTL_MS = 60_000
+PROVIDER_SESSION_TTL_MS = 30 * 86_400_000
+"""The longest lifetime of a browser session."""
 MAX_LOGINS_PER_ADDRESS = 200
 
 
@@ -95,6 +98,22 @@ def sign_in(person: Person, roles: Sequence[Role]) -> Call[SignedIn]:
     )
     account_keys = keys.named(accounts=keys.ACCOUNTS, person=keys.person(person.digest))
     return Call(SCRIPTS.load("oidc_sign_in"), account_keys, args, read)
+
+
+def store_provider_session(digest: str, person: Person, *, has_token: bool) -> Call[ResultCode]:
+    """Remembers the user of a session at the provider. `has_token` tells that the login ends with an access token."""
+    args = (("person", person.digest), ("has_token", int(has_token)), ("ttl_ms", PROVIDER_SESSION_TTL_MS))
+    return Call(
+        SCRIPTS.load("oidc_session_store"), keys.named(session=keys.oidc_session(digest)), args, read_result_code
+    )
+
+
+def log_out(token: LogoutToken) -> Call[str]:
+    """Ends the sessions that a logout token names. Returns the username, '' for an unknown user or a used token."""
+    sid = digest_of(token.iss, token.sid)
+    args = (("person", digest_of(token.iss, token.sub)), ("sid", sid), ("ttl_ms", 2 * MAX_AGE_S * 1000))
+    logout_keys = keys.named(spent=keys.oidc_logout(token.jti), session=keys.oidc_session(sid))
+    return Call(SCRIPTS.load("oidc_logout"), logout_keys, args, bytes.decode)
 
 
 def store_code(code: str, account: Account, code_challenge: str = "") -> Call[ResultCode]:

@@ -1,6 +1,6 @@
 """OAuth 2 requests to the provider. Authlib builds them, our Fetcher sends them."""
 
-from urllib.parse import quote_plus
+from urllib.parse import quote_plus, urlsplit
 
 from authlib.oauth2.auth import ClientAuth
 from authlib.oauth2.client import OAuth2Client
@@ -23,7 +23,9 @@ def authorization_url(
         redirect_uri=settings.redirect_url,
         code_challenge_method="S256",
     )
-    extra = {"prompt": "login"} if force_login else {}
+    # Google does not support the value `login`.
+    prompt = "select_account" if urlsplit(settings.issuer).hostname == "accounts.google.com" else "login"
+    extra = {"prompt": prompt} if force_login else {}
     url, _ = client.create_authorization_url(endpoint, state=state, code_verifier=verifier, nonce=nonce, **extra)
     return str(url)
 

@@ -4,9 +4,10 @@
 --
 -- KEYS[1] guard    none  never exists
 -- KEYS[2] session  hash  removed
--- returns answer (ok)
+-- returns the ID token of its login, or ''
 -- flags allow-oom
 local function session_close(K, A)
+  local id_token = redis.call('HGET', K.session, 'id_token')
   redis.call('UNLINK', K.session)
-  return 'ok'
+  return id_token or ''
 end

@@ -3,17 +3,18 @@
 -- Returns the active sessions of an account, newest first.
 --
 -- KEYS[1] guard     none  never exists
--- KEYS[2] account   hash  epoch, disabled
+-- KEYS[2] account   hash  epoch, disabled, ends_at
 -- KEYS[3] sessions  zset  digest -> created, of this account
 -- returns digest, created_at, seen_at, address, agent each
 -- flags no-writes
+-- uses account_status
 local function session_list(K, A)
   local reply = {}
-  local known = redis.call('HMGET', K.account, 'epoch', 'disabled')
+  local known = redis.call('HMGET', K.account, 'epoch', 'disabled', 'ends_at')
   for _, digest in ipairs(redis.call('ZREVRANGE', K.sessions, 0, -1)) do
     local session = redis.call('HMGET', string.sub(KEYS[1], 1, -6) .. 'session:' .. digest, 'epoch', 'created_at', 'seen_at',
       'address', 'agent')
-    if session[1] and session[1] == known[1] and known[2] ~= '1' then
+    if session[1] and session[1] == known[1] and not is_blocked(known[2], known[3]) then
       reply[#reply + 1] = digest
       for i = 2, 5 do
         reply[#reply + 1] = session[i] or ''

@@ -4,8 +4,8 @@
 -- `limit` sessions: the oldest is removed first.
 --
 -- KEYS[1] guard     none  never exists
--- KEYS[2] session   hash  username, epoch, created_at, seen_at, address, agent; named by the digest of its id
--- KEYS[3] account   hash  epoch, disabled
+-- KEYS[2] session   hash  username, epoch, created_at, seen_at, address, agent, sid, id_token; named by the digest of its id
+-- KEYS[3] account   hash  epoch, disabled, ends_at
 -- KEYS[4] sessions  zset  digest -> created, of this account
 -- ARGV[1] username  text
 -- ARGV[2] epoch     text  the account's epoch at the password check
@@ -14,15 +14,18 @@
 -- ARGV[5] address   text  the client's address
 -- ARGV[6] agent     text  the User-Agent header
 -- ARGV[7] limit     int   sessions per account
+-- ARGV[8] sid       text  digest of the provider's session id, or ''
+-- ARGV[9] id_token  text  for the logout at the provider, or ''
 -- returns answer (ok, conflict)
 -- flags allow-oom
+-- uses account_status
 local function session_open(K, A)
-  local account = redis.call('HMGET', K.account, 'epoch', 'disabled')
-  if account[1] ~= A[2] or account[2] == '1' then
+  local account = redis.call('HMGET', K.account, 'epoch', 'disabled', 'ends_at')
+  if account[1] ~= A[2] or is_blocked(account[2], account[3]) then
     return 'conflict'
   end
   redis.call('HSET', K.session, 'username', A[1], 'epoch', A[2], 'created_at', text(NOW), 'seen_at', text(NOW),
-    'address', A[5], 'agent', A[6])
+    'address', A[5], 'agent', A[6], 'sid', A[8], 'id_token', A[9])
   redis.call('PEXPIRE', K.session, text(tonumber(A[3])))
   local prefix = string.sub(K.session, 1, #K.session - #A[4])
   for _, digest in ipairs(redis.call('ZRANGE', K.sessions, 0, -1)) do

@@ -1,7 +1,7 @@
 -- session_read: session -> session | (nothing)
 --
 -- Returns the account of a browser session and its current roles. Removes the session if it is too
--- old, or if the account was changed, disabled or deleted since the login.
+-- old, or if the account was changed, disabled or deleted since the login or has ended.
 -- While Redis rejects writes, the session still works but is not extended.
 --
 -- KEYS[1] guard        none  never exists
@@ -11,6 +11,7 @@
 -- ARGV[3] extend       int   1: this request counts as activity, 0: background polling
 -- returns username, roles, time zone; nothing if the session has ended
 -- flags optional-writes
+-- uses account_status
 local function session_read(K, A)
   local idle, absolute = tonumber(A[1]), tonumber(A[2])
   local session = redis.call('HMGET', K.session, 'username', 'epoch', 'created_at', 'seen_at')
@@ -19,9 +20,9 @@ local function session_read(K, A)
   end
   -- KEYS cannot list the account, because only the session names it. All lf-auth keys share one slot.
   local account = string.sub(KEYS[1], 1, -6) .. 'account:' .. session[1]
-  local known = redis.call('HMGET', account, 'roles', 'epoch', 'disabled', 'time_zone')
+  local known = redis.call('HMGET', account, 'roles', 'epoch', 'disabled', 'time_zone', 'ends_at')
   local left = (tonumber(session[3]) or 0) + absolute - NOW
-  if known[2] ~= session[2] or known[3] == '1' or left <= 0 then
+  if known[2] ~= session[2] or is_blocked(known[3], known[5]) or left <= 0 then
     redis.pcall('UNLINK', K.session)
     return {}
   end

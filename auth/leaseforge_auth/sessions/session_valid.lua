@@ -7,15 +7,16 @@
 -- ARGV[2...] digest  text  of a session's id
 -- returns ended or valid, for each
 -- flags no-writes
+-- uses account_status
 local function session_valid(K, A)
   local prefix, reply = string.sub(KEYS[1], 1, -6), {}
   for i = 2, #A do
     local session = redis.call('HMGET', prefix .. 'session:' .. A[i], 'username', 'epoch', 'created_at')
     reply[i - 1] = 'ended'
     if session[1] then
-      local account = redis.call('HMGET', prefix .. 'account:' .. session[1], 'epoch', 'disabled')
+      local account = redis.call('HMGET', prefix .. 'account:' .. session[1], 'epoch', 'disabled', 'ends_at')
       local left = (tonumber(session[3]) or 0) + tonumber(A[1]) - NOW
-      if account[1] == session[2] and account[2] ~= '1' and left > 0 then
+      if account[1] == session[2] and not is_blocked(account[2], account[3]) and left > 0 then
         reply[i - 1] = 'valid'
       end
     end

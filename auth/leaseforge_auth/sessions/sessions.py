@@ -13,6 +13,7 @@ from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.sessions import csrf
 from leaseforge_auth.sessions.cookies import SessionCookie
 from leaseforge_auth.sessions.store import (
+    ProviderSession,
     SessionInfo,
     close_session,
     list_sessions,
@@ -45,7 +46,9 @@ class Sessions:
         self._idle_ms = idle_s * 1000
         self._absolute_ms = absolute_s * 1000
 
-    async def create(self, account: Account, *, address: str = "", agent: str = "") -> NewSession | None:
+    async def create(
+        self, account: Account, *, address: str = "", agent: str = "", provider_session: ProviderSession | None = None
+    ) -> NewSession | None:
         """Creates a session for an account that has just logged in. `agent` is the User-Agent header.
 
         Returns None if the account was changed or disabled since the login.
@@ -59,6 +62,7 @@ class Sessions:
             idle_ms=idle_ms,
             address=address,
             agent=truncate(agent, _AGENT_BYTES),
+            provider_session=provider_session,
         )
         if await self._store.run(opened) is not ResultCode.OK:
             return None
@@ -90,9 +94,9 @@ class Sessions:
             ended.update(session_id for session_id, is_valid in zip(batch, valid, strict=True) if not is_valid)
         return frozenset(ended)
 
-    async def destroy(self, session_id: str) -> None:
-        """Ends the session. Does nothing if it has already ended."""
-        await self._store.run(close_session(session_id))
+    async def destroy(self, session_id: str) -> str:
+        """Ends the session, unless it has already ended. Returns the ID token of its login, or ''."""
+        return await self._store.run(close_session(session_id))
 
     def public_id(self, session_id: str) -> str:
         """Returns the id that lists show for this session."""

@@ -1,7 +1,7 @@
 """Redis calls for browser sessions."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from leaseforge.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
@@ -24,13 +24,28 @@ class SessionInfo:
     agent: str
 
 
+@dataclass(frozen=True, slots=True)
+class ProviderSession:
+    """The session at the single sign-on provider: the digest of its id, and the ID token for a logout. Or ''."""
+
+    digest: str
+    id_token: str = field(repr=False)
+
+
 def public_id(session_id: str) -> str:
     """Returns the id that lists show. It does not work as a cookie."""
     return keys.session_digest(session_id)[:PUBLIC_ID_DIGITS]
 
 
 def open_session(
-    session_id: str, *, username: str, epoch: int, idle_ms: int, address: str = "", agent: str = ""
+    session_id: str,
+    *,
+    username: str,
+    epoch: int,
+    idle_ms: int,
+    address: str = "",
+    agent: str = "",
+    provider_session: ProviderSession | None = None,
 ) -> Call[ResultCode]:
     """Stores a new session. Returns ok, or conflict if the account changed since the login."""
     args: tuple[tuple[str, Arg], ...] = (
@@ -41,6 +56,8 @@ def open_session(
         ("address", address),
         ("agent", agent),
         ("limit", MAX_SESSIONS_PER_ACCOUNT),
+        ("sid", provider_session.digest if provider_session else ""),
+        ("id_token", provider_session.id_token if provider_session else ""),
     )
     session_keys = keys.named(
         session=keys.session(session_id), account=keys.account(username), sessions=keys.sessions_of(username)
@@ -70,9 +87,9 @@ def sessions_valid(session_ids: Sequence[str], *, absolute_ms: int) -> Call[list
     return Call(SCRIPTS.load("session_valid"), keys.named(), (("absolute_ms", absolute_ms),), read, rest=digests)
 
 
-def close_session(session_id: str) -> Call[ResultCode]:
-    """Ends a session."""
-    return Call(SCRIPTS.load("session_close"), keys.named(session=keys.session(session_id)), (), read_result_code)
+def close_session(session_id: str) -> Call[str]:
+    """Ends a session. Returns the ID token of its login, or ''."""
+    return Call(SCRIPTS.load("session_close"), keys.named(session=keys.session(session_id)), (), bytes.decode)
 
 
 def list_sessions(username: str) -> Call[tuple[SessionInfo, ...]]:

@@ -7,7 +7,8 @@
 -- KEYS[2] tokens   zset  id -> created, of all
 -- KEYS[3] owned    zset  id -> created, of this owner
 -- KEYS[4] services hash  name -> id of service tokens
--- KEYS[5] token    hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at
+-- KEYS[5] token    hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within
+-- KEYS[6] account  hash  origin, of the owner
 -- ARGV[1] id          text
 -- ARGV[2] digest      text  sha256 of the secret
 -- ARGV[3] name        text
@@ -17,6 +18,7 @@
 -- ARGV[7] permissions text  separated by commas
 -- ARGV[8] ttl_ms      int   0 for a token that never expires
 -- ARGV[9] limit       int   tokens per owner
+-- ARGV[10] login_within int  ms after the owner's last login; for personal tokens of single sign-on accounts
 -- returns answer (created, conflict: the name is taken, refused: limit reached), NOW
 -- flags allow-oom
 local function api_token_create(K, A)
@@ -40,6 +42,9 @@ local function api_token_create(K, A)
   end
   redis.call('HSET', K.token, 'digest', A[2], 'name', A[3], 'kind', A[4], 'owner', A[5], 'roles', A[6],
     'permissions', A[7], 'created_at', text(NOW), 'expires_at', text(ttl > 0 and NOW + ttl or 0))
+  if A[4] == 'personal' and redis.call('HGET', K.account, 'origin') == 'oidc' then
+    redis.call('HSET', K.token, 'login_within', A[10])
+  end
   if ttl > 0 then
     redis.call('PEXPIRE', K.token, text(ttl))
   end

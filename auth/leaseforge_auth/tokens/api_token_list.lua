@@ -6,7 +6,7 @@
 -- KEYS[2] list    zset  id -> created, of all or of one owner
 -- ARGV[1] offset  int
 -- ARGV[2] count   int
--- returns total number, then id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at each
+-- returns total number, then id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at each
 -- flags no-writes
 -- uses api_token
 local function api_token_list(K, A)

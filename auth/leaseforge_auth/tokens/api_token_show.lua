@@ -6,7 +6,7 @@
 -- KEYS[2] token   hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at
 -- ARGV[1] id      text
 -- ARGV[2] owner   text  '' for any
--- returns id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at; nothing for an unknown one
+-- returns id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at; nothing for an unknown one
 -- flags no-writes
 -- uses api_token
 local function api_token_show(K, A)

@@ -10,7 +10,7 @@ import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
+from typing import Any, Literal
 
 from leaseforge.errors import BadInput, FieldProblem
 from leaseforge.jobs import ResultCode
@@ -27,6 +27,7 @@ from leaseforge_auth.errors import NotAuthenticated, NotPermitted, TokenNameTake
 PREFIX = "lf_"
 DEFAULT_TTL_S = 90 * 86_400
 MAX_TTL_S = 365 * 86_400
+DEFAULT_LOGIN_INTERVAL_S = 30 * 86_400
 MAX_TOKENS_PER_ACCOUNT = 100
 SERVICE_PREFIX = "service:"
 """Prefix of a service token's username. Names of accounts cannot contain a colon."""
@@ -44,7 +45,10 @@ class TokenKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ApiToken:
-    """A token as shown in lists. Times are Redis time in ms. `expires_at_ms` is None if it never expires."""
+    """A token as shown in lists. Times are Redis time in ms. `expires_at_ms` is None if it never expires.
+
+    From `login_due_at_ms` on, the token does not work until its owner logs in again.
+    """
 
     id: str
     name: str
@@ -55,6 +59,7 @@ class ApiToken:
     created_at_ms: int
     expires_at_ms: int | None
     last_used_at_ms: int | None
+    login_due_at_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +81,23 @@ class NewToken:
 
 
 class ApiTokens:
-    """Manages API tokens. For `is_alone` see SharedReads."""
+    """Manages API tokens. For `is_alone` see SharedReads.
 
-    def __init__(self, store: Store, *, is_alone: Callable[[], bool] = lambda: True) -> None:
+    New personal tokens of single sign-on accounts work for `login_interval_s` after their owner's last login.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        is_alone: Callable[[], bool] = lambda: True,
+        login_interval_s: float = DEFAULT_LOGIN_INTERVAL_S,
+    ) -> None:
+        self._login_interval_ms = round(login_interval_s * 1000)
         self._store = store
         self._reads = SharedReads(self._read_token, is_alone=is_alone)
 
-    async def _read_token(self, token: tuple[str, str]) -> "_StoredToken | None":
+    async def _read_token(self, token: tuple[str, str]) -> "_StoredToken | Literal['login_due'] | None":
         return await self._store.run(_read(*token))
 
     async def identify(self, text: str) -> tuple[Identity, VerifiedToken]:
@@ -91,6 +106,9 @@ class ApiTokens:
         stored = await self._reads.get((match[1], _digest(match[2]))) if match else None
         if match is None or stored is None:
             raise NotAuthenticated("the API token is unknown, expired or revoked", had_credential=True)
+        if stored == "login_due":
+            message = "the API token is paused: its owner must log in with single sign-on again"
+            raise NotAuthenticated(message, had_credential=True)
         name, kind, owner, granted, expires_at_ms, account_roles = stored
         is_service = kind is TokenKind.SERVICE
         identity = Identity(
@@ -129,6 +147,7 @@ class ApiTokens:
                 roles=roles,
                 permissions=permissions,
                 ttl_ms=(ttl_s or 0) * 1000,
+                login_within_ms=self._login_interval_ms,
             )
         )
         if result is ResultCode.CONFLICT:
@@ -202,10 +221,10 @@ def _digest(secret: str) -> str:
 _StoredToken = tuple[str, TokenKind, str, frozenset[Permission], int | None, tuple[Role, ...]]
 
 
-def _read(token_id: str, digest: str) -> Call[_StoredToken | None]:
-    def read(raw: Sequence[bytes]) -> _StoredToken | None:
-        if not raw:
-            return None
+def _read(token_id: str, digest: str) -> Call[_StoredToken | Literal["login_due"] | None]:
+    def read(raw: Sequence[bytes]) -> _StoredToken | Literal["login_due"] | None:
+        if len(raw) < 2:
+            return "login_due" if raw else None
         name, kind, owner, roles, permissions, expires, account_roles = (value.decode() for value in raw)
         granted = permissions_of(decode_roles(roles)) | _decode_permissions(permissions)
         return name, TokenKind(kind), owner, granted, _ms(expires), decode_roles(account_roles)
@@ -224,6 +243,7 @@ def _create(
     roles: Sequence[Role],
     permissions: Sequence[Permission],
     ttl_ms: int,
+    login_within_ms: int = DEFAULT_LOGIN_INTERVAL_S * 1000,
 ) -> Call[tuple[ResultCode, int]]:
     args: tuple[tuple[str, Arg], ...] = (
         ("id", token_id),
@@ -235,19 +255,21 @@ def _create(
         ("permissions", ",".join(sorted(set(permissions)))),
         ("ttl_ms", ttl_ms),
         ("limit", MAX_TOKENS_PER_ACCOUNT),
+        ("login_within", login_within_ms),
     )
     token_keys = keys.named(
         tokens=keys.API_TOKENS,
         owned=keys.api_tokens_of(owner),
         services=keys.SERVICES,
         token=keys.api_token(token_id),
+        account=keys.account(owner),
     )
     return Call(SCRIPTS.load("api_token_create"), token_keys, args, lambda raw: (read_result_code(raw[0]), int(raw[1])))
 
 
 def _list(owner: str | None, *, offset: int, count: int) -> Call[tuple[tuple[ApiToken, ...], int]]:
     def read(raw: Sequence[Any]) -> tuple[tuple[ApiToken, ...], int]:
-        rows = [[value.decode() for value in raw[i : i + 9]] for i in range(1, len(raw), 9)]
+        rows = [[value.decode() for value in raw[i : i + 10]] for i in range(1, len(raw), 10)]
         return tuple(_token(*row) for row in rows), int(raw[0])
 
     listed = keys.API_TOKENS if owner is None else keys.api_tokens_of(owner)
@@ -278,6 +300,7 @@ def _token(
     created: str,
     expires: str,
     used: str,
+    login_due: str,
 ) -> ApiToken:
     return ApiToken(
         token_id,
@@ -289,6 +312,7 @@ def _token(
         int(created),
         _ms(expires),
         _ms(used),
+        _ms(login_due),
     )
 
 

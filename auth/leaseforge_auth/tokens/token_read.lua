@@ -3,13 +3,14 @@
 -- Returns the current roles of the account of an access token, unless the token was revoked.
 --
 -- KEYS[1] guard    none    never exists
--- KEYS[2] account  hash    roles, epoch, disabled
+-- KEYS[2] account  hash    roles, epoch, disabled, ends_at
 -- KEYS[3] spent    string  exists for a revoked token
--- returns roles, epoch; nothing for an unknown or disabled account or a revoked token
+-- returns roles, epoch; nothing for an unknown, disabled or ended account or a revoked token
 -- flags no-writes
+-- uses account_status
 local function token_read(K, A)
-  local account = redis.call('HMGET', K.account, 'roles', 'epoch', 'disabled')
-  if not account[2] or account[3] == '1' or redis.call('EXISTS', K.spent) == 1 then
+  local account = redis.call('HMGET', K.account, 'roles', 'epoch', 'disabled', 'ends_at')
+  if not account[2] or is_blocked(account[3], account[4]) or redis.call('EXISTS', K.spent) == 1 then
     return {}
   end
   return { account[1] or '', account[2] }

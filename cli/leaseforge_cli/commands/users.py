@@ -12,18 +12,22 @@ import click
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import Passwords
-from leaseforge_auth.accounts.users import Users, generated_password
+from leaseforge_auth.accounts.users import Users, end_date_ms, generated_password
 from leaseforge_auth.audit.action import Action, new_action
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.trail import AuditTrail
 from leaseforge_cli.api_client.files import read_secret_line
-from leaseforge_cli.api_client.output import confirm, yes_option
+from leaseforge_cli.api_client.output import SettingType, confirm, parse_time, yes_option
 from leaseforge_cli.commands.server_context import connect_store, server_settings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 PAGE_SIZE = 100
 ROLES = click.Choice([role.value for role in Role])
 Work = Callable[[Users, Action], Awaitable[str | None]]
+
+
+def _parse_end_date(text: str) -> datetime | None:
+    return None if text.strip().lower() == "never" else datetime.fromisoformat(parse_time(text))
 
 
 @click.group()
@@ -40,15 +44,17 @@ def list_users() -> None:
     """List all accounts."""
 
     async def work(users: Users, _action: Action) -> None:
-        click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} last login")
+        click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} end date")
         offset, total = 0, 1
         while offset < total:
             page, total = await users.listed(offset=offset, limit=PAGE_SIZE)
             offset += PAGE_SIZE
             for info in page:
-                state = "disabled" if info.is_disabled else "enabled"
+                state = "disabled" if info.is_disabled else "ended" if info.has_ended else "enabled"
                 seen = "-" if info.last_login_at_ms is None else _time(info.last_login_at_ms)
-                click.echo(f"{info.username:<24} {','.join(info.roles) or '-':<24} {info.origin:<9} {state:<9} {seen}")
+                ends = "-" if info.ends_at_ms is None else _time(info.ends_at_ms)
+                roles = ",".join(info.roles) or "-"
+                click.echo(f"{info.username:<24} {roles:<24} {info.origin:<9} {state:<9} {seen:<20} {ends}")
 
     _run(work)
 
@@ -57,13 +63,23 @@ def list_users() -> None:
 @click.argument("username")
 @click.option("--role", "roles", type=ROLES, multiple=True, required=True, help="role; repeat for several")
 @click.option("--generate", is_flag=True, help="generate a password and print it once")
-def create(username: str, roles: tuple[str, ...], generate: bool) -> None:
+@click.option("--ends-at", type=SettingType(_parse_end_date), metavar="TIME", help="end date, by default local time")
+def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datetime | None) -> None:
     """Create an account."""
     password = generated_password() if generate else _password()
 
     async def work(users: Users, action: Action) -> str:
         action.note(roles=[*roles])
-        await users.create(username, roles=[Role(role) for role in roles], password=password, origin="cli", by=None)
+        if ends_at:
+            action.note(ends_at=ends_at.isoformat())
+        await users.create(
+            username,
+            roles=[Role(role) for role in roles],
+            password=password,
+            origin="cli",
+            ends_at_ms=end_date_ms(ends_at),
+            by=None,
+        )
         return f"created {username} ({', '.join(roles)})"
 
     _run(work, "user.create", username)
@@ -124,6 +140,20 @@ def enable(username: str) -> None:
         action.note(disabled=False)
         await users.change(username, disabled=False, by=None)
         return f"{username} is enabled"
+
+    _run(work, "user.change", username)
+
+
+@users.command("end-date")
+@click.argument("username")
+@click.argument("ends_at", metavar="TIME", type=SettingType(_parse_end_date))
+def set_end_date(username: str, ends_at: datetime | None) -> None:
+    """Disable an account from TIME on, by default local time. `never` removes the end date."""
+
+    async def work(users: Users, action: Action) -> str:
+        action.note(ends_at=ends_at and ends_at.isoformat())
+        await users.change(username, ends_at_ms=(ms := end_date_ms(ends_at)), by=None)
+        return f"{username} ends at {_time(ms)}" if ms else f"{username} has no end date"
 
     _run(work, "user.change", username)
 

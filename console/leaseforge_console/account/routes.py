@@ -37,7 +37,7 @@ async def show_account(
     tokens, _ = await api_tokens.listed(ctx.user, offset=0)
     page = {
         "account": UserPage(user, await sessions.listed(ctx.user), sessions.public_id(ctx.request.auth), tokens),
-        "can_use_password": accounts.password_for is None or ctx.user in accounts.password_for,
+        "can_use_password": await accounts.allows_password(ctx.user),
     }
     return await ctx.render("account/index.html", page, PageInfo("Account", "account"))
 

@@ -78,7 +78,7 @@ async def log_in(
     back = local_path(data.next) or HOME
     try:
         account = await accounts.authenticate(
-            data.username.strip(),
+            data.username,
             data.password,
             address=client_address,
             host=request.headers.get("host", ""),
@@ -123,9 +123,9 @@ async def log_out(
     store: NamedDependency[Store],
 ) -> Response[Any]:
     """Ends the session, and the provider's session too if that is configured."""
-    await sessions.destroy(request.auth)
+    id_token = await sessions.destroy(request.auth)
     target = console.settings.root_path + login_path(None)
-    provider_url = await _provider_logout(request, sso, store, target)
+    provider_url = await _provider_logout(request, sso, store, target, id_token)
     if provider_url is None:
         return Redirect(target, status_code=htmx.SEE_OTHER, cookies=[sessions.cookie.removed()])
     # A page, not a redirect: the CSP rule form-action also applies to redirects.
@@ -134,14 +134,16 @@ async def log_out(
     return page
 
 
-async def _provider_logout(request: ConsoleRequest, sso: SingleSignOn, store: Store, target: str) -> str | None:
+async def _provider_logout(
+    request: ConsoleRequest, sso: SingleSignOn, store: Store, target: str, id_token: str
+) -> str | None:
     if not sso.settings.end_session:
         return None
     account = await store.run(account_info(request.user.username))
     if account is None or account.origin != "oidc":
         return None
     here = urlsplit(sso.settings.redirect_url)
-    return await sso.end_session_url(f"{here.scheme}://{here.netloc}{target}")
+    return await sso.end_session_url(f"{here.scheme}://{here.netloc}{target}", id_token)
 
 
 routes = [show_login, log_in, log_out]

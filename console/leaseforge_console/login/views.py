@@ -77,14 +77,15 @@ _KINDS: dict[type[errors.SsoError], tuple[int, str, str]] = {
 _CAUSES = {
     "email_not_verified": (
         "Your e-mail address is not verified",
-        "Verify it at the provider, or ask an administrator to trust the provider's addresses.",
+        "Verify it at the provider. If the provider verifies none, "
+        "an administrator can set LEASEFORGE_OIDC_TRUST_EMAIL.",
     ),
     "no_email": (
         "Your e-mail address is missing",
         "Add one at the provider, or ask an administrator to request the scope email.",
     ),
     "no_role": ("You have no role here", "Ask an administrator for a role."),
-    "account_disabled": ("Your account is disabled", "Ask an administrator to enable it."),
+    "account_disabled": ("Your account is disabled", "Ask an administrator to enable it or to change its end date."),
     "no_name": ("Your name is taken", "Ask an administrator to remove the other account."),
     "provider_denied": ("The provider denied access", "Try again, or ask the provider's administrator for access."),
 }

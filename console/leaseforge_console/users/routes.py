@@ -1,6 +1,7 @@
 """User administration. Forms carry the account's epoch, so a repeated or outdated form changes nothing."""
 
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 from litestar import Response, get, post
@@ -8,6 +9,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.errors import BadInput
+from leaseforge.times import parse_local_time
 from leaseforge_api.actions import users as actions
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.route_access import permission
@@ -17,13 +19,14 @@ from leaseforge_auth.errors import LastAdministrator, UsernameTaken
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.api_tokens import ApiToken, ApiTokens, TokenKind
 from leaseforge_console.context import RequestContext
-from leaseforge_console.forms import by_field
+from leaseforge_console.filters import TIME_ZONE, from_ms, local
+from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery, offset_pager
 from leaseforge_console.users.views import ORIGINS, PAGE_SIZE, ROLES, UserPage
 
-_LAST_ADMIN = "This is the last enabled administrator: create another one first."
+_LAST_ADMIN = "This is the last enabled administrator: create another one first, without an end date."
 _NEW_USER = PageInfo("New user", "users")
 
 
@@ -51,7 +54,9 @@ async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependen
     form = await ctx.form()
     username, roles, password = form.text("username").strip(), form.choices("roles", Role), generated_password()
     try:
-        await actions.create_user(ctx.action, users, username, roles=roles, password=password)
+        await actions.create_user(
+            ctx.action, users, username, roles=roles, password=password, ends_at=_read_end_date(form)
+        )
     except BadInput as error:
         return await _new_user_dialog(ctx, username, roles, by_field(error), 422)
     except UsernameTaken:
@@ -72,13 +77,14 @@ async def show_user(
 ) -> Response[str]:
     """Shows one account with its sessions and API tokens."""
     user = await users.show(username)
+    username = user.username
     tokens = (await api_tokens.listed(username, offset=0))[0] if ctx.identity.can(Permission.TOKENS_READ) else ()
     page = UserPage(user, await sessions.listed(username), sessions.public_id(ctx.request.auth), tokens)
     return await ctx.render("users/show.html", page, PageInfo(username, "users"))
 
 
 @get(
-    [f"/users/{{username:str}}/{action}" for action in ("roles", "disable", "password", "logout")],
+    [f"/users/{{username:str}}/{action}" for action in ("roles", "end-date", "disable", "password", "logout")],
     **permission(Permission.USERS_WRITE),
 )
 async def confirm_change(
@@ -101,6 +107,22 @@ async def change_roles(
     except LastAdministrator:
         return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
     return ctx.redirect(f"{HOME}/users/{username}", f"Saved the roles of {username}.")
+
+
+@post("/users/{username:str}/end-date", **permission(Permission.USERS_WRITE, audit="user.change"))
+async def change_end_date(
+    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
+) -> Response[Any]:
+    """Sets or removes the end date, which signs the user out."""
+    form = await ctx.form()
+    try:
+        ends_at = _read_end_date(form)
+        await actions.change_user(ctx.action, users, username, ends_at=ends_at, expected_epoch=form.epoch())
+    except BadInput as error:
+        return await _dialog(ctx, await users.show(username), " ".join(by_field(error).values()), 422)
+    except LastAdministrator:
+        return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
+    return ctx.redirect(f"{HOME}/users/{username}", f"{'Saved' if ends_at else 'Removed'} the end date of {username}.")
 
 
 @post("/users/{username:str}/disable", **permission(Permission.USERS_WRITE, audit="user.change"))
@@ -168,7 +190,7 @@ async def confirm_delete(
 ) -> Response[str]:
     """Shows the dialog, with the service tokens that will keep working."""
     user = await users.show(username)
-    tokens, _ = await api_tokens.listed(username, offset=0)
+    tokens, _ = await api_tokens.listed(user.username, offset=0)
     return await _dialog(ctx, user, tokens=tokens)
 
 
@@ -181,9 +203,9 @@ async def delete_user(
 ) -> Response[Any]:
     """Deletes an account if its name was typed."""
     user = await users.show(username)
-    tokens, _ = await api_tokens.listed(username, offset=0)
-    if (await ctx.form()).text("typed").strip() != username:
-        return await _dialog(ctx, user, f"Type {username} to confirm.", 422, tokens)
+    tokens, _ = await api_tokens.listed(user.username, offset=0)
+    if (await ctx.form()).text("typed").strip() != user.username:
+        return await _dialog(ctx, user, f"Type {user.username} to confirm.", 422, tokens)
     try:
         await users.delete(username, by=ctx.identity)
     except LastAdministrator:
@@ -191,11 +213,17 @@ async def delete_user(
     return ctx.redirect(f"{HOME}/users", f"Deleted {username}.")
 
 
+def _read_end_date(form: FormData) -> datetime | None:
+    text = form.text("ends_at").strip()
+    return parse_local_time(text, TIME_ZONE.get(), field="ends_at") if text else None
+
+
 async def _new_user_dialog(
     ctx: RequestContext, username: str, selected: Sequence[Role], errors: Mapping[str, str], status: int
 ) -> Response[str]:
     reason = ctx.action.reason if errors else ""
     page = {"username": username, "roles": ROLES, "selected": selected, "errors": errors, "reason": reason}
+    page["ends_at"] = (await ctx.form()).text("ends_at") if errors else ""
     return await ctx.render_dialog("users/new.html", page, _NEW_USER, status=status)
 
 
@@ -203,7 +231,9 @@ async def _dialog(
     ctx: RequestContext, user: AccountInfo, error: str = "", status: int = 200, tokens: Sequence[ApiToken] = ()
 ) -> Response[str]:
     """Renders the dialog that the last part of the path names."""
+    ends_at = f"{local(from_ms(user.ends_at_ms)):%Y-%m-%dT%H:%M}" if user.ends_at_ms else ""
     page = {
+        "ends_at": (await ctx.form()).text("ends_at") if error else ends_at,
         "action": ctx.request.scope["path"].rpartition("/")[2],
         "user": user,
         "roles": ROLES,
@@ -221,6 +251,7 @@ routes = [
     show_user,
     confirm_change,
     change_roles,
+    change_end_date,
     disable_user,
     enable_user,
     reset_password,

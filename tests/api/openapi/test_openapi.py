@@ -25,6 +25,7 @@ OPEN = {
     "/api/auth/oidc/login",
     "/api/auth/oidc/callback",
     "/api/auth/oidc/exchange",
+    "/api/auth/oidc/backchannel-logout",
 }
 
 PUBLISHED = (Path(__file__).parent / "operation_ids.txt").read_text("utf-8").split()

@@ -309,3 +309,43 @@ async def test_what_is_masked_is_revealed_to_those_who_may_and_it_is_written_dow
     ]
     assert "hunter2" not in str(trail)
     assert PASSWORD_HASH not in shown.text
+
+
+async def test_an_account_stops_working_at_its_end_date(client, admin, store, redis_client):
+    asked = {"username": "ada", "roles": ["admin"], "password": PASSWORD, "ends_at": "2999-01-01T01:00:00+01:00"}
+    made = await client.post("/api/users", json=asked, headers=admin)
+    logged_in = await login(client, "ada")
+    tokens = [logged_in]
+    for token_kind in ("personal", "service"):
+        answer = await client.post(
+            "/api/tokens", json={"name": "x", "role": "viewer", "kind": token_kind}, headers=logged_in
+        )
+        tokens.append({"Authorization": f"Bearer {answer.json()['token']}"})
+    sessions = Sessions(
+        store, cookie=session_cookie(is_secure=False, root_path="", max_age_s=60), idle_s=60, absolute_s=60
+    )
+    account = await store.run(read_account("ada"))
+    session = await sessions.create(account)
+
+    redis_client.hset(keys.account("ada"), "ends_at", 1)  # the time has come
+
+    assert made.json()["ends_at"] == "2999-01-01T00:00:00.000Z"
+    assert [(await client.get(ME, headers=token)).status_code for token in tokens] == [401, 401, 200]
+    assert (await sessions.ended([session.id]), await sessions.listed("ada")) == ({session.id}, ())
+    assert (await sessions.read(session.id), await sessions.create(account)) == (None, None)
+    assert (await client.post("/api/auth/login", json={"username": "ada", "password": PASSWORD})).status_code == 401
+    assert (await client.patch("/api/users/ada", json={"ends_at": None}, headers=admin)).json()["ends_at"] is None
+    assert [(await client.get(ME, headers=token)).status_code for token in tokens] == [401, 200, 200]
+
+
+async def test_one_administrator_always_has_no_end_date(client, admin):
+    async def change(username, **fields):
+        return (await client.patch(f"/api/users/{username}", json=fields, headers=admin)).status_code
+
+    later = "2999-01-01T00:00:00Z"
+    assert await change("admin", ends_at=later) == 409
+    await make(client, admin, "ada", "admin")
+    for wrong in ("2999-01-01T00:00:00", "0001-01-01T00:00:00+01:00", "9999-12-31T23:59:59-01:00", "soon"):
+        assert await change("ada", ends_at=wrong) == 400
+    assert await change("ada", ends_at=later) == 200
+    assert (await change("admin", ends_at=later), await change("admin", disabled=True)) == (409, 409)

@@ -2,6 +2,7 @@
 
 import html
 import re
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -45,6 +46,27 @@ async def store(redis_url: str) -> AsyncIterator[Store]:
 def _clean(redis_url: str) -> None:
     with raw_client(redis_url) as raw:
         raw.flushdb()
+
+
+@pytest.fixture(autouse=True)
+def _loopback_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Blocks name resolution and connections for every host but this machine."""
+
+    def guard(original, host_of):
+        def guarded(*arguments, **options):
+            if (host := host_of(*arguments)) not in ("127.0.0.1", "::1", "localhost", b"127.0.0.1", b"localhost"):
+                raise OSError(f"tests may not reach {host}")
+            return original(*arguments, **options)
+
+        return guarded
+
+    def peer(_socket, address):
+        return address[0] if isinstance(address, tuple) else "localhost"
+
+    for name in ("getaddrinfo", "gethostbyname"):
+        monkeypatch.setattr(socket, name, guard(getattr(socket, name), lambda host, *_: host))
+    for name in ("connect", "connect_ex"):
+        monkeypatch.setattr(socket.socket, name, guard(getattr(socket.socket, name), peer))
 
 
 @pytest.fixture(scope="session")

@@ -191,7 +191,8 @@ async def login(site: Site, fake: FakeProvider) -> AtFake:
 
 
 @pytest.mark.parametrize("name", FORGED)
-async def test_a_forged_answer_lets_nobody_in(name: str, login: AtFake, store: Store) -> None:
+async def test_a_forged_answer_lets_nobody_in(name: str, login: AtFake, store: Store, monkeypatch) -> None:
+    monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000)  # all cases share one server
     forge, cause = FORGED[name]
     login.provider.answer_with(forge(login.provider, login.asked["nonce"]))
 

@@ -1,5 +1,6 @@
 """Logins through two real providers, by their own forms: let in, kept out, and what can go wrong on the way."""
 
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 from urllib.parse import urlsplit
@@ -14,6 +15,7 @@ from leaseforge_auth.accounts.users import Users
 from tests.auth.oidc.conftest import Browser, Serve, Site, audited, log_in, query_of, serving
 from tests.auth.oidc.providers.running import CALLBACK, RealProvider
 from tests.console.browsing import words
+from tests.support import eventually
 
 APP = "https://app.example.com"
 LISTS = {
@@ -238,3 +240,18 @@ async def test_logging_out_ends_the_session_at_the_certified_provider(serve: Ser
 
     assert back.url.path == "/console/login"
     assert urlsplit(str((await browser.open("/api/auth/oidc/login")).url)).path.startswith("/interaction/")
+
+
+async def test_a_logout_at_the_certified_provider_ends_the_session_here(serve: Serve, certified: RealProvider) -> None:
+    site = await serve(certified, ADMIN_EMAILS="ada@example.com")
+    laptop, phone = await site.browser(), await site.browser()
+    for browser in (laptop, phone):
+        await log_in(browser, certified, "ada")
+    seen = len(certified.process.output())
+
+    await laptop.submit(await laptop.open(f"{certified.issuer}/session/end"), logout="yes")
+    sent = await eventually(lambda: re.search(r"logout_token=(\S+) end", certified.process.output()[seen:]))
+    answer = await phone.client.post("/api/auth/oidc/backchannel-logout", data={"logout_token": sent[1]})
+
+    assert answer.status_code == 200
+    assert [(await browser.client.get("/console")).status_code for browser in (laptop, phone)] == [303, 200]

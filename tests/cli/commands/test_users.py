@@ -55,3 +55,15 @@ def test_a_name_that_cannot_be_is_explained(run: Run) -> None:
 
     assert asked.code == ExitCode.FAILED
     assert "start with a letter or digit" in asked.err
+
+
+def test_an_end_date_is_set_changed_and_removed(run: Run) -> None:
+    run("users", "create", "a@x.org", "--role", "viewer", "--generate", "--ends-at", "2999-01-31T07:00+01:00")
+    assert "2999-01-31 06:00 UTC" in run("users", "list").out
+
+    assert run("users", "end-date", "A@x.org", "2020-01-31").code == ExitCode.OK
+    assert "ended" in run("users", "list").out
+    assert run("users", "end-date", "a@x.org", "soon").code == ExitCode.USAGE
+
+    assert "no end date" in run("users", "end-date", "a@x.org", "never").out
+    assert "enabled" in run("users", "list").out

@@ -280,3 +280,19 @@ async def test_operator_cannot_see_users_or_tokens(visit: Callable[[Role], Any])
     assert 'href="/console/users"' not in (await operator.get("/console")).text
     for path in ("/console/users", "/console/users/operator", "/console/new-user", "/console/tokens"):
         assert (await operator.get(path)).status_code == 403
+
+
+async def test_an_end_date_is_set_changed_and_removed(admin, log_in):
+    await admin.post("/console/new-user", username="temp", roles="viewer", ends_at="2999-01-31T06:00")
+    assert 'value="2999-01-31T06:00"' in (await admin.get("/console/users/temp/end-date")).text
+    assert "31 Jan 2999, 06:00" in words((await admin.get("/console/users/temp")).text)
+
+    wrong = await admin.post("/console/users/ada/end-date", ends_at="soon")
+    assert (wrong.status_code, 'value="soon"' in wrong.text) == (422, True)
+
+    await admin.post("/console/users/ada/end-date", ends_at="2020-01-31T06:00")
+    assert "Ended" in words((await admin.get("/console/users")).text)
+    assert await log_in("ada") == 401
+
+    await admin.post("/console/users/ada/end-date", ends_at="")
+    assert await log_in("ada") == 303

@@ -1,4 +1,5 @@
--- Shared by the account scripts. A separate set holds the enabled administrators, to protect the last one.
+-- Shared by the account scripts. A set holds the enabled administrators without an end date, to protect the last one.
+-- uses account_status
 local function admins_key()
   return string.sub(KEYS[1], 1, -6) .. 'admins'
 end
@@ -8,7 +9,8 @@ local function is_admin(roles)
 end
 
 local function list_admin(username, roles, disabled)
-  if is_admin(roles) and disabled ~= '1' then
+  local ends_at = redis.call('HGET', string.sub(KEYS[1], 1, -6) .. 'account:' .. username, 'ends_at')
+  if is_admin(roles) and disabled ~= '1' and not tonumber(ends_at) then
     redis.call('SADD', admins_key(), username)
   else
     redis.call('SREM', admins_key(), username)
@@ -24,10 +26,29 @@ end
 -- Returns the fields of an account without its password hash, or nil.
 local function account_fields(username, key)
   local account = redis.call('HMGET', key, 'epoch', 'password', 'roles', 'origin', 'disabled', 'created_at', 'changed_at',
-    'last_login_at')
+    'last_login_at', 'ends_at')
   if not account[1] then
     return nil
   end
   return { username, (account[2] or '') ~= '' and '1' or '', account[3] or '', account[4] or '', account[5] or '', account[6] or '',
-    account[7] or '', account[8] or '', account[1] }
+    account[7] or '', account[8] or '', account[1], account[9] or '', has_ended(account[9]) and '1' or '' }
+end
+
+-- Returns the usernames that equal `username` except for letter case. Installations have few accounts.
+local function find_spellings(accounts, username)
+  local found, lower = {}, string.lower(username)
+  for _, name in ipairs(redis.call('SMEMBERS', accounts)) do
+    if string.lower(name) == lower then
+      found[#found + 1] = name
+    end
+  end
+  return found
+end
+
+-- An e-mail address is taken in every letter case.
+local function is_username_taken(accounts, username)
+  if redis.call('EXISTS', string.sub(KEYS[1], 1, -6) .. 'account:' .. username) == 1 then
+    return true
+  end
+  return string.find(username, '@', 1, true) ~= nil and #find_spellings(accounts, username) > 0
 end

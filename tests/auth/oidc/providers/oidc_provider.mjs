@@ -19,6 +19,8 @@ const provider = new Provider(issuer, {
       client_secret: 'a secret between two programs, of some length',
       redirect_uris: [callback],
       post_logout_redirect_uris: [home],
+      backchannel_logout_uri: callback.replace('/callback', '/backchannel-logout'),
+      backchannel_logout_session_required: true,
       grant_types: ['authorization_code'],
       response_types: ['code'],
       id_token_signed_response_alg: 'EdDSA',
@@ -33,7 +35,12 @@ const provider = new Provider(issuer, {
   enabledJWA: { idTokenSigningAlgValues: ['EdDSA', 'RS256'] },
   cookies: { keys: ['a key of the tests'] },
   pkce: { required: () => true },
-  features: { devInteractions: { enabled: true }, rpInitiatedLogout: { enabled: true } },
+  features: { devInteractions: { enabled: true }, rpInitiatedLogout: { enabled: true }, backchannelLogout: { enabled: true } },
+  // It sends no requests: it prints their bodies, and the tests deliver them.
+  fetch: async (_, { body }) => {
+    console.log(`request: ${body} end`);
+    return new Response();
+  },
   claims: { openid: ['sub'], email: ['email', 'email_verified'], profile: ['realm_access'] },
   findAccount: (_, id) => ({
     accountId: id,

@@ -1,0 +1,17 @@
+-- account_find: accounts -> accounts
+--
+-- Returns the stored spelling of a username: the same one, or else the only one that differs in letter case.
+--
+-- KEYS[1] guard     none  never exists
+-- KEYS[2] accounts  set   usernames
+-- ARGV[1] username  text
+-- returns the username as stored, or as given if there is none or several
+-- flags no-writes
+-- uses account
+local function account_find(K, A)
+  if redis.call('SISMEMBER', K.accounts, A[1]) == 1 then
+    return A[1]
+  end
+  local found = find_spellings(K.accounts, A[1])
+  return #found == 1 and found[1] or A[1]
+end

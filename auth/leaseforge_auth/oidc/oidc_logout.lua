@@ -1,0 +1,34 @@
+-- oidc_logout: sessions -> (nothing)
+--
+-- Ends the browser sessions that came from one session at the provider. Ends all sessions and access tokens of the
+-- account if that session is unknown or not named, or if it led to an access token, which has no record of its own.
+-- A logout token works once.
+--
+-- KEYS[1] guard    none    never exists
+-- KEYS[2] spent    string  exists if the logout token was used
+-- KEYS[3] session  hash    person, has_token: the session at the provider
+-- ARGV[1] person  text  digest of issuer and subject, or ''
+-- ARGV[2] sid     text  digest of the provider's session id, or ''
+-- ARGV[3] ttl_ms  int   remaining lifetime of the logout token
+-- returns the username, '' if there is no such account or the token was used
+-- flags allow-oom
+local function oidc_logout(K, A)
+  local prefix = string.sub(KEYS[1], 1, -6)
+  local known = redis.call('HMGET', K.session, 'person', 'has_token')
+  local person = A[1] ~= '' and A[1] or known[1]
+  local username = person and redis.call('GET', prefix .. 'person:' .. person)
+  local account = username and redis.call('HMGET', prefix .. 'account:' .. username, 'person', 'epoch') or {}
+  if not redis.call('SET', K.spent, '1', 'NX', 'PX', A[3]) or not username or account[1] ~= person then
+    return ''
+  end
+  if known[1] ~= person or known[2] then
+    redis.call('HSET', prefix .. 'account:' .. username, 'epoch', text(math.max((tonumber(account[2]) or 0) + 1, NOW_US)))
+    return username
+  end
+  for _, digest in ipairs(redis.call('ZRANGE', prefix .. 'sessions:' .. username, 0, -1)) do
+    if redis.call('HGET', prefix .. 'session:' .. digest, 'sid') == A[2] then
+      redis.call('UNLINK', prefix .. 'session:' .. digest)
+    end
+  end
+  return username
+end

@@ -1,0 +1,19 @@
+-- oidc_session_store: (nothing) -> provider session
+--
+-- Remembers who logged in through a session at the provider, because a logout token may name only that session.
+--
+-- KEYS[1] guard    none  never exists
+-- KEYS[2] session  hash  person, has_token; named by the digest of the provider's session id
+-- ARGV[1] person     text  digest of issuer and subject
+-- ARGV[2] has_token  int   1 if the login ends with an access token
+-- ARGV[3] ttl_ms     int
+-- returns answer (ok)
+-- flags allow-oom
+local function oidc_session_store(K, A)
+  redis.call('HSET', K.session, 'person', A[1])
+  if A[2] == '1' then
+    redis.call('HSET', K.session, 'has_token', '1')
+  end
+  redis.call('PEXPIRE', K.session, A[3])
+  return 'ok'
+end

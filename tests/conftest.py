@@ -3,6 +3,7 @@
 Tests never touch a server they did not start; LEASEFORGE_REDIS_URL of the caller is ignored on purpose.
 """
 
+import gc
 import os
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -47,6 +48,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if IS_CLUSTER:
         config.hook.pytest_deselected(items=[item for item in items if _needs_one_server(item)])
         items[:] = [item for item in items if not _needs_one_server(item)]
+
+
+def pytest_collection_finish() -> None:
+    """Spares the garbage collector the imported modules. They stay until the end, and each scan of them is slow."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,11 +1,14 @@
 """URLs against real servers: TLS, Sentinel's own credentials, and a cluster with the wrong scheme."""
 
+import json
+import ssl
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from urllib.parse import quote
 
 import pytest
 
+from leaseforge import AsyncClient, Client
 from leaseforge.errors import StoreUnavailable
 from leaseforge.store.async_store import connect
 from leaseforge.store.connections import BLOCKING, open_client
@@ -14,8 +17,9 @@ from leaseforge.store.sync_store import connect_sync
 from leaseforge.store.url import parse_redis_url
 from tests.cluster.redis_cluster import OwnCluster
 from tests.deploy.proxies import certificate
+from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.processes import ProcessGroup
-from tests.support.servers import server_binary
+from tests.support.servers import launch_server, server_binary
 from tests.support.waiting import free_port
 
 PASSWORD = "p@/?#+&%:,[ä"
@@ -51,8 +55,8 @@ def url_parts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
     ("url", "error"),
     [
         ("rediss://:{password}@127.0.0.1:{port}?{ca}&{cert}", None),
-        ("rediss://:{password}@127.0.0.1:{port}?{cert}", "certificate verify failed"),
-        ("rediss://:{password}@127.0.0.2:{port}?{ca}&{cert}", "mismatch"),
+        ("rediss://:{password}@127.0.0.1:{port}?{cert}", "not trusted. Add ca_certs"),
+        ("rediss://:{password}@127.0.0.2:{port}?{ca}&{cert}", "mismatch.*check_hostname=false"),
         ("rediss://:{password}@127.0.0.2:{port}?{ca}&{cert}&check_hostname=false", None),
         ("rediss://:{password}@127.0.0.2:{port}?{cert}&cert_reqs=none", None),
     ],
@@ -68,6 +72,42 @@ async def test_tls_options_decide_which_server_is_trusted(
     async with connect(url) as store:
         with outcome:
             await store.ping()
+
+
+@pytest.mark.system
+async def test_a_private_authority_is_trusted_with_the_strict_defaults_of_python_3_13(tmp_path, monkeypatch):
+    """The server's certificate has no Authority Key Identifier."""
+    (tmp_path / "ca").mkdir()
+    authority = certificate(tmp_path / "ca")
+    cert, key = certificate(tmp_path, signed_by=authority)
+    port = free_port()
+    config = {"tls-port": str(port), "tls-cert-file": str(cert), "tls-key-file": str(key), "tls-auth-clients": "no"}
+    create_context = ssl.create_default_context
+
+    def create_strict_context(*args, **options):
+        context = create_context(*args, **options)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", create_strict_context)
+    url = f"rediss://127.0.0.1:{port}?ca_certs={authority[0]}"
+
+    with ExitStack() as stack:
+        stack.callback(launch_server(tmp_path / "redis", server_binary("redis"), config).stop)
+        job = stack.enter_context(Client(url)).enqueue("work")
+        async with AsyncClient(url) as client:
+            assert (await client.job(job)).type == "work"
+
+
+@pytest.mark.system
+def test_check_advises_on_the_certificate(url_parts, processes):
+    url = "rediss://:{password}@127.0.0.1:{port}?{cert}".format(**url_parts)
+    check = processes([*LEASEFORGE, "check", "--json"], env={"LEASEFORGE_REDIS_URL": url})
+
+    assert check.wait() == 4
+    [finding] = json.loads(check.output())["findings"]
+    assert "ca_certs=FILE" in finding["fix"]
+    assert "ca_certs" not in finding["detail"]
 
 
 def test_a_cluster_behind_a_single_server_url_names_the_right_scheme(cluster: OwnCluster) -> None:

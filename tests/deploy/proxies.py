@@ -72,23 +72,27 @@ def wait_for(process: Process, port: int, plain: int, ca_file: Path) -> None:
     eventually_sync(serves, within_s=60)
 
 
-def certificate(folder: Path) -> tuple[Path, Path]:
-    """A certificate for this machine's own names, good for a day, and its key."""
+def certificate(folder: Path, signed_by: tuple[Path, Path] | None = None) -> tuple[Path, Path]:
+    """A certificate for this machine's own names, good for a day, and its key. `signed_by` is an earlier result."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
+    name = issuer = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
+    issuer_key = key
+    if signed_by:
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "server")])
+        issuer_key = serialization.load_pem_private_key(signed_by[1].read_bytes(), None)
     now = datetime.datetime.now(datetime.UTC)
     names = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
     made = (
         x509.CertificateBuilder()
         .subject_name(name)
-        .issuer_name(name)
+        .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - datetime.timedelta(days=1))
         .not_valid_after(now + datetime.timedelta(days=1))
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, hashes.SHA256())
+        .sign(issuer_key, hashes.SHA256())
     )
     certificate_file, key_file = folder / "tls.pem", folder / "tls.key"
     certificate_file.write_bytes(made.public_bytes(serialization.Encoding.PEM))

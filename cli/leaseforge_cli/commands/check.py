@@ -10,6 +10,7 @@ from leaseforge.client.url import find_redis_url
 from leaseforge.errors import StoreUnavailable
 from leaseforge.store.async_store import connect
 from leaseforge.store.inspection import inspect_store
+from leaseforge.store.retry import advise_on_certificate
 from leaseforge.store.server_check import Finding
 from leaseforge_cli.commands.acl import ROLES
 from leaseforge_cli.exit_codes import ExitCode
@@ -57,5 +58,6 @@ async def _inspect(url: str, role: str | None) -> dict[str, list[Finding]]:
         try:
             return await inspect_store(store, ROLES.get(role, ROLES["server"])(), every_script=True)
         except StoreUnavailable as error:
-            fix = "check that Redis runs, and the address, user and password in LEASEFORGE_REDIS_URL"
-            return {str(store.address): [Finding("connection", "error", str(error), fix)]}
+            usual = "check that Redis runs, and the address, user and password in LEASEFORGE_REDIS_URL"
+            fix = advise_on_certificate(error) or usual
+            return {str(store.address): [Finding("connection", "error", str(error).removesuffix(f". {fix}"), fix)]}

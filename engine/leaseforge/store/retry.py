@@ -59,6 +59,24 @@ _TEXTS_WITHOUT_CODE = (
 )
 
 
+_CERTIFICATE_ADVICE = {
+    "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
+    "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
+    "has expired": "Its certificate has expired. Renew it, and check the clock of this machine",
+    "certificate verify failed": "Its certificate is not trusted. Add ca_certs=FILE with the provider's certificate "
+    "authority to the URL. If the provider offers none, as on Heroku, add cert_reqs=none, which accepts any server",
+    "certificate required": "It requires a client certificate. Add certfile=FILE and keyfile=FILE to the URL",
+}
+
+
+def advise_on_certificate(error: Exception) -> str | None:
+    """Returns what to change if a TLS certificate caused the error. redis-py keeps only the text of such errors."""
+    text = str(error).lower()
+    if "[ssl" not in text:
+        return None
+    return next((advice for cause, advice in _CERTIFICATE_ADVICE.items() if cause in text), None)
+
+
 def to_store_error(error: Exception) -> LeaseforgeError:
     """Converts an error of redis-py to one of ours. The text never contains keys, arguments or credentials."""
     if isinstance(error, faults.AuthenticationError | faults.NoPermissionError):
@@ -72,6 +90,8 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         )
     if str(error).startswith("NOREPLICAS"):
         return ReplicasUnavailable(f"Redis rejects writes: {error}")
+    if advice := advise_on_certificate(error):
+        return StoreUnavailable(f"Redis is not available: {error}. {advice}")
     if is_retryable(error):
         return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
     return ScriptFault(str(error))

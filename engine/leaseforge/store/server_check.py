@@ -85,7 +85,8 @@ def _check_persistence(info: Mapping[str, Any]) -> Finding:
         return Finding("persistence", "warning", "the last write to disk failed", "check the disk and the log of Redis")
     if str(info["aof_enabled"]) == "0":
         detail = "appendonly is off, so a restart loses the jobs accepted since the last snapshot"
-        return Finding("persistence", "warning", detail, "set appendonly to yes")
+        fix = "set appendonly to yes; where the provider has no such setting, run a replica or the journal"
+        return Finding("persistence", "warning", detail, fix)
     return Finding("persistence", "ok", "appendonly is on")
 
 

@@ -1,12 +1,14 @@
 """Parses Redis URLs for a single server, Sentinel or Cluster."""
 
 import re
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
+from leaseforge import typed_text
 from leaseforge.errors import BadInput, FieldProblem
 
 _KINDS = {"redis": "single", "valkey": "single", "sentinel": "sentinel", "cluster": "cluster"}
@@ -16,6 +18,7 @@ _TLS_FILES = ("ca_certs", "certfile", "keyfile")
 _TLS_OPTIONS = (*_TLS_FILES, "check_hostname", "cert_reqs")
 _SENTINEL_OPTIONS = tuple(f"sentinel_{name}" for name in ("username", "password", "tls", *_TLS_OPTIONS))
 _AZURE_CONNECTION_STRING = re.compile(r"([\w.-]+:\d+),(\w+=.*)")
+_REDIS_CLI_COMMAND = re.compile(r"(?:redis|valkey)-cli(?: +--tls)? +-u +(\S+)(?: +--tls)?")
 _ELASTICACHE_CLUSTER_HOST = re.compile(r"(.+\.)?clustercfg\..+\.amazonaws\.com")
 
 
@@ -52,14 +55,14 @@ class RedisUrl:
         if self.protocol is not None:
             options["protocol"] = self.protocol
         if self.tls:
-            options |= {"ssl": True, "ssl_check_hostname": True, **self.tls_options}
+            options |= _with_tls_defaults(self.tls_options)
         return options
 
     def sentinel_options(self) -> dict[str, Any]:
         """Keyword arguments for redis-py's connections to the Sentinels."""
         if self.sentinel_tls is None:
             return dict(self.sentinel_auth)
-        return {"ssl": True, "ssl_check_hostname": True, **self.sentinel_tls, **self.sentinel_auth}
+        return {**_with_tls_defaults(self.sentinel_tls), **self.sentinel_auth}
 
     def credentials(self) -> dict[str, Any]:
         """The fields that the address of another server of the same deployment needs too."""
@@ -80,9 +83,17 @@ class RedisUrl:
         return f"{self.kind} {where}/{self.service or self.db}"
 
 
+def _with_tls_defaults(options: Mapping[str, str | bool]) -> dict[str, Any]:
+    defaults: dict[str, Any] = {"ssl": True, "ssl_check_hostname": True}
+    if "ssl_ca_certs" in options:
+        # From Python 3.13 on, this flag refuses private authorities that lack optional extensions, as Memorystore's do.
+        defaults["ssl_exclude_verify_flags"] = [ssl.VERIFY_X509_STRICT]
+    return {**defaults, **options}
+
+
 def parse_redis_url(url: str) -> RedisUrl:
     """Parses a Redis URL. Raises BadInput; its text never contains the password."""
-    parts = _split(_from_azure(url.strip()))
+    parts = _split(_from_azure(_from_redis_cli(typed_text.unquote(url))))
     credentials, _, netloc = parts.netloc.rpartition("@")
     username, _, password = credentials.partition(":")
     kind, has_tls = _SCHEMES[parts.scheme], parts.scheme in _TLS_KINDS
@@ -123,6 +134,15 @@ def parse_redis_url(url: str) -> RedisUrl:
     return address
 
 
+def _from_redis_cli(text: str) -> str:
+    """Returns the URL of `redis-cli --tls -u URL`, which providers offer to copy. Returns other text unchanged."""
+    match = _REDIS_CLI_COMMAND.fullmatch(text)
+    if match is None:
+        return text
+    url = typed_text.unquote(match[1])
+    return re.sub("^(redis|valkey)://", r"\1s://", url) if "--tls" in text.split() else url
+
+
 def _from_azure(text: str) -> str:
     """Converts `host:port,password=...,ssl=True` to a URL. Returns other text unchanged."""
     match = _AZURE_CONNECTION_STRING.fullmatch(text)
@@ -140,6 +160,8 @@ def _split(url: str) -> SplitResult:
         parts = urlsplit(url)
     except ValueError:
         raise _bad(f"is not a URL. {advice}") from None  # The cause may quote the password.
+    if parts.scheme in ("http", "https"):
+        raise _bad("is the address of a web API. Use the provider's Redis URL, which begins with rediss:// or redis://")
     if parts.scheme not in _SCHEMES:
         raise _bad(f"must begin with one of {', '.join(s + '://' for s in _SCHEMES)}")
     # Otherwise a part of the password would be used, and logged, as the host.

@@ -59,7 +59,7 @@ def test_every_form_of_address_is_read(url: str, address: RedisUrl) -> None:
     [
         ("", "must begin with one of redis://"),
         ("localhost:6379", "must begin with"),
-        ("http://cache", "must begin with"),
+        ("cache:6379", "must begin with"),
         ("redis+sentinel://a/m", "must begin with"),
         ("redis://cache/db", "number as its database"),
         ("redis://cache/-1", "number as its database"),
@@ -80,6 +80,7 @@ def test_every_form_of_address_is_read(url: str, address: RedisUrl) -> None:
         ("cluster://localhost,b", "allow_plaintext=true"),
         ("sentinels://a/m?sentinel_tls=false", "allow_plaintext=true"),
         ("sentinel://a/m?sentinel_tls=true", "allow_plaintext=true"),
+        ("https://a.example.com", "provider's Redis URL"),
         ("unix://", "path of a socket"),
         ("sentinel://a:1", "name of the service"),
     ],
@@ -122,6 +123,9 @@ def test_no_text_of_ours_holds_the_password(url: str) -> None:
     [
         ("a.example.net:6380,password=x/y+z=,ssl=True,abortConnect=False", "rediss://:x%2Fy%2Bz%3D@a.example.net:6380"),
         ("valkeys://a", "rediss://a"),
+        ("redis-cli --tls -u redis://default:x@a:6379", "rediss://default:x@a"),
+        ("redis-cli -u 'rediss://a'\r\n", "rediss://a"),
+        ('"rediss://a"', "rediss://a"),
         ("rediss://a?ssl_cert_reqs=CERT_NONE", "rediss://a?cert_reqs=none"),
         ("rediss://clustercfg.a.cache.amazonaws.com", "clusters://clustercfg.a.cache.amazonaws.com"),
         ("sentinels://a/m?sentinel_password=x+y", "sentinels://a/m?sentinel_password=x%2By"),

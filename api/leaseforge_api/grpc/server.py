@@ -48,7 +48,7 @@ OPTIONS = (
     # Keeps the window of each stream at 64 KiB. Else it grows to megabytes, which clients without a token could fill.
     ("grpc.http2.bdp_probe", 0),
     # Closes connections of clients that send pings more often than every 10 s.
-    ("grpc.http2.min_recv_ping_interval_without_data_ms", 10_000),
+    ("grpc.http2.min_ping_interval_without_data_ms", 10_000),
     ("grpc.keepalive_permit_without_calls", 1),
     # Notices clients that vanished without closing their connection.
     ("grpc.keepalive_time_ms", 60_000),

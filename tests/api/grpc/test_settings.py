@@ -2,10 +2,12 @@
 
 from pathlib import Path
 
+import grpc
 import pytest
 
 from leaseforge.config import read_settings
 from leaseforge.errors import SettingsError
+from leaseforge_api.grpc.server import OPTIONS
 from leaseforge_api.grpc.settings import GatewaySettings
 from tests.api.conftest import SECRET
 from tests.deploy.proxies import certificate
@@ -44,3 +46,11 @@ def test_incomplete_tls_settings_are_refused(tmp_path: Path) -> None:
         read(TLS_CERT=key, TLS_KEY=cert)
     with pytest.raises(SettingsError, match="GATEWAY_CLIENT_CA: cannot be used"):
         read(TLS_CERT=cert, TLS_KEY=key, CLIENT_CA=str(tmp_path / "missing.pem"))
+
+
+@pytest.mark.parametrize("name", [name for name, _ in OPTIONS])
+def test_grpc_knows_each_server_option(name):
+    """gRPC ignores an option with a wrong name, and has no list of the right ones."""
+    [library] = Path(grpc.__file__).parent.rglob("cygrpc.*.so")
+
+    assert name.encode() in library.read_bytes()

@@ -21,6 +21,7 @@ from leaseforge.observability.tracing.spans import (
     Facts,
     context_of,
     context_with_parent,
+    describe_operation,
     facts,
     failed,
     now_ns,
@@ -186,8 +187,7 @@ class JobTraces:
         if not carried:
             return None
         attributes: dict[str, str | int] = {
-            "messaging.system": "leaseforge",
-            "messaging.operation.name": "claim",
+            **describe_operation("claim"),
             "messaging.destination.name": jobs[0].claim.queue,
             "messaging.batch.message_count": len(jobs),
             "leaseforge.worker": self._worker,

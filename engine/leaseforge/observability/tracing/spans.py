@@ -43,6 +43,7 @@ _VALUES = re.compile(
     r"[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}|0x[0-9a-fA-F]+|\b(?=[0-9a-fA-F]*[0-9])[0-9a-fA-F]{8,}\b"
     r"""|\d+(?:[.,:]\d+)*|'[^']{0,200}'|"[^"]{0,200}\""""
 )
+_OPERATION_TYPES = {"enqueue": "send", "claim": "receive", "execute": "process", "settle": "settle"}
 _MAX_KIND_BYTES = 128
 _PROMOTIONS = {"scheduled": "schedule.promote", "retrying": "retry.promote"}
 _NOTHING = Context()
@@ -99,9 +100,15 @@ def context_with_parent(parent: SpanContext | None) -> Context:
     return _NOTHING if parent is None else set_span_in_context(NonRecordingSpan(parent), _NOTHING)
 
 
+def describe_operation(name: str) -> dict[str, str | int]:
+    """Returns the attributes that OpenTelemetry's conventions for messaging ask for."""
+    kind = {"messaging.operation.type": _OPERATION_TYPES[name]} if name in _OPERATION_TYPES else {}
+    return {"messaging.system": SCOPE, "messaging.operation.name": name, **kind}
+
+
 def facts(job_id: str, operation: str, more: Facts) -> Facts:
     """Returns the attributes of a span of one job."""
-    return {"messaging.system": SCOPE, "messaging.operation.name": operation, "messaging.message.id": job_id, **more}
+    return {**describe_operation(operation), "messaging.message.id": job_id, **more}
 
 
 def failed(span: Span, kind: str, message: str) -> None:
@@ -122,7 +129,7 @@ class Enqueue:
         is_one = len(parents) == 1
         own = remote(*next(iter(parents))) if is_one else None
         queues = {job.queue for job in jobs}
-        attributes: dict[str, str | int] = {"messaging.system": SCOPE, "messaging.operation.name": "enqueue"}
+        attributes = describe_operation("enqueue")
         if len(queues) == 1:
             attributes["messaging.destination.name"] = next(iter(queues))
         if len(jobs) == 1:

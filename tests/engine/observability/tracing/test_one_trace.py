@@ -73,6 +73,12 @@ def test_what_handlers_do_and_enqueue_goes_on_in_the_trace(installation: Install
         "elsewhere"
     ]
     assert any(span.job_id == other for span in follow_ups)
+    assert {(span.name, kind) for span in spans if (kind := span.attributes.get("messaging.operation.type"))} == {
+        ("task.enqueue", "send"),
+        ("task.claim", "receive"),
+        ("task.execute", "process"),
+        ("task.acknowledge", "settle"),
+    }
 
 
 def test_a_job_without_a_trace_gets_one_of_its_own_for_all_attempts(

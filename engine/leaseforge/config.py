@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 from leaseforge.compat import read_variable
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
+from leaseforge.sockets import find_all_interfaces
 from leaseforge.store.url import parse_redis_url
 from leaseforge.times import parse_duration
 from leaseforge.typed_text import decode_text, unquote
@@ -147,7 +148,7 @@ def host_and_port(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     if not port.isdecimal() or int(port) > 65_535:
         raise ValueError("must be host:port, such as 127.0.0.1:8080")
-    return host.strip("[]") or "0.0.0.0", int(port)  # noqa: S104 - ':8080' means all interfaces
+    return host.strip("[]") or find_all_interfaces(), int(port)
 
 
 def _read_text(declared: Setting, environ: Mapping[str, str]) -> str | None:

@@ -17,6 +17,7 @@ from leaseforge.config import (
     whole_number,
 )
 from leaseforge.errors import SettingsError
+from leaseforge.sockets import find_all_interfaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ def test_words_flags_and_addresses() -> None:
     assert one_of("a", "b")("b") == "b"
     assert host_and_port("127.0.0.1:80") == ("127.0.0.1", 80)
     assert host_and_port("[::1]:80") == ("::1", 80)
-    assert host_and_port(":80") == ("0.0.0.0", 80)
+    assert host_and_port(":80") == (find_all_interfaces(), 80)
     for parse, text in (
         (boolean, "maybe"),
         (one_of("a"), "c"),

@@ -6,7 +6,7 @@ import importlib.util
 import socket
 from collections.abc import Callable
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 import uvicorn
@@ -15,6 +15,7 @@ from litestar import Litestar
 from leaseforge.errors import LeaseforgeError
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
+from leaseforge.sockets import format_address, open_listener
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
 from leaseforge_api.app import STORE_PATIENCE_S
@@ -104,7 +105,7 @@ async def run_server(
         await check_at_start(store, server_permissions())
         app = create_app(settings, store, recording=recording)
         with listen(settings.http.api_addr) as listening:
-            address = _text(listening.getsockname())
+            address = format_address(listening.getsockname())
 
             def started() -> None:
                 on_start()
@@ -150,16 +151,12 @@ def server_of(app: Litestar, settings: ServerSettings) -> Server:
 def listen(address: tuple[str, int]) -> socket.socket:
     """Opens the listening socket, without delay for small packets. Raises CannotServe."""
     try:
-        family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-        listening = socket.create_server(address, family=family, backlog=2048)
+        listening = open_listener(address, backlog=2048)
     except OSError as error:
-        raise CannotServe(f"cannot listen on {_text(address)} (LEASEFORGE_API_ADDR): {error.strerror}") from error
+        raise CannotServe(
+            f"cannot listen on {format_address(address)} (LEASEFORGE_API_ADDR): {error.strerror}"
+        ) from error
     # Connections inherit this option. asyncio does not set it for connections of such a socket. Without it, each
     # response body would wait for the acknowledgement of the headers: 40 ms on Linux.
     listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listening
-
-
-def _text(address: tuple[Any, ...]) -> str:
-    host = f"[{address[0]}]" if ":" in address[0] else address[0]
-    return f"{host}:{address[1]}"

@@ -8,6 +8,7 @@ import click
 
 from leaseforge.config import host_and_port
 from leaseforge.errors import FieldProblem, SettingsError
+from leaseforge.sockets import find_local_address
 from leaseforge.typed_text import unquote
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
@@ -20,8 +21,6 @@ ADDRESSES = {
     "server": ("LEASEFORGE_API_ADDR", "127.0.0.1:8080"),
     "worker": ("LEASEFORGE_METRICS_ADDR", "127.0.0.1:8081"),
 }
-# A process that listens on all interfaces is reached on loopback.
-_LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - looked up, not bound to
 
 
 @click.command()
@@ -55,7 +54,6 @@ def probe_address(part: str, environ: Mapping[str, str]) -> tuple[str, int]:
     if part != "server" and text.lower() == "off":
         raise CommandFailed(f"{variable} is off: the {part} has no health check", ExitCode.SETTINGS)
     try:
-        host, port = host_and_port(text)
+        return find_local_address(host_and_port(text))
     except ValueError as error:
         raise SettingsError([FieldProblem(variable, str(error))]) from error
-    return _LOOPBACK.get(host, host), port

@@ -2,11 +2,9 @@
 
 import asyncio
 import errno
-import socket
 
+from leaseforge.sockets import find_local_address, format_address, open_listener
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
-
-ALL_INTERFACES = ("0.0.0.0", "::", "")  # noqa: S104 - compared with, not bound to
 
 
 def check_free(address: tuple[str, int], *, variable: str = "LEASEFORGE_API_ADDR") -> None:
@@ -14,34 +12,22 @@ def check_free(address: tuple[str, int], *, variable: str = "LEASEFORGE_API_ADDR
 
     The message names the variable that changes the address.
     """
-    host, port = address
+    text, port = format_address(address), address[1]
     try:
-        _bind(address)
+        open_listener(address).close()
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             raise CommandFailed(
-                f"port {port} is in use: stop the program that listens on {host}:{port}, "
+                f"port {port} is in use: stop the program that listens on {text}, "
                 f"or choose another address ({variable}=127.0.0.1:{port + 1})",
                 ExitCode.ADDRESS_IN_USE,
             ) from error
-        raise CommandFailed(
-            f"cannot listen on {host}:{port}: {error.strerror}; see {variable}", ExitCode.SETTINGS
-        ) from error
-
-
-def _bind(address: tuple[str, int]) -> None:
-    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        probe.bind(address)
+        raise CommandFailed(f"cannot listen on {text}: {error.strerror}; see {variable}", ExitCode.SETTINGS) from error
 
 
 def local_url(address: tuple[str, int]) -> str:
     """Returns the URL for a browser on this machine."""
-    host, port = address
-    if host in ALL_INTERFACES:
-        host = "127.0.0.1"
-    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+    return f"http://{format_address(find_local_address(address))}"
 
 
 async def wait_until_ready(address: tuple[str, int], root_path: str = "") -> None:
@@ -57,8 +43,7 @@ async def wait_until_ready(address: tuple[str, int], root_path: str = "") -> Non
 
 
 async def _status(address: tuple[str, int], root_path: str) -> int:
-    host, port = address
-    reader, writer = await asyncio.open_connection("127.0.0.1" if host in ALL_INTERFACES else host, port)
+    reader, writer = await asyncio.open_connection(*find_local_address(address))
     try:
         writer.write(f"GET {root_path.rstrip('/')}/ready HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
         line = (await reader.readline()).split()

@@ -2,7 +2,6 @@
 
 import errno
 import json
-import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import Any, NamedTuple
 from leaseforge.config import host_and_port, setting
 from leaseforge.errors import LeaseforgeError
 from leaseforge.observability.metrics import has_bearer_token
+from leaseforge.sockets import format_address, open_listener
 
 _REQUEST_TIMEOUT_S = 5.0
 _TEXT = "text/plain; version=0.0.4; charset=utf-8"
@@ -79,8 +79,12 @@ class HealthServer:
             pages = _Pages(health, metrics, metrics_token)
 
         class Server(ThreadingHTTPServer):
-            address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
             daemon_threads = True
+
+            def server_bind(self) -> None:
+                self.socket.close()
+                self.socket = open_listener((host, self.server_address[1]))
+                self.server_address = self.socket.getsockname()
 
         try:
             try:
@@ -92,7 +96,7 @@ class HealthServer:
         except OSError as error:
             why = "is in use" if error.errno == errno.EADDRINUSE else f"cannot be used ({error.strerror})"
             raise AddressInUse(
-                f"{host}:{port} {why}: choose another address for probes and metrics "
+                f"{format_address(address)} {why}: choose another address for probes and metrics "
                 "(LEASEFORGE_METRICS_ADDR=127.0.0.1:0 for any free port, off for none)"
             ) from error
         self._thread = threading.Thread(
@@ -123,7 +127,7 @@ def serve_health(
         return
     server = HealthServer(address, health=health, metrics=metrics, metrics_token=metrics_token)
     try:
-        yield "{}:{}".format(*server.address)
+        yield format_address(server.address)
     finally:
         server.close()
 

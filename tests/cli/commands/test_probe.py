@@ -84,7 +84,7 @@ def test_addresses_are_those_the_parts_listen_on() -> None:
 
 @pytest.mark.parametrize(
     ("text", "asked"),
-    [(":80", ("127.0.0.1", 80)), ("[::]:80", ("::1", 80)), ("10.0.0.1:80", ("10.0.0.1", 80))],
+    [(":80", ("127.0.0.1", 80)), ("[::]:80", ("127.0.0.1", 80)), ("10.0.0.1:80", ("10.0.0.1", 80))],
 )
 def test_every_interface_is_reached_by_loopback(text: str, asked: tuple[str, int]) -> None:
     assert probe_address("server", {"LEASEFORGE_API_ADDR": text}) == asked

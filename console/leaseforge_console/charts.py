@@ -161,7 +161,11 @@ def _time_label(moment: datetime, span: timedelta) -> str:
     at = local(moment)
     if span > timedelta(days=3):
         return f"{at.day} {at:%b}"
-    return f"{at:%a %H:%M}" if span > timedelta(hours=12) else clock(at)
+    return (
+        f"{at:%a %H:%M}"
+        if span > timedelta(hours=12)
+        else clock(at, "seconds" if span < timedelta(minutes=4) else "minutes")
+    )
 
 
 def _point_label(moment: datetime, step_s: int) -> str:

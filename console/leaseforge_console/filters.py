@@ -1,7 +1,8 @@
 """Numbers, sizes, times and ids as an operator reads them. Templates format with these and nothing else."""
 
+import re
 from contextvars import ContextVar
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from leaseforge_console.payloads import visible
 
@@ -81,6 +82,12 @@ def duration(seconds: float) -> str:
     raise AssertionError  # the last unit is a minute and `whole` is at least one
 
 
+def about(seconds: float) -> str:
+    """An estimated length of time, with two digits at most: `120 ms`, `6.8 min`."""
+    length, unit = next((each for each in (*_SPANS, (1, "s")) if seconds >= each[0]), (0.001, "ms"))
+    return f"{float(f'{seconds / length:.2g}'):g} {unit}"
+
+
 def relative(moment: datetime, now: datetime) -> str:
     """`12 s ago`, `in 4 min`, `3 h ago`; `now` within a second."""
     seconds = abs((now - moment).total_seconds())
@@ -118,10 +125,20 @@ def day(moment: datetime, now: datetime) -> str:
     return f"{at.day} {at:%b}" + ("" if at.year == local(now).year else f" {at.year}")
 
 
-def when(moment: datetime, now: datetime) -> str:
+def when(moment: datetime, now: datetime, precision: str = "minutes") -> str:
     """`03:38` today, otherwise `3 Sep, 03:38`."""
     is_today = local(moment).date() == local(now).date()
-    return clock(moment) if is_today else f"{day(moment, now)}, {clock(moment)}"
+    return clock(moment, precision) if is_today else f"{day(moment, now)}, {clock(moment, precision)}"
+
+
+def time_zone() -> str:
+    """`Europe/Berlin`."""
+    return str(TIME_ZONE.get())
+
+
+def time_input(moment: datetime, later_s: float = 0) -> str:
+    """`2026-11-29T03:38`, the value of a field for date and time."""
+    return f"{local(moment + timedelta(seconds=later_s)):%Y-%m-%dT%H:%M}"
 
 
 def iso(moment: datetime) -> str:
@@ -132,6 +149,11 @@ def iso(moment: datetime) -> str:
 def short(identifier: str) -> str:
     """The head of an id, enough to tell jobs of one page apart; the whole stands in its title."""
     return identifier if len(identifier) <= 12 else f"{identifier[:8]}…"
+
+
+def worker_name(worker_id: str) -> str:
+    """`host:pid` for an id that a worker has generated, as on the page of that worker."""
+    return re.sub(r"-(\d+)-[0-9a-f]{10}$", r":\1", worker_id)
 
 
 def plural(count: int, one: str, many: str | None = None) -> str:
@@ -155,7 +177,10 @@ FILTERS = {
         clock,
         day,
         when,
+        time_input,
         iso,
+        about,
+        worker_name,
         short,
         plural,
         visible,

@@ -6,7 +6,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from jinja2.ext import Extension
 
 from leaseforge_console.assets import StaticFiles, asset_dir
-from leaseforge_console.filters import FILTERS
+from leaseforge_console.filters import FILTERS, time_zone
 from leaseforge_console.paths import HOME
 from leaseforge_console.settings import ConsoleSettings
 
@@ -53,5 +53,5 @@ def environment(settings: ConsoleSettings, static: StaticFiles) -> Environment:
         return f"{settings.root_path}{path}"
 
     templates.globals.update(link=link, static=static.url, server=server, elsewhere=elsewhere, trace=trace)
-    templates.globals["has_journal"] = settings.has_journal
+    templates.globals.update(has_journal=settings.has_journal, time_zone=time_zone)
     return templates

@@ -45,7 +45,7 @@ def test_times_are_in_the_users_zone() -> None:
 
     plot = context.run(chart, "", START, 60, [Series("a", [7])])
 
-    assert (plot.x_labels[0], json.loads(plot.points)) == ("02:00", [["02:00"], ["7"]])
+    assert (plot.x_labels[0], json.loads(plot.points)) == ("02:00:00", [["02:00"], ["7"]])
 
 
 @pytest.mark.parametrize("values", [[], [0], [None, None]])

@@ -65,3 +65,8 @@ def test_words_agree_with_their_number() -> None:
 @pytest.mark.parametrize(("value", "text"), [(0.0, "0"), (0.049, "0.05"), (3.24, "3.2"), (382.4, "382")])
 def test_rates_show_what_means_something(value: float, text: str) -> None:
     assert filters.rate(value) == text
+
+
+def test_worker_has_one_name_and_estimates_have_two_digits() -> None:
+    assert [filters.worker_name(name) for name in ("vm-a-18325-6a4bae194e", "mine")] == ["vm-a:18325", "mine"]
+    assert [filters.about(seconds) for seconds in (0, 0.1234, 2, 406)] == ["0 ms", "120 ms", "2 s", "6.8 min"]

@@ -7,9 +7,9 @@ from litestar.di import NamedDependency, Provide
 from litestar.params import FromQuery, QueryParameter
 
 from leaseforge.errors import QueueNotFound
-from leaseforge.statistics.history import DAY_S
+from leaseforge.statistics.history import DAY_S, BucketSize, find_data_age
 from leaseforge.statistics.releases import list_releases
-from leaseforge.statistics.trends import History, get_history
+from leaseforge.statistics.trends import History, get_history, get_recent_history
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
@@ -27,7 +27,7 @@ from leaseforge_console.tables import TableQuery
 async def _read_query(
     job_type: Annotated[str, QueryParameter(name="type", max_length=256)] = "",
     queue: FromQuery[str] = "",
-    period: Annotated[Literal["3h", "24h", "7d", "90d"], QueryParameter(name="range")] = "24h",
+    period: Annotated[Literal["15m", "1h", "3h", "24h", "7d", "90d"], QueryParameter(name="range")] = "24h",
     compare: FromQuery[Literal["week", "day", "none"]] = "week",
 ) -> MetricsQuery:
     return MetricsQuery(job_type, queue, period, compare)
@@ -37,16 +37,19 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
     if query.queue and all(queue.name != query.queue for queue in snapshot.queues):
         raise QueueNotFound(query.queue)
 
-    async def read(ago_s: int) -> History:
-        return await cache.get(
-            ("history", query.queue, query.seconds, ago_s),
-            lambda: store.run(get_history(query.queue or None, seconds=query.seconds, ago_s=ago_s)),
-            ttl_s=300 if ago_s or query.seconds > DAY_S else 30,
-        )
+    age_s = await store.run(find_data_age())
+    # A fifth more than the age, because the first bucket starts earlier. Whole minutes, so that the cache applies.
+    seconds = query.seconds if age_s is None else min((age_s // 50 + 1) * 60, query.seconds)
 
-    before = await read(views.COMPARISONS[query.compare][1]) if query.compared_with else None
-    releases = await store.run(list_releases())
-    return MetricsData(await read(0), before, releases)
+    async def read(ago_s: int) -> History:
+        queue = query.queue or None
+        plan = get_history(queue, seconds=seconds, ago_s=ago_s) if ago_s else get_recent_history(queue, seconds=seconds)
+        ttl_s = 300 if ago_s or seconds > DAY_S else 30 if seconds > BucketSize.FIVE_MINUTES else 10
+        return await cache.get(("history", query.queue, seconds, ago_s), lambda: store.run(plan), ttl_s=ttl_s)
+
+    comparisons = query.comparisons(age_s)
+    before = await read(views.COMPARISONS[query.compare][1]) if query.compare in comparisons else None
+    return MetricsData(await read(0), before, await store.run(list_releases()), comparisons, age_s)
 
 
 _DEPENDENCIES = {"metrics_query": Provide(_read_query)}

@@ -12,10 +12,17 @@ from leaseforge.statistics.history import DAY_S, WEEK_S
 from leaseforge.statistics.releases import Release
 from leaseforge.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
 from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
-from leaseforge_console.filters import duration, number, rate
+from leaseforge_console.filters import about, duration, number, rate
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
 
-RANGES = {"3h": ("3 h", 10_800), "24h": ("24 h", DAY_S), "7d": ("7 d", WEEK_S), "90d": ("90 d", MAX_HISTORY_S)}
+RANGES = {
+    "15m": ("15 min", 900),
+    "1h": ("1 h", 3600),
+    "3h": ("3 h", 10_800),
+    "24h": ("24 h", DAY_S),
+    "7d": ("7 d", WEEK_S),
+    "90d": ("90 d", MAX_HISTORY_S),
+}
 COMPARISONS = {"week": ("last week", WEEK_S), "day": ("yesterday", DAY_S), "none": ("", 0)}
 
 _SLOWER = 0.2
@@ -27,7 +34,7 @@ _TABLE: Table[TypeTrend] = Table(
     columns=(
         Column("change", "Change", lambda row: row.change or 0, "Greatest slowdown"),
         Column("type", "Type", lambda row: row.type, "Name", descending=False),
-        Column("jobs", "Jobs", lambda row: row.now.finished, "Most jobs"),
+        Column("jobs", "Attempts", lambda row: row.now.attempts, "Most attempts"),
         Column("p50", "p50", lambda row: row.now.run_p50_ms or 0, "Longest p50"),
         Column("p95", "p95", lambda row: row.now.run_p95_ms or 0, "Longest p95"),
         Column("failed", "Failed", lambda row: row.now.dead_share, "Most failures"),
@@ -52,15 +59,9 @@ class MetricsQuery:
         """The length of the period."""
         return RANGES[self.range][1]
 
-    @property
-    def comparisons(self) -> dict[str, str]:
-        """Labels of the earlier periods that do not overlap this one."""
-        return {name: label for name, (label, ago_s) in COMPARISONS.items() if ago_s >= self.seconds}
-
-    @property
-    def compared_with(self) -> str:
-        """The label of the earlier period, or "" without a comparison."""
-        return self.comparisons.get(self.compare, "")
+    def comparisons(self, age_s: int | None) -> dict[str, str]:
+        """Labels of the earlier periods that do not overlap this one, and that data of this age reaches."""
+        return {name: label for name, (label, ago_s) in COMPARISONS.items() if self.seconds <= ago_s <= (age_s or 0)}
 
     def path(self, base: str = "/metrics", **changes: str) -> str:
         """A path with these parameters."""
@@ -69,11 +70,20 @@ class MetricsQuery:
 
 @dataclass(frozen=True, slots=True)
 class MetricsData:
-    """The period, the earlier period if it is compared, and the releases."""
+    """The period, the earlier period if it is compared, and the releases. `age_s` is the age of the first data."""
 
     now: History
     before: History | None
     releases: Sequence[Release]
+    comparisons: dict[str, str]
+    age_s: int | None
+
+    @property
+    def start(self) -> datetime:
+        """The start of the period, or of the data if that is later."""
+        if self.age_s is None:
+            return self.now.start
+        return max(self.now.start, self.now.read_at - timedelta(seconds=self.age_s))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,10 +97,12 @@ class Slowdown:
 
 @dataclass(frozen=True, slots=True)
 class MetricsPage:
-    """`charts` is keyed by title, `sparks` by job type."""
+    """`charts` is keyed by title, `sparks` by job type. `since` is set if the data is younger than the range."""
 
     query: MetricsQuery
     ranges: dict[str, str]
+    comparisons: dict[str, str]
+    since: datetime | None
     types: list[str]
     queues: list[str]
     total: Summary
@@ -103,7 +115,7 @@ class MetricsPage:
 
 def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, queues: list[str]) -> MetricsPage:
     """The charts show the selected type. The table always lists all types."""
-    trends = compare_histories(data.now, data.before)
+    trends = [trend for trend in compare_histories(data.now, data.before) if trend.now.attempts]
     slower = [row for row in trends if (row.change or 0) >= _SLOWER and (row.now.run_p95_ms or 0) >= _MIN_SLOW_MS]
     table = _table(trends, query, table_query)
     series = (
@@ -115,6 +127,8 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
     return MetricsPage(
         query=query,
         ranges={name: label for name, (label, _) in RANGES.items()},
+        comparisons=data.comparisons,
+        since=data.start if data.age_s is not None and data.age_s < query.seconds else None,
         types=sorted({*data.now.by_type, query.type} - {""}),
         queues=queues,
         total=data.now.timeline(query.type).total,
@@ -184,7 +198,7 @@ def _duration_series(kind: str, query: MetricsQuery, data: MetricsData) -> list[
         name: str, field: str, style: Literal["l1", "l2", "was"], points: Sequence[Summary], total: Summary
     ) -> Series:
         values = [None if (ms := getattr(point, field)) is None else ms / 1000 for point in points]
-        return Series(name, values, style, duration((getattr(total, field) or 0) / 1000))
+        return Series(name, values, style, about((getattr(total, field) or 0) / 1000))
 
     now = data.now.timeline(query.type)
     lines = [
@@ -193,24 +207,27 @@ def _duration_series(kind: str, query: MetricsQuery, data: MetricsData) -> list[
     ]
     if data.before:
         points, total = _earlier_points(query, data.now, data.before), data.before.timeline(query.type).total
-        lines.append(line(f"p95 {query.compared_with}", f"{kind}_p95_ms", "was", points, total))
+        lines.append(line(f"p95 {data.comparisons[query.compare]}", f"{kind}_p95_ms", "was", points, total))
     return lines
 
 
 def _rate_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
     now, step_s = data.now.timeline(query.type), data.now.step_s
-    elapsed_s = (data.now.read_at - data.now.start).total_seconds()
-    lengths = (min(step_s, elapsed_s - index * step_s) for index in range(len(now.points)))
-    # Counts arrive up to a minute late, so a young bucket would look like a drop.
+    start_s, end_s = ((at - data.now.start).total_seconds() for at in (data.start, data.now.read_at))
+    # Counts arrive up to a minute late in long buckets, so a young bucket would look like a drop.
+    ends = (min(end_s, step_s * (index + 1)) for index in range(len(now.points)))
     rates = [
-        60 * point.completed / length if length >= 300 else None
-        for point, length in zip(now.points, lengths, strict=True)
+        60 * point.completed / (end - max(start_s, index * step_s))
+        if end > start_s and end - index * step_s >= min(step_s, 300)
+        else None
+        for index, (point, end) in enumerate(zip(now.points, ends, strict=True))
     ]
-    lines = [Series("Completed", rates, "completed", rate(60 * now.total.completed / elapsed_s))]
+    lines = [Series("Completed", rates, "completed", rate(60 * now.total.completed / max(end_s - start_s, 1)))]
     if data.before and (completed := data.before.timeline(query.type).total.completed):
-        points = _earlier_points(query, data.now, data.before)
-        rates = [60 * point.completed / data.before.step_s if point.finished else None for point in points]
-        lines.append(Series(query.compared_with.capitalize(), rates, "was", rate(60 * completed / query.seconds)))
+        points, before_s = _earlier_points(query, data.now, data.before), data.before.step_s
+        rates = [60 * point.completed / before_s if point.finished else None for point in points]
+        average = 60 * completed / (before_s * len(data.before.all_types.points))
+        lines.append(Series(data.comparisons[query.compare].capitalize(), rates, "was", rate(average)))
     return lines
 
 

@@ -7,7 +7,16 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge.statistics.history import DAY_S, WEEK_S, BucketSize, get_rates, get_throughput, get_waiting
+from leaseforge.statistics.history import (
+    DAY_S,
+    WEEK_S,
+    BucketSize,
+    find_data_age,
+    fit_period,
+    get_rates,
+    get_throughput,
+    get_waiting,
+)
 from leaseforge.statistics.releases import list_releases
 from leaseforge.statistics.trends import compare_types
 from leaseforge.store.async_store import Store
@@ -26,14 +35,16 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
     """Reads the statistics of the last `seconds`, and those of the stuck queues."""
     stuck = views.find_stuck_queues(snapshot)
     names = [queue.name for queue, _ in stuck]
-    step = BucketSize.FIVE_MINUTES if seconds < DAY_S else BucketSize.HOUR
+    age_s = await store.run(find_data_age())
+    length, step = fit_period(seconds, age_s)
+    has_last_week = (age_s or 0) >= WEEK_S
     return views.OverviewData(
         seconds=seconds,
         queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),
-        throughput=await store.run(get_throughput(seconds=seconds, step=step)),
+        throughput=await store.run(get_throughput(seconds=length, step=step)),
         last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),
         releases=await store.run(list_releases()),
-        types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60),
+        types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60) if has_last_week else (),
     )
 
 

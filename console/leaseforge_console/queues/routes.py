@@ -15,6 +15,8 @@ from leaseforge.queries.queues import QueueInfo
 from leaseforge.search.composition import composition_call
 from leaseforge.statistics.history import (
     BucketSize,
+    find_data_age,
+    fit_period,
     get_rates,
     get_throughput,
     get_type_statistics,
@@ -85,6 +87,7 @@ async def _read_wait_p95(store: Store, name: str) -> float | None:
 
 
 async def _load_queue(store: Store, snapshot: Snapshot, name: str, seconds: int) -> views.QueueData:
+    seconds, _ = fit_period(seconds, await store.run(find_data_age()))
     step = BucketSize.TEN_SECONDS if seconds <= BucketSize.HOUR else None
     return views.QueueData(
         row=views.queue_row(_find_queue(snapshot, name), snapshot),

@@ -4,6 +4,7 @@ Each queue counts in buckets of 10 s, which are rolled up to buckets of 5 min, 1
 up all queues every few seconds (`roll_up_all`), so that a chart of all queues is as fast as one of a single queue.
 """
 
+import math
 import zlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -49,6 +50,7 @@ KEPT_BUCKETS: Mapping[BucketSize, int] = {
     BucketSize.DAY: 90,
 }
 """Number of buckets kept of each size: 2 h, 26 h, 8 days, 90 days."""
+_MIN_POINTS = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,29 @@ def step_for(seconds: int) -> BucketSize:
         if seconds <= step * min(KEPT_BUCKETS[step], 312):
             return step
     return BucketSize.HOUR
+
+
+def find_data_age() -> Plan[int | None]:
+    """Seconds since the first job was counted in any queue, at most 90 days. None if no job was counted."""
+    age_s = None
+    for step in reversed(BucketSize):
+        buckets = KEPT_BUCKETS[step] if age_s is None else age_s // step + 1
+        if buckets > KEPT_BUCKETS[step]:
+            break
+        now_ms, rows = yield from _stats_call(SYSTEM, step, buckets)
+        first = next((index for index, row in enumerate(rows) if any(row)), None)
+        if first is None:
+            break
+        age_s = (buckets - 1 - first) * step + now_ms // 1000 % step
+    return age_s
+
+
+def fit_period(seconds: int, age_s: int | None) -> tuple[int, BucketSize]:
+    """Returns the length and the step for a chart of the last `seconds` that leaves out the time before `age_s`."""
+    if age_s is None or age_s >= seconds:
+        return seconds, step_for(seconds) if seconds < DAY_S else BucketSize.HOUR
+    step = step_for(age_s)
+    return max(age_s // step + 1, _MIN_POINTS) * step, step
 
 
 def get_throughput(
@@ -206,16 +231,19 @@ _TYPE_CHUNK = 4
 
 
 def quantile(classes: Sequence[int], fraction: float) -> float | None:
-    """The duration in ms below which `fraction` of the counted durations lie, interpolated within its class."""
+    """The duration in ms below which `fraction` of the counted durations lie, interpolated within its class.
+
+    It is the estimate for one of the durations, so all percentiles of a single duration are the same.
+    """
     total = sum(classes)
     if not total:
         return None
     growth: float = 2**0.25 if len(classes) == RUN_CLASSES else 2.0
-    target, seen = fraction * total, 0
+    target, seen = max(math.ceil(fraction * total), 1), 0
     for index, size in compress(enumerate(classes), classes):
         if seen + size >= target:
             low = 0.0 if index == 0 else growth ** (index - 1)
-            return low + (growth**index - low) * (target - seen) / size
+            return low + (growth**index - low) * (target - seen - 0.5) / size
         seen += size
     return 2.0 ** (DURATION_CLASSES - 1)
 

@@ -1,7 +1,7 @@
 """Run and wait times of job types over up to 90 days, compared with an earlier period."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -31,6 +31,7 @@ MIN_ATTEMPTS = 20
 
 _STEPS = (BucketSize.FIVE_MINUTES, BucketSize.HOUR, BucketSize.DAY)
 _MAX_FINE_S = 6 * 3600
+_MAX_QUEUES_READ = 20
 _BUCKETS_PER_BATCH = 2
 """Summarising a batch blocks the event loop, so batches are small."""
 _LATE_S = 120
@@ -53,6 +54,11 @@ class Summary:
     def finished(self) -> int:
         """Completed and dead jobs."""
         return self.completed + self.dead
+
+    @property
+    def attempts(self) -> int:
+        """Attempts that completed or failed."""
+        return self.completed + self.failed
 
     @property
     def dead_share(self) -> float:
@@ -100,7 +106,7 @@ class TypeTrend:
     @property
     def change(self) -> float | None:
         """The change of the p95 run time: 0.38 is 38% slower. None if there is too little data."""
-        attempts = min(each.completed + each.failed for each in (self.now, self.before))
+        attempts = min(self.now.attempts, self.before.attempts)
         if attempts < MIN_ATTEMPTS or not self.now.run_p95_ms or not self.before.run_p95_ms:
             return None
         return self.now.run_p95_ms / self.before.run_p95_ms - 1
@@ -119,20 +125,61 @@ def get_history(
     now_s = yield from redis_time_s()
     end = (now_s - ago_s) // step + 1
     buckets = range(end - max(1, min(-(-seconds // step), KEPT_BUCKETS[step])), end)
-    sums: Counter[str] = Counter()
-    points: list[dict[str, Summary]] = []
+    builder = _HistoryBuilder()
     for offset in range(0, len(buckets), _BUCKETS_PER_BATCH):
         calls = [type_statistics_call(source, step, each, 1) for each in buckets[offset : offset + _BUCKETS_PER_BATCH]]
-        for _, all_fields in (yield from Batch(calls)):
-            fields = _select_type(all_fields, job_type) if job_type else all_fields
-            sums.update(fields)
-            points.append(_summarise_types(fields))
-    timelines = {
-        name: Timeline(total, tuple(point.get(name, _EMPTY) for point in points))
-        for name, total in ({"": _EMPTY} | _summarise_types(sums)).items()
-    }
-    start, now = (datetime.fromtimestamp(at, UTC) for at in (buckets[0] * step, now_s))
-    return History(start, step, now, timelines.pop(""), timelines)
+        for _, fields in (yield from Batch(calls)):
+            builder.add(_select_type(fields, job_type) if job_type else fields)
+    return builder.build(buckets[0] * step, step, now_s)
+
+
+def get_recent_history(queue: str | None = None, *, seconds: int) -> Plan[History]:
+    """Reads the last `seconds` as `get_history` does, but up to an hour in steps of 10 to 60 s.
+
+    Such short steps are not added up over all queues in advance. With more than 20 queues, the steps have 5 min.
+    """
+    queues = [check_queue_name(queue)] if queue else (yield from list_queue_names())
+    if seconds > BucketSize.HOUR:
+        return (yield from get_history(queue, seconds=seconds))
+    if len(queues) > _MAX_QUEUES_READ:
+        # The newest bucket may have only just begun.
+        return (yield from get_history(seconds=seconds + BucketSize.FIVE_MINUTES))
+    size = BucketSize.TEN_SECONDS
+    per_step = 1 if seconds <= 300 else 3 if seconds <= 900 else 6
+    step_s, now_s = per_step * size, (yield from redis_time_s())
+    steps = range(now_s // step_s + 1 - -(-seconds // step_s), now_s // step_s + 1)
+    builder = _HistoryBuilder()
+    for number in steps:
+        builder.add((yield from _add_up_queues(queues, size, (number + 1) * per_step - 1, per_step)))
+    return builder.build(steps[0] * step_s, step_s, now_s)
+
+
+class _HistoryBuilder:
+    """Summarises each step when it is read, so that the event loop is never blocked for long."""
+
+    def __init__(self) -> None:
+        self._sums: Counter[str] = Counter()
+        self._points: list[dict[str, Summary]] = []
+
+    def add(self, fields: Mapping[str, int]) -> None:
+        self._sums.update(fields)
+        self._points.append(_summarise_types(fields))
+
+    def build(self, start_s: int, step_s: int, now_s: int) -> History:
+        timelines = {
+            name: Timeline(total, tuple(point.get(name, _EMPTY) for point in self._points))
+            for name, total in ({"": _EMPTY} | _summarise_types(self._sums)).items()
+        }
+        start, now = (datetime.fromtimestamp(at, UTC) for at in (start_s, now_s))
+        return History(start, step_s, now, timelines.pop(""), timelines)
+
+
+def _add_up_queues(queues: Sequence[str], step: BucketSize, newest: int, buckets: int) -> Plan[Counter[str]]:
+    sums: Counter[str] = Counter()
+    call = partial(type_statistics_call, step=step, newest=newest, buckets=buckets)
+    for _, fields in (yield from read_each(queues, call, lambda *_: (0, {}))):
+        sums.update(fields)
+    return sums
 
 
 def compare_types(queue: str | None = None, *, seconds: int = DAY_S, ago_s: int = WEEK_S) -> Plan[list[TypeTrend]]:
@@ -164,11 +211,7 @@ def record_history(*, missed_s: int = 60) -> Plan[None]:
     now_s = yield from redis_time_s()
     for step in _STEPS:
         for bucket in range((now_s - missed_s - _LATE_S) // step, now_s // step + 1)[-KEPT_BUCKETS[step] :]:
-            sums: Counter[str] = Counter()
-            call = partial(type_statistics_call, step=step, newest=bucket, buckets=1)
-            for _, fields in (yield from read_each(queues, call, lambda *_: (0, {}))):
-                sums.update(fields)
-            if sums:
+            if sums := (yield from _add_up_queues(queues, step, bucket, 1)):
                 yield from store_types_call(step, bucket, sums)
 
 

@@ -1,14 +1,18 @@
 """The metrics page."""
 
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import redis
 
-from leaseforge.statistics.history import WEEK_S
+from leaseforge.statistics.history import WEEK_S, BucketSize
 from leaseforge.statistics.releases import Release, record_releases
 from leaseforge.store.async_store import Store
+from leaseforge.store.keys import SYSTEM
+from leaseforge.transitions.enqueue import enqueue_job
+from leaseforge.validation import new_job
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.history import plant_runs
@@ -34,7 +38,7 @@ async def test_slowdown_names_a_release_only_if_exactly_one_fits(
 
     page = words((await viewer.get("/console/metrics")).text)
 
-    assert f"charge is 98% slower than last week. p95 rose from 2.0 s to 4.0 s. It started {cause}" in page
+    assert f"charge is 98% slower than last week. p95 rose from 2 s to 4 s. It started {cause}" in page
     for query in ("type=other", "compare=none", "compare=day", "range=90d"):
         assert "slower" not in await viewer.text(f"/console/metrics?{query}")
 
@@ -58,3 +62,20 @@ async def test_page_handles_no_data_and_invalid_parameters(viewer: Visitor) -> N
     assert "No jobs ran in this period" in await viewer.text("/console/metrics?range=3h")
     for query, status in (("queue=b%C3%A4d%00", 404), ("range=x", 400), ("compare=x", 400), ("sort=<b>&offset=9", 200)):
         assert (await viewer.get(f"/console/metrics?{query}")).status_code == status
+
+
+async def test_young_installation_averages_over_its_age_and_compares_nothing(
+    viewer: Visitor, store: Store, raw: redis.Redis
+) -> None:
+    await store.run(enqueue_job(new_job("echo", queue="shop")))
+    for queue in (SYSTEM, "shop"):
+        plant_runs(raw, "report", 376_000, ago_s=600, jobs=1, queue=queue, steps=BucketSize)
+        plant_runs(raw, "charge", 100, ago_s=600, jobs=999, queue=queue, steps=BucketSize)
+
+    for period in ("15m", "1h", "24h", "90d"):
+        text = await viewer.text(f"/console/metrics?range={period}")
+        [per_minute] = re.findall(r"Completed per minute Completed (\d+)", text)
+        assert 80 < int(per_minute) <= 100
+        assert "report 1 6.8 min 6.8 min" in text
+        assert "Compare" not in text
+    assert "last week" not in await viewer.text("/console")

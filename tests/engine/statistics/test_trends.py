@@ -66,7 +66,7 @@ def test_types_with_enough_jobs_are_compared_with_last_week(line: LiveQueue) -> 
 
     changes = [(trend.type, trend.change and round(trend.change, 2)) for trend in line.run(compare_types())]
 
-    assert changes == [("slower", 1), ("faster", -0.5), ("rare", None)]
+    assert changes == [("slower", 0.99), ("faster", -0.5), ("rare", None)]
     assert sum(point.completed for point in line.run(get_throughput(seconds=DAY_S, ago_s=WEEK_S)).points) == 150
 
 

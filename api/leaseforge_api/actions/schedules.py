@@ -7,9 +7,12 @@ from leaseforge.errors import ScheduleNotFound
 from leaseforge.jobs import NewJob
 from leaseforge.limits import MAX_PAGE
 from leaseforge.observability import log_events
+from leaseforge.observability.masking import is_json
 from leaseforge.schedules import actions
 from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.schedules.timing import Schedule
+from leaseforge.store.async_store import Store
+from leaseforge.validation import check_json_depth
 from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.field_types import instant_or_none
 from leaseforge_auth.access.permissions import Permission
@@ -20,6 +23,8 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
     """Creates or replaces a schedule. It can enqueue any job, so the caller also needs `jobs:enqueue`."""
     if not context.identity.can(Permission.JOBS_ENQUEUE):
         raise NotPermitted(Permission.JOBS_ENQUEUE)
+    if is_json(job.content_type):
+        check_json_depth(job.payload, "payload")
     info = await context.store.run(actions.save_schedule(name, job, when))
     _record(context, "save", info, type=job.type, times=when.cron or when.description, timezone=str(when.timezone))
     return info
@@ -35,17 +40,34 @@ async def pause_schedule(context: ActionContext, name: str, queue: str | None, u
 async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
     """Pauses all schedules until a time and returns their number. Longer pauses stay as they are."""
     count = 0
-    total = (await context.store.run(actions.list_schedules(limit=1, runs=0))).total
-    for offset in range(0, total, MAX_PAGE):
-        page = await context.store.run(actions.list_schedules(offset=offset, limit=MAX_PAGE, runs=0))
-        for info in page.schedules:
-            if not info.is_paused or (info.paused_until and info.paused_until < until):
-                with suppress(ScheduleNotFound):
-                    await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
-                    context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
-                    count += 1
+    for info in await list_all_schedules(context.store):
+        if not info.is_paused or (info.paused_until and info.paused_until < until):
+            with suppress(ScheduleNotFound):
+                await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
+                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
+                count += 1
     context.note(count=count, until=instant_or_none(until))
     return count
+
+
+async def resume_all_schedules(context: ActionContext) -> int:
+    """Resumes the schedules that are paused until a time and returns their number. Pauses without an end stay."""
+    count = 0
+    for info in await list_all_schedules(context.store):
+        if info.paused_until:
+            with suppress(ScheduleNotFound):
+                await context.store.run(actions.resume_schedule(info.name, queue=info.queue))
+                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="resume")
+                count += 1
+    context.note(count=count)
+    return count
+
+
+async def list_all_schedules(store: Store) -> list[ScheduleInfo]:
+    """Reads the schedules of all queues, without their runs."""
+    total = (await store.run(actions.list_schedules(limit=1, runs=0))).total
+    plans = (actions.list_schedules(offset=offset, limit=MAX_PAGE, runs=0) for offset in range(0, total, MAX_PAGE))
+    return [info for plan in plans for info in (await store.run(plan)).schedules]
 
 
 async def resume_schedule(context: ActionContext, name: str, queue: str | None) -> ScheduleInfo:

@@ -16,6 +16,7 @@ from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.alerts.store import get_rule, list_rules
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console import edits
 from leaseforge_console.context import RequestContext
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData, by_field
@@ -34,6 +35,7 @@ class RuleForm:
     filter: AlertFilter = field(default_factory=AlertFilter)
     url: str = ""
     errors: Mapping[str, str] = field(default_factory=dict)
+    seen: str = ""
 
     @property
     def quiet_hours(self) -> QuietHours:
@@ -67,7 +69,7 @@ async def edit_alert(
 ) -> Response[str]:
     """Shows the form of a rule."""
     rule = await store.run(get_rule(alert))
-    return await _render_form(ctx, RuleForm(is_new=False, name=rule.name, filter=rule.filter))
+    return await _render_form(ctx, RuleForm(is_new=False, name=rule.name, filter=rule.filter, seen=_seen(rule.filter)))
 
 
 @post("/alerts/rules/{alert:str}/edit", **permission(Permission.ALERTS_WRITE, audit="alert.save"))
@@ -107,11 +109,19 @@ async def delete_alert(ctx: NamedDependency[RequestContext], alert: FromPath[str
 async def _save(ctx: RequestContext, sender: AlertSender, name: str, *, is_new: bool) -> Response[Any]:
     form = await ctx.form()
     url, filter = form.lines("url").strip(), _read_filter(form)
+    seen = "" if is_new else _seen((await ctx.store.run(get_rule(name))).filter)
+    if seen not in (form.text("seen") or seen, _seen(filter)):
+        errors = {"form": "Someone changed this rule in the meantime. Cancel to see it, or save again to replace it."}
+        return await _render_form(ctx, RuleForm(is_new, name, filter, url, errors, seen))
     try:
         await actions.save_rule(ctx.action, sender, name, url, filter, is_new=is_new)
     except BadInput as error:
-        return await _render_form(ctx, RuleForm(is_new, name, filter, url, by_field(error)))
+        return await _render_form(ctx, RuleForm(is_new, name, filter, url, by_field(error), seen))
     return ctx.redirect(ALERTS, f"Saved {name}.")
+
+
+def _seen(filter: AlertFilter) -> str:
+    return edits.fingerprint({"filter": repr(filter)})
 
 
 def _read_filter(form: FormData) -> AlertFilter:

@@ -17,9 +17,9 @@ from leaseforge_api.actions import queues as actions
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import CrossSiteRequest
-from leaseforge_console import undo
+from leaseforge_console import edits, undo
 from leaseforge_console.context import RequestContext
-from leaseforge_console.filters import TIME_ZONE, local, plural, when
+from leaseforge_console.filters import TIME_ZONE, plural, time_input, when
 from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -109,8 +109,11 @@ async def show_settings(ctx: NamedDependency[RequestContext], queue: FromPath[st
 async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Compares old and new values."""
     info = await ctx.store.run(get_queue(queue))
+    texts, conflicts = _settings_texts(ctx, info)
+    if conflicts:
+        return await _render_settings(ctx, info, conflicts)
     try:
-        values = settings.read_values(FormData(list(_settings_texts(ctx, info).items())))
+        values = settings.read_values(FormData(list(texts.items())))
     except BadInput as error:
         return await _render_settings(ctx, info, by_field(error))
     return await _render_review(ctx, info, settings.differences(info, values))
@@ -142,8 +145,12 @@ def _typed_name_error(form: FormData, queue: str, count: int) -> str:
     return "Type the name of the queue." if count > TYPE_NAME_ABOVE and form.text("typed").strip() != queue else ""
 
 
-def _settings_texts(ctx: RequestContext, info: QueueInfo) -> dict[str, str]:
-    return {name: ctx.request.query_params.get(name, text) for name, text in settings.form_texts(info).items()}
+def _settings_texts(ctx: RequestContext, info: QueueInfo) -> tuple[dict[str, str], dict[str, str]]:
+    """Returns the form's values, and an error for each one that someone else has changed too."""
+    query, stored = ctx.request.query_params, settings.form_texts(info)
+    typed = {name: query.get(name, text) for name, text in stored.items()}
+    texts, conflicts = edits.merge_edits(typed, stored, query.get("seen", ""))
+    return texts, {name: edits.describe_conflict(stored[name]) for name in conflicts}
 
 
 async def _render_dialog(
@@ -158,10 +165,8 @@ async def _render_dialog(
 async def _render_pause(ctx: RequestContext, queue: str, until: str = "", error: str = "") -> Response[str]:
     info = await ctx.store.run(get_queue(queue))
     if info.paused_until and not until:
-        until = f"{local(info.paused_until):%Y-%m-%dT%H:%M}"
-    return await _render_dialog(
-        ctx, "queues/confirm_pause.html", "pause", info, error, until=until, zone=str(TIME_ZONE.get())
-    )
+        until = time_input(info.paused_until)
+    return await _render_dialog(ctx, "queues/confirm_pause.html", "pause", info, error, until=until)
 
 
 async def _render_purge(
@@ -175,7 +180,8 @@ async def _render_purge(
 
 
 async def _render_settings(ctx: RequestContext, info: QueueInfo, errors: dict[str, str]) -> Response[str]:
-    page = {"queue": info, "groups": settings.GROUPS, "texts": _settings_texts(ctx, info), "errors": errors}
+    (texts, _), seen = _settings_texts(ctx, info), edits.fingerprint(settings.form_texts(info))
+    page = {"queue": info, "groups": settings.GROUPS, "texts": texts, "seen": seen, "errors": errors}
     title = PageInfo(f"Settings of {info.name}", "queues")
     return await ctx.render("queues/settings.html", page, title, status=422 if errors else 200)
 

@@ -12,7 +12,8 @@ from leaseforge.observability.masking import is_json, shown
 from leaseforge.schedules.model import ScheduleInfo
 from leaseforge.schedules.timing import Missed, Overlap, Schedule, build_schedule
 from leaseforge.times import format_duration, parse_duration, parse_local_time
-from leaseforge.validation import new_job
+from leaseforge.validation import new_job, truncate
+from leaseforge_console import edits
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 from leaseforge_console.schedules.views import MISSED, OVERLAP, ScheduleView
@@ -25,6 +26,7 @@ class ScheduleForm:
     values: dict[str, str]
     stored: ScheduleView | None = None
     errors: dict[str, str] = field(default_factory=dict)
+    seen: str = ""
 
     overlap_options = tuple(OVERLAP.items())
     missed_options = tuple(MISSED.items())
@@ -55,12 +57,15 @@ class ScheduleForm:
             "overlap": when.overlap,
             "missed": when.missed,
         }
-        return cls(values, ScheduleView(info))
+        return cls(values, ScheduleView(info), seen=edits.fingerprint(values))
 
     def fill(self, form: FormData) -> None:
-        """Takes the submitted values. A stored schedule keeps its name and queue."""
+        """Takes the submitted values. A stored schedule keeps its name and queue, and what others have changed."""
         fixed = ("name", "queue") if self.stored else ()
-        self.values |= {name: form.lines(name).strip() for name in self.values if name not in fixed}
+        stored = self.values
+        typed = stored | {name: form.lines(name).strip() for name in stored if name not in fixed}
+        self.values, conflicts = edits.merge_edits(typed, stored, form.text("seen"))
+        self.errors = {name: edits.describe_conflict(truncate(stored[name], 200)) for name in conflicts}
 
     def to_schedule(self) -> Schedule:
         """Returns the times and policies. Raises BadInput."""

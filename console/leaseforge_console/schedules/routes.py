@@ -55,9 +55,7 @@ async def show_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
     """Shows a schedule with its last 50 runs."""
-    page = LivePage(
-        Topic(_load_schedule, (schedule, queue)), PageInfo(schedule, "schedules"), lambda _, info: ScheduleView(info)
-    )
+    page = LivePage(Topic(_load_schedule, (schedule, queue)), PageInfo(schedule, "schedules"), views.schedule_view)
     return await ctx.render_live("schedules/show.html", page)
 
 
@@ -116,6 +114,8 @@ async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> Sch
 
 async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     form.fill(await ctx.form())
+    if form.errors:
+        return await ctx.render("schedules/edit.html", form, _PAGE, status=409)
     name = form.values["name"]
     try:
         if form.stored is None:
@@ -176,6 +176,19 @@ async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
         page = views.PauseDialog(None, form.text("until"), form.text("reason"), " ".join(by_field(error).values()))
         return await ctx.render_dialog("schedules/confirm_pause_all.html", page, _PAGE, status=422)
     return ctx.redirect(_LIST, f"Paused {plural(count, 'schedule')}.")
+
+
+@get("/resume-schedules", **permission(Permission.SCHEDULES_WRITE))
+async def confirm_resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Names the schedules that "Resume all" resumes."""
+    names = [info.name for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
+    return await ctx.render_dialog("schedules/confirm_resume_all.html", names, _PAGE)
+
+
+@post("/resume-schedules", **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume_all"))
+async def resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+    """Resumes the schedules that are paused until a time."""
+    return ctx.redirect(_LIST, f"Resumed {plural(await actions.resume_all_schedules(ctx.action), 'schedule')}.")
 
 
 @post("/schedules/{schedule:str}/resume", **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume"))
@@ -239,6 +252,8 @@ routes = [
     pause_schedule,
     confirm_pause_all,
     pause_all,
+    confirm_resume_all,
+    resume_all,
     resume_schedule,
     run_schedule,
     skip_next_run,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from urllib.parse import quote
 
-from leaseforge.jobs import JobState
+from leaseforge.jobs import JobState, to_ms
 from leaseforge.observability.masking import shown
 from leaseforge.schedules.model import ScheduleInfo, SchedulePage
 from leaseforge_api.live.snapshot import Snapshot
@@ -27,9 +27,20 @@ _MAX_STACK = 4
 
 @dataclass(frozen=True, slots=True)
 class ScheduleView:
-    """A schedule as a row or a page."""
+    """A schedule as a row or a page. `has_workers` says whether workers run its queue."""
 
     info: ScheduleInfo
+    has_workers: bool = False
+
+    @property
+    def is_orphaned(self) -> bool:
+        """True if it is late although its queue has workers, because their code does not declare it."""
+        return bool(self.info.late_by and self.info.declared_at and self.has_workers)
+
+    @property
+    def precision(self) -> str:
+        """How exact its times must be to tell two runs apart."""
+        return "seconds" if to_ms(self.info.when.every or 0) % 60_000 else "minutes"
 
     def path(self, action: str = "") -> str:
         """The path of its page, or of an action such as `/pause`."""
@@ -89,6 +100,11 @@ class ScheduleList:
     now_percent: float
 
 
+def schedule_view(snapshot: Snapshot, info: ScheduleInfo) -> ScheduleView:
+    """Joins a schedule with the workers of its queue."""
+    return ScheduleView(info, bool(snapshot.workers_of(info.queue)))
+
+
 def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: int) -> ScheduleList:
     """Builds the list page."""
     runs = [run for info in page.schedules for run in _runs_today(info)]
@@ -101,7 +117,7 @@ def schedule_list(snapshot: Snapshot, page: SchedulePage, queue: str, offset: in
             stacks[percent] += 1
     path = f"/schedules?queue={quote(queue)}" if queue else "/schedules"
     return ScheduleList(
-        rows=[ScheduleView(info) for info in page.schedules],
+        rows=[schedule_view(snapshot, info) for info in page.schedules],
         pager=offset_pager(path, offset, PAGE_SIZE, page.total, "schedule"),
         queue=queue,
         queues=[info.name for info in snapshot.queues],

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from tests.console.browsing import Visitor, words
+from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
+from tests.console.browsing import Visitor, hidden_fields, words
 from tests.support.webhook import serve_webhook
 
 NEW, RULE = "/console/alerts/new", "/console/alerts/rules/ops"
@@ -36,3 +37,16 @@ async def test_taken_name_is_refused_and_the_input_is_kept(admin: Visitor) -> No
     assert answer.status_code == 422
     assert "taken by another rule" in answer.text
     assert 'value="json://127.0.0.1:1/b"' in answer.text
+
+
+async def test_edit_does_not_replace_a_change_made_meanwhile(admin: Visitor) -> None:
+    with serve_webhook() as webhook:
+        await admin.submit(NEW, name="ops", url=webhook.url)
+        opened = hidden_fields((await admin.get(f"{RULE}/edit")).text, f"{RULE}/edit")
+        await admin.submit(f"{RULE}/edit", queues="mail")
+
+        refused = await admin.post(f"{RULE}/edit", opened, types="echo")
+
+        assert "Someone changed this rule in the meantime." in refused.text
+        assert "All incidents in mail" in await admin.text("/console/alerts")
+        assert (await admin.post(f"{RULE}/edit", hidden_fields(refused.text, f"{RULE}/edit"), types="echo")).is_redirect

@@ -208,3 +208,18 @@ async def test_viewers_see_limits_and_cannot_change_them(visit: Callable[[Role],
         assert (await viewer.get(path)).status_code == 403
     assert (await viewer.post(SETTINGS, after_max_running="1")).status_code == 403
     assert (await limits_of(store)).max_running == 10
+
+
+async def test_form_keeps_what_someone_else_has_changed_meanwhile(operator: Visitor, store: Store) -> None:
+    await make_queue(store)
+    review = f"{SETTINGS}/review"
+    opened = hidden_fields((await operator.get(SETTINGS)).text, review) | {"max_running": "", "rate": "5"}
+    await store.run(configure_queue("mail", {"max_running": 2}))
+
+    await operator.submit(f"{review}?{urlencode(opened)}", SETTINGS)
+    conflict = (await operator.get(f"{review}?{urlencode(opened | {'max_running': '9'})}")).text
+
+    assert await limits_of(store) == QueueLimits(max_running=2, rate=5)
+    assert "Someone changed this to 2 in the meantime." in conflict
+    again = hidden_fields(conflict, review) | {"max_running": "9"}
+    assert "At a time from 2 to 9" in await operator.text(f"{review}?{urlencode(again)}")

@@ -1,3 +1,5 @@
+import re
+
 from leaseforge.schedules.actions import declare_schedule, get_schedule, list_schedules, save_schedule
 from leaseforge.schedules.timing import Schedule
 from leaseforge.store.async_store import Store
@@ -101,3 +103,37 @@ async def test_pause_all_needs_an_end_and_keeps_longer_pauses(operator: Visitor,
 
     assert (await store.run(get_schedule(NAME))).next_run_at is None
     assert (await store.run(get_schedule("other"))).paused_until is not None
+
+
+async def test_payload_that_is_nested_too_deep_is_refused(operator: Visitor) -> None:
+    answer = await operator.submit(NEW, **FORM, payload="[" * 200 + "]" * 200)
+
+    assert answer.status_code == 422
+    assert "nested deeper than 64 levels" in answer.text
+
+
+async def test_edit_keeps_what_someone_else_has_changed_meanwhile(operator: Visitor, store: Store) -> None:
+    await operator.submit(NEW, **FORM)
+    edit = f"{PAGE}/edit?queue=mail"
+    opened = FORM | hidden_fields((await operator.get(edit)).text, edit)
+    await operator.post(edit, opened | {"cron": "0 4 * * *"})
+
+    await operator.post(edit, opened | {"overlap": "skip"})
+    conflict = await operator.post(edit, opened | {"cron": "0 5 * * *"})
+
+    when = (await store.run(get_schedule(NAME))).when
+    assert (when.cron, when.overlap) == ("0 4 * * *", "skip")
+    assert "Someone changed this to 0 4 * * * in the meantime." in conflict.text
+
+
+async def test_resume_all_undoes_pause_all_but_no_pause_without_an_end(operator: Visitor, store: Store) -> None:
+    for name in ("off", "on"):
+        await store.run(save_schedule(name, JOB, Schedule(every=30)))
+    await operator.submit("/console/schedules/off/pause", "/console/schedules/off/pause?queue=mail")
+    await operator.submit("/console/pause-schedules", until="2099-01-01T00:00")
+    assert "Resume all…" in await operator.text("/console/schedules")
+
+    assert "Resumed 1 schedule." in (await operator.submit("/console/resume-schedules")).text
+
+    assert [info.is_paused for info in (await store.run(list_schedules())).schedules] == [True, False]
+    assert re.search(r"Next runs (\d+ \w+, )?\d\d:\d\d:\d\d", await operator.text("/console/schedules/on"))

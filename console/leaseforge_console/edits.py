@@ -1,0 +1,38 @@
+"""Keeps a form from overwriting what someone else has changed since it was opened.
+
+The form carries a `fingerprint` of the values that it started with, in the hidden field `seen`.
+"""
+
+import hashlib
+from collections.abc import Mapping
+
+Texts = Mapping[str, str]
+
+
+def fingerprint(values: Texts) -> str:
+    """Returns a short hash of each value, in their order."""
+    return ".".join(map(_hash, values.values()))
+
+
+def merge_edits(typed: Texts, stored: Texts, seen: str) -> tuple[dict[str, str], list[str]]:
+    """Returns the values to save, and the fields that both the user and someone else have changed.
+
+    A field that the user has left alone keeps its stored value. Without a valid `seen`, all typed values apply.
+    """
+    values, conflicts = dict(typed), []
+    hashes = seen.split(".")
+    for name, before in zip(stored, hashes, strict=True) if len(hashes) == len(stored) else ():
+        if _hash(typed[name]) == before:
+            values[name] = stored[name]
+        elif _hash(stored[name]) not in (before, _hash(typed[name])):
+            conflicts.append(name)
+    return values, conflicts
+
+
+def describe_conflict(stored_value: str) -> str:
+    """The error of a field that someone else has changed."""
+    return f"Someone changed this to {stored_value or 'empty'} in the meantime. Submit again to replace it."
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(" ".join(text.split()).encode(errors="replace")).hexdigest()[:8]

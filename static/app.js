@@ -1,7 +1,10 @@
-// Focus, menus, copy buttons, self-submitting fields and the theme switch.
+// Focus, menus, copy buttons, presets, self-submitting fields and the theme switch.
 "use strict";
 (() => {
   const byId = (id) => document.getElementById(id);
+
+  // The server uses this time zone until the user chooses one.
+  document.cookie = `leaseforge-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; max-age=31536000; samesite=lax`;
 
   // When an update removes the focused row, the next row gets the focus.
   let focused = null;
@@ -26,6 +29,8 @@
         () => toast("bad", "The browser did not allow copying."),
       );
     }
+    const preset = event.target.closest("[data-fill]");
+    if (preset) byId(preset.dataset.fill).value = preset.value;
     document.querySelectorAll("details.menu[open]").forEach((menu) => {
       if (!menu.contains(event.target)) menu.open = false;
     });

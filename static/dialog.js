@@ -4,6 +4,20 @@
   const dialog = document.getElementById("dialog");
   let isSubmitted = false;
 
+  // A reason that was typed before the session expired returns when the same dialog opens again.
+  const reason = () => dialog.querySelector("[name=reason]");
+  const draftKey = () => `reason ${location.pathname} ${dialog.querySelector("h1").textContent.replace(/[\d,]/g, "")}`;
+  function saveDraft() {
+    if (reason()?.value) sessionStorage.setItem(draftKey(), reason().value);
+  }
+  function restoreDraft() {
+    if (!reason()) return;
+    reason().value ||= sessionStorage.getItem(draftKey()) ?? "";
+    sessionStorage.removeItem(draftKey());
+  }
+  document.addEventListener("session:expired", saveDraft);
+  document.addEventListener("htmx:before:response", (event) => event.detail.ctx.response.status === 401 && saveDraft());
+
   // A confirmation fetched by a link opens as a dialog; a successful submit closes it.
   document.addEventListener("htmx:after:swap", (event) => {
     const { ctx } = event.detail;
@@ -11,6 +25,7 @@
     if (ctx.target === dialog && dialog.childElementCount) {
       if (!dialog.open) dialog.showModal();
       dialog.querySelector("[autofocus]")?.focus();
+      restoreDraft();
     } else if (dialog.open && ctx.response?.raw.ok && dialog.contains(ctx.sourceElement)) {
       dialog.close();
     }

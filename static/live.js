@@ -20,6 +20,13 @@
     isLeaving = true;
   }
 
+  function signIn(url) {
+    if (!url) return reload();
+    document.dispatchEvent(new Event("session:expired"));
+    if (!isLeaving) location.replace(url);
+    isLeaving = true;
+  }
+
   function connectIn(ms) {
     clearTimeout(timer);
     timer = setTimeout(connect, ms);
@@ -33,7 +40,8 @@
     try {
       const headers = { Accept: "text/event-stream" };
       const response = await fetch(frame.dataset.stream || location.href, { headers, signal, cache: "no-store" });
-      if ([401, 403].includes(response.status)) return reload();
+      if (response.status === 401) return signIn(response.headers.get("HX-Redirect"));
+      if (response.status === 403) return reload();
       if (response.headers.get("content-type")?.startsWith(headers.Accept)) await read(response.body);
     } catch {
       // showState() reports a connection that stays lost.

@@ -14,6 +14,7 @@ from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_
 from leaseforge_auth import errors as auth
 from leaseforge_auth.access.route_access import is_event_stream
 from leaseforge_auth.oidc.errors import SsoError
+from leaseforge_auth.sessions.cookies import session_cookie
 from leaseforge_auth.sessions.csrf import SAFE_METHODS
 from leaseforge_console import htmx
 from leaseforge_console.console import Console, ConsoleRequest
@@ -49,7 +50,7 @@ class ErrorPage:
 
 def respond(console: Console, request: ConsoleRequest, error: Exception, reference: str) -> Response[Any]:
     """Renders any exception of a console route. Without a session, redirects to the login page."""
-    if isinstance(error, auth.NotAuthenticated) and not is_event_stream(request):
+    if isinstance(error, auth.NotAuthenticated):
         return _to_login(console, request)
     if isinstance(error, SsoError):
         sso_page = sso_error_page(error, reference)
@@ -95,12 +96,15 @@ def _to_login(console: Console, request: ConsoleRequest) -> Response[Any]:
     """Redirects to the login page, which returns to the current page and reports an action that was not run."""
     root_path = console.settings.root_path
     undone = request.method not in SAFE_METHODS and request.scope["path"] != f"{HOME}/logout"
-    if htmx.is_htmx(request):
-        target = root_path + login_path(htmx.current_page(request, root_path), undone=undone)
+    if htmx.is_htmx(request) or is_event_stream(request):
+        # Only a page that was opened with a session sends these.
+        target = root_path + login_path(htmx.current_page(request, root_path), undone=undone, expired=True)
         return Response(b"", status_code=401, headers={"HX-Redirect": target})
     query = request.url.query
     requested = request.scope["path"] + (f"?{query}" if query else "")
     back = local_path(requested) if request.method == "GET" else htmx.current_page(request, root_path)
     if back and back.startswith(f"{HOME}/live"):
         back = HOME
-    return Redirect(root_path + login_path(back, undone=undone), status_code=htmx.SEE_OTHER)
+    cookie = session_cookie(is_secure=console.settings.secure, root_path=root_path, max_age_s=0)
+    had_session = cookie.name in request.cookies and request.method in SAFE_METHODS
+    return Redirect(root_path + login_path(back, undone=undone, expired=had_session), status_code=htmx.SEE_OTHER)

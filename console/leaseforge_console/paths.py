@@ -24,13 +24,19 @@ def of_url(url: str | None, root_path: str) -> str | None:
     """The local path of a full URL a browser reports (HX-Current-URL, Referer), without the installation's prefix."""
     if not url:
         return None
-    parts = urlsplit(url)
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        return None
     path = parts.path.removeprefix(root_path) + (f"?{parts.query}" if parts.query else "")
     return local_path(path)
 
 
-def login_path(back: str | None, *, undone: bool = False) -> str:
-    """Returns the login path that leads to `back`. `undone` means that a submitted form was not processed."""
+def login_path(back: str | None, *, undone: bool = False, expired: bool = False) -> str:
+    """Returns the login path that leads to `back`.
+
+    With `expired` the page says that the session has ended, with `undone` also that a form was not processed.
+    """
     asked = [f"next={quote(back, safe='/')}"] if back and back != HOME else []
-    asked += ["undone=1"] if undone else []
+    asked += ["undone=1"] if undone else ["expired=1"] if expired else []
     return f"{HOME}/login" + (f"?{'&'.join(asked)}" if asked else "")

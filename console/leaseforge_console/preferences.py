@@ -6,6 +6,7 @@ from typing import Any
 from zoneinfo import ZoneInfo, available_timezones
 
 from litestar import Response, get, post
+from litestar.connection import ASGIConnection
 from litestar.di import NamedDependency
 from litestar.exceptions import ValidationException
 from litestar.types import ASGIApp, Receive, Scope, Send
@@ -17,6 +18,8 @@ from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.layout import KEYS_COOKIE, THEME_COOKIE, THEMES, PageInfo
 from leaseforge_console.paths import ACCOUNT
 
+ZONE_COOKIE = "leaseforge-zone"
+"""The time zone of the browser. app.js sets it."""
 _YEAR_S = 365 * 86_400
 
 
@@ -26,10 +29,11 @@ def _time_zones() -> frozenset[str]:
 
 
 def time_zone_middleware(app: ASGIApp) -> ASGIApp:
-    """Makes the time filters use the user's time zone. Falls back to UTC if this machine does not know it."""
+    """Makes the time filters use the time zone of the account, or else that of the browser, or else UTC."""
 
     async def handle(scope: Scope, receive: Receive, send: Send) -> None:
-        name = user.time_zone if (user := scope.get("user")) else "UTC"
+        chosen = user.time_zone if (user := scope.get("user")) else ""
+        name = chosen or ASGIConnection(scope).cookies.get(ZONE_COOKIE, "UTC")
         previous = TIME_ZONE.set(ZoneInfo(name) if name != "UTC" and name in _time_zones() else UTC)
         try:
             await app(scope, receive, send)

@@ -68,3 +68,8 @@ def test_the_login_leads_back() -> None:
     assert login_path("/console/queues?a=b&c=d") == "/console/login?next=/console/queues%3Fa%3Db%26c%3Dd"
     assert login_path("/console") == "/console/login"
     assert login_path(None) == "/console/login"
+
+
+@pytest.mark.parametrize("url", ["http://[", "http://[x]/console", "http://a\N{ACCOUNT OF}b/console"])
+def test_malformed_referer_names_no_page(url: str) -> None:
+    assert of_url(url, "") is None

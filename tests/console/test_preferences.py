@@ -29,3 +29,13 @@ async def test_unknown_time_zone_is_refused(viewer: Visitor, name: str) -> None:
 
     assert answer.status_code == 400
     assert "Time zone: UTC" in await viewer.text("/console/account")
+
+
+@pytest.mark.parametrize(("cookie", "zone"), [("America/Los_Angeles", "America/Los_Angeles"), ("../x", "UTC")])
+async def test_browser_zone_applies_until_the_user_chooses_one(operator: Visitor, cookie: str, zone: str) -> None:
+    operator.client.cookies.set("leaseforge-zone", cookie, domain="127.0.0.1")
+    assert f"Until {zone}, now" in await operator.text("/console/pause-schedules")
+
+    await operator.submit("/console/time-zone", time_zone="UTC")
+
+    assert "Until UTC, now" in await operator.text("/console/pause-schedules")

@@ -13,7 +13,7 @@ class Identity:
     `kind` is the type of credential: a console session, an access token from a login, or an API token. It is
     "anonymous" for clients of a gRPC gateway that requires no token. For a service token, `username` is `service:`
     followed by the token's name. `csrf_token` is required in the forms of a session and empty for tokens. `token_id`
-    and `token_name` are set for API tokens only, `time_zone` for sessions only.
+    and `token_name` are set for API tokens only, `time_zone` for sessions of users who chose one.
     """
 
     username: str
@@ -23,7 +23,7 @@ class Identity:
     csrf_token: str = field(default="", repr=False)
     token_id: str = ""
     token_name: str = ""
-    time_zone: str = "UTC"
+    time_zone: str = ""
 
     def can(self, permission: str) -> bool:
         """Returns whether the caller has a permission. Templates pass its value: `can("queues:write")`."""

@@ -33,5 +33,5 @@ local function session_read(K, A)
       redis.pcall('HSET', K.session, 'seen_at', text(NOW))
     end
   end
-  return { session[1], known[1] or '', known[4] or 'UTC' }
+  return { session[1], known[1] or '', known[4] or '' }
 end

@@ -52,6 +52,7 @@ async def show_login(
     next_page: Annotated[str, QueryParameter(name="next")] = HOME,
     password: FromQuery[str] = "",
     undone: FromQuery[str] = "",
+    expired: FromQuery[str] = "",
 ) -> Response[Any]:
     """Shows the form, or redirects a user who is already signed in."""
     back = local_path(next_page) or HOME
@@ -61,7 +62,7 @@ async def show_login(
     if session_id and await sessions.read(session_id):
         return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER)
     page = login_page(accounts, sso, "", back, None, wants_form=bool(password))
-    return console.render_plain(request, "login/index.html", replace(page, undone=bool(undone)))
+    return console.render_plain(request, "login/index.html", replace(page, undone=bool(undone), expired=bool(expired)))
 
 
 @post("/login", **public(audit="login"))

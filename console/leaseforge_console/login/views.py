@@ -22,6 +22,7 @@ class LoginPage:
     has_form: bool = True
     is_emergency_only: bool = False
     undone: bool = False
+    expired: bool = False
 
 
 @dataclass(frozen=True, slots=True)

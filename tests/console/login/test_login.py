@@ -169,4 +169,15 @@ async def test_dialogs_of_an_ended_session_lead_to_the_page_they_belong_to(opera
     for path in ("/console/queues/mail/purge", "/console/search/options?q=x"):
         answer = await operator.get(path, htmx=True)
         assert (answer.status_code, answer.text) == (401, "")
-        assert answer.headers["hx-redirect"] == "/console/login?next=/console/queues%3Foffset%3D50"
+        assert answer.headers["hx-redirect"] == "/console/login?next=/console/queues%3Foffset%3D50&expired=1"
+
+
+async def test_login_page_says_that_the_session_has_expired(operator: Visitor) -> None:
+    operator.client.cookies.set("leaseforge", "x" * 43, domain="127.0.0.1")
+
+    stream = await operator.get("/console/queues", headers={"accept": "text/event-stream"})
+    page = await operator.get("/console/queues")
+
+    for path in (stream.headers["hx-redirect"], page.headers["location"]):
+        assert "Your session has expired." in await operator.text(path)
+    assert "expired" not in await operator.text("/console/login")

@@ -99,7 +99,7 @@ def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
     return {
         "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
         "schedules": Count(kinds.count("schedule_late"), "late", is_bad=True),
-        "system": Count(kinds.count("memory_high"), "nearly full", is_bad=True),
+        "system": Count(kinds.count("memory_high"), "low on memory", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
         "workers": Count(lost if "worker_lost" in kinds else 0, "crashed", is_bad=True),
     }

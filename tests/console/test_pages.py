@@ -37,7 +37,8 @@ async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) ->
     page = words((await operator.get(f"/console/jobs/{claimed.id}")).text)
 
     assert "Lease expiry" in page
-    assert f"fence {claimed.fence}" in page
+    assert "Lease expiry in " in page
+    assert str(claimed.fence) not in page
     assert "Retry" not in page.replace("Retry delay", "")
 
 

@@ -48,7 +48,7 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
         *check_stalls(signals.stalls),
-        *_check_schedules(signals),
+        *_check_schedules(snapshot, signals),
     ]
     found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
     if signals.servers and all(report.has_too_few_replicas for report in signals.servers):
@@ -126,7 +126,9 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
         )
         yield critical("replicas_missing", f"{name} rejects writes", cause)
     if memory and (memory.share or 0) >= MEMORY_HIGH:
-        yield critical("memory_high", f"{name} is {memory.share:.0%} full", "At 100% new jobs are rejected.")
+        effect = "New jobs are being rejected." if (memory.share or 0) >= 1 else "At 100% new jobs are rejected."
+        cause = f"{effect} Delete jobs, or raise maxmemory."
+        yield critical("memory_high", f"{name} is {memory.share:.0%} full", cause)
     if memory and memory.policy not in ("noeviction", "unknown"):
         cause = f"Change maxmemory-policy from {memory.policy} to noeviction."
         yield critical("eviction", f"{name} may evict jobs", cause)
@@ -254,7 +256,7 @@ def _unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident
         "unknown_type",
         f"Unknown job type {job_type}",
         f"Deploy this task to the workers of {queue}, or check its name.",
-        SEE_WORKERS,
+        Action("See jobs", _search_path("/jobs", queue=queue, type=job_type, state=state), Permission.JOBS_READ),
         is_critical=True,
         queue=queue,
         subject=job_type,
@@ -347,14 +349,16 @@ def _check_leases(signals: Signals) -> Iterator[Incident]:
         )
 
 
-def _check_schedules(signals: Signals) -> Iterator[Incident]:
+def _check_schedules(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
     for schedule in signals.schedules:
         if schedule.late_by:
+            is_orphaned = schedule.declared_at and snapshot.workers_of(schedule.queue)
+            cause = "has it in its code. It may be renamed or removed" if is_orphaned else "has started this run"
             path = f"/schedules/{quote(schedule.name, safe='')}?queue={schedule.queue}"
             yield Incident(
                 "schedule_late",
                 f"Schedule {schedule.name} is late",
-                f"No worker of {schedule.queue} has started this run.",
+                f"No worker of {schedule.queue} {cause}.",
                 Action("Open schedule", path, Permission.SCHEDULES_READ),
                 queue=schedule.queue,
                 subject=schedule.name,

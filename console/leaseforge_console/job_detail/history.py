@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from leaseforge.jobs import Attempt, Job, JobError, JobState, LogLine
+from leaseforge.limits import MAX_LOG_LINES
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge_console.filters import duration, plural, relative
 
@@ -41,6 +42,7 @@ class Event:
     worker: str | None = None
     traceback: str = ""
     log: Sequence[LogLine] = ()
+    may_lack_log: bool = False
 
 
 def error_text(error: JobError) -> str:
@@ -103,7 +105,8 @@ def _attempts(job: Job, log: Sequence[LogLine], limit: int | None) -> Iterator[E
         traceback = "" if attempt.traceback in tracebacks else attempt.traceback
         tracebacks.add(traceback)
         lines = [line for line in log if line.fence == attempt.fence]
-        yield Event(attempt.started_at, tone, title, note, attempt.worker, traceback, lines)
+        may_lack_log = len(log) >= MAX_LOG_LINES and attempt.fence < log[0].fence
+        yield Event(attempt.started_at, tone, title, note, attempt.worker, traceback, lines, may_lack_log)
     if is_retry_pending:
         yield retried
 

@@ -15,6 +15,7 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console import payloads
 from leaseforge_console.filters import clock, day, duration, exact, plural, relative
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
+from leaseforge_console.workers.views import Worker
 
 MAX_RELATED = 40
 STATE_LABELS = {"ready": "waiting", "dead": "failed"}
@@ -48,7 +49,10 @@ class RelatedJobs:
 
 @dataclass(frozen=True, slots=True)
 class JobPage:
-    """The page. `tags` maps each tag to its search query; `workers` are the ids that have a page."""
+    """The page. `tags` maps each tag to its search query; `workers` are the ids that have a page.
+
+    `crashes` maps crashed workers to the cause.
+    """
 
     job: Job
     data: JobData
@@ -62,6 +66,7 @@ class JobPage:
     details: list[tuple[str, str]]
     tags: dict[str, str]
     workers: set[str]
+    crashes: dict[str, str]
     trace_id: str | None
 
     @property
@@ -99,6 +104,7 @@ def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
         details=list_details(job, now, data.defaults),
         tags={tag: str(JobQuery().narrow(tag=tag)) for tag in job.search + job.tags},
         workers={worker.id for worker in snapshot.workers},
+        crashes={worker.id: Worker(worker).cause for worker in snapshot.workers if worker.exit_status is not None},
         trace_id=TraceContext(job.traceparent).trace_id if is_traceparent(job.traceparent) else None,
     )
 
@@ -201,7 +207,7 @@ def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[
         "Failed on release": ", ".join(dict.fromkeys(a.release for a in job.history if a.release and a.error)),
         "Key": f"{job.key}, {job.key_limit:,} at a time" if job.key_limit else job.key,
         "Unique key": job.unique_key,
-        "Lease expiry": f"{relative(job.lease.expires_at, now)} (fence {job.lease.fence})" if job.lease else "",
+        "Lease expiry": relative(job.lease.expires_at, now) if job.lease else "",
         "Content type": job.content_type if job.content_type != JSON else "",
     }
     return [(label, value) for label, value in details.items() if value]

@@ -10,6 +10,7 @@ from leaseforge.queries.queues import QueueInfo
 from leaseforge.search.composition import Composition, Share
 from leaseforge.search.query import Term
 from leaseforge.statistics.history import Rate, Throughput, Waiting
+from leaseforge_api.incidents.model import Incident
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_console.charts import Chart, Drawing, Series, chart
@@ -25,12 +26,18 @@ _MIN_FLOOD_JOBS = 20
 
 @dataclass(frozen=True, slots=True)
 class QueueRow:
-    """A queue and its workers. They may share their `slots` with other queues."""
+    """A queue and its workers. They may share their `slots` with other queues. `incident` is its worst one."""
 
     info: QueueInfo
     diagnosis: Diagnosis | None
     workers: int
     slots: int
+    incident: Incident | None = None
+
+    @property
+    def needs_a_look(self) -> bool:
+        """True if jobs wait for a reason, or the queue has an incident."""
+        return bool(self.diagnosis or self.incident)
 
     @property
     def cause(self) -> WaitCause | None:
@@ -64,7 +71,14 @@ def queue_row(info: QueueInfo, snapshot: Snapshot) -> QueueRow:
     """Joins a queue with its workers."""
     workers = snapshot.workers_of(info.name)
     slots = sum(worker.slots for worker in workers)
-    return QueueRow(info, diagnose(info, workers), len(workers), min(slots, info.limits.max_running or slots))
+    incident = next((each for each in snapshot.incidents if each.queue == info.name and _counts(each, snapshot)), None)
+    return QueueRow(info, diagnose(info, workers), len(workers), min(slots, info.limits.max_running or slots), incident)
+
+
+def _counts(incident: Incident, snapshot: Snapshot) -> bool:
+    """Muting hides a warning. A critical incident still means that the queue is not normal."""
+    record = snapshot.incident_records.get(incident.key)
+    return incident.is_critical or not (record and record.is_muted)
 
 
 TABLE: Table[QueueRow] = Table(
@@ -72,11 +86,12 @@ TABLE: Table[QueueRow] = Table(
     noun="queue",
     columns=(
         # Healthy queues stay in the order of their names, so that rows do not jump with each update.
-        Column("status", "Status", lambda row: row.info.waiting if row.diagnosis else -1, "Problems first"),
+        Column("status", "Status", lambda row: row.info.waiting if row.needs_a_look else -1, "Problems first"),
         Column("name", "Queue", lambda row: row.info.name, "Name", descending=False),
         Column("waiting", "Waiting", lambda row: row.info.waiting, "Most waiting"),
         Column("oldest", "Oldest", lambda row: row.info.oldest_ready_s or 0, "Longest wait"),
         Column("running", "Running", lambda row: row.info.counts[JobState.RUNNING], "Most running"),
+        Column("failed", "Failed", lambda row: row.info.counts[JobState.DEAD], "Most failed"),
     ),
     filters=(
         ("", "All queues", lambda _: True),

@@ -1,20 +1,24 @@
 """The system page."""
 
+from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get
 from litestar.di import NamedDependency
 
 from leaseforge.journal.lag import read_journal_lag
+from leaseforge.statistics.memory import MemoryUse, estimate_memory
 from leaseforge.store.async_store import Store
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.access.route_access import is_event_stream, permission
 from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.system import views
+
+MAX_SAMPLED_QUEUES = 200
 
 
 async def load_system(store: Store, snapshot: Snapshot) -> views.SystemPage:
@@ -25,7 +29,14 @@ async def load_system(store: Store, snapshot: Snapshot) -> views.SystemPage:
 @get("/system", **permission(Permission.SYSTEM_READ))
 async def show_system(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Shows Redis, the journal and their incidents."""
-    live_page = LivePage(Topic(load_system), PageInfo("System", "system"), lambda _, page: page)
+    memory_use: list[MemoryUse] = []
+    # Not live: the sample is too costly, and its numbers would flicker.
+    if ctx.identity.can(Permission.QUEUES_READ) and not is_event_stream(ctx.request):
+        queues = sorted((await ctx.snapshot()).queues, key=lambda queue: -sum(queue.counts.values()))
+        memory_use = await ctx.store.run(estimate_memory([queue.name for queue in queues[:MAX_SAMPLED_QUEUES]]))
+    live_page = LivePage(
+        Topic(load_system), PageInfo("System", "system"), lambda _, page: replace(page, memory_use=memory_use)
+    )
     return await ctx.render_live("system/index.html", live_page)
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.journal.lag import JournalLag
+from leaseforge.statistics.memory import MemoryUse
 from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import ServerReport, SlowCall
 from leaseforge_api.incidents.model import Incident
@@ -35,6 +36,7 @@ class SystemPage:
     servers: Sequence[ServerReport]
     journal: JournalLag
     slow_calls: Sequence[SlowRow] | None
+    memory_use: Sequence[MemoryUse] = ()
     python_version: str = platform.python_version()
     layout_version: int = LAYOUT_VERSION
 

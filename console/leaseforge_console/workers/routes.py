@@ -7,6 +7,7 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
+from leaseforge.statistics.releases import Release, list_releases
 from leaseforge.store.async_store import Store
 from leaseforge.workers.crashes import list_interrupted_jobs
 from leaseforge.workers.leases import get_reported_leases
@@ -34,10 +35,10 @@ async def _details(store: Store, snapshot: Snapshot, info: WorkerInfo) -> views.
     return views.worker_details(info, snapshot, await store.run(get_reported_leases(info)))
 
 
-async def _load_crashes(store: Store, snapshot: Snapshot) -> list[views.Worker]:
+async def _load_list(store: Store, snapshot: Snapshot) -> tuple[list[views.Worker], list[Release]]:
     lost = [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]
     lost.sort(key=lambda worker: worker.last_seen_at, reverse=True)
-    return [await _details(store, snapshot, info) for info in lost[:LATEST_CRASHES]]
+    return [await _details(store, snapshot, info) for info in lost[:LATEST_CRASHES]], await store.run(list_releases())
 
 
 async def _load_worker(store: Store, snapshot: Snapshot, worker_id: str) -> views.Worker:
@@ -49,7 +50,7 @@ async def list_workers(ctx: NamedDependency[RequestContext], table_query: NamedD
     """Shows the latest crashes and all workers."""
     build = partial(views.worker_list, query=table_query)
     return await ctx.render_live(
-        "workers/index.html", LivePage(Topic(_load_crashes, ()), PageInfo("Workers", "workers"), build)
+        "workers/index.html", LivePage(Topic(_load_list, ()), PageInfo("Workers", "workers"), build)
     )
 
 

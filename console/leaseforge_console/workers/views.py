@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from urllib.parse import quote
 
 from leaseforge.jobs import JobState
+from leaseforge.queries.queues import QueueInfo
+from leaseforge.statistics.releases import Release
 from leaseforge.workers.crashes import InterruptedJob
 from leaseforge.workers.leases import ReportedJobLease
 from leaseforge.workers.model import Command, WorkerInfo, WorkerState
@@ -114,18 +116,25 @@ def worker_details(
 
 @dataclass(frozen=True, slots=True)
 class WorkerList:
-    """One page of workers, and the latest crashes. `release` is that of the worker that started last."""
+    """One page of workers, and the latest crashes. `release` is the newest one that runs."""
 
     table: TablePage[WorkerInfo]
     rows: Sequence[Worker]
     alive: Sequence[WorkerInfo]
     crashes: Sequence[Worker]
     release: str
+    unserved: Sequence[QueueInfo]
 
 
-def worker_list(snapshot: Snapshot, crashes: Sequence[Worker], query: TableQuery) -> WorkerList:
-    """Builds the list page."""
+def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Release]], query: TableQuery) -> WorkerList:
+    """Builds the list page from the latest crashes and the known releases."""
+    crashes, releases = data
     table = TABLE.page(snapshot.workers, query)
     alive = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
-    _, release = max(((worker.started_at, worker.release) for worker in alive if worker.release), default=(None, ""))
-    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release)
+    # A restart of an old worker must not make its release the newest.
+    starts = sorted([*releases, *(Release(worker.started_at, worker.release) for worker in alive)], reverse=True)
+    first_start = {name: at for at, name in starts}
+    release = max({worker.release for worker in alive} - {""}, key=first_start.__getitem__, default="")
+    unserved = [queue for queue in snapshot.queues if queue.waiting and not snapshot.workers_of(queue.name)]
+    unserved.sort(key=lambda queue: -queue.waiting)
+    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved)

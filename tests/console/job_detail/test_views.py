@@ -96,3 +96,13 @@ def test_details_prefer_own_options_to_task_defaults() -> None:
         "30 s (task default)",
         "2.0 s",
     )
+
+
+@pytest.mark.parametrize(("lines", "expected"), [(199, [False, False]), (200, [True, False])])
+def test_attempts_before_a_full_log_say_that_their_lines_were_dropped(lines: int, expected: list[bool]) -> None:
+    history = tuple(attempt(number, "failed", began_s=9, ended_s=8, kind="Timeout") for number in (1, 2))
+    log = [LogLine(number + 1, NOW, history[1].fence, "row") for number in range(lines)]
+
+    events = list_events(job(JobState.DEAD, attempts=2, failures=2, history=history), log, NOW)
+
+    assert [event.may_lack_log for event in events[1:]] == expected

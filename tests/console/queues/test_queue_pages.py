@@ -13,6 +13,7 @@ from leaseforge.validation import new_job
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.queues import views
 from leaseforge_console.tables import TablePage, TableQuery
+from tests.api.support import kill_job
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields
 
@@ -148,3 +149,13 @@ def test_jobs_claimed_ahead_count_as_waiting() -> None:
     rows = table_of(snapshot, TableQuery()).rows
 
     assert [(row.info.waiting, row.info.size, row.slots) for row in rows] == [(392, 396, 16), (388, 400, 16)]
+
+
+async def test_queue_with_an_incident_does_not_run_normally(viewer: Visitor, store: Store) -> None:
+    await kill_job(store, "billing")
+
+    text = await viewer.text("/console/queues")
+
+    assert "Needs a look billing echo failed" in text
+    assert "Running normally" not in text
+    assert "echo failed. New error in billing. See errors" in await viewer.text("/console/queues/billing")

@@ -1,5 +1,6 @@
 """The system page."""
 
+import re
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -9,6 +10,8 @@ from leaseforge.journal.changes import enable_journal
 from leaseforge.journal.lag import JournalLag
 from leaseforge.store.async_store import Store
 from leaseforge.store.server_report import SlowCall
+from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.validation import new_job
 from leaseforge_console.system.views import system_page
 from tests.console.browsing import Visitor, words
 from tests.console.sample import ago, snapshot
@@ -43,10 +46,10 @@ async def test_full_redis_is_reported_here_and_on_the_overview(
 
     page = words((await viewer.get("/console/system")).text)
 
-    assert "Redis is 111% full. At 100% new jobs are rejected." in page
+    assert "Redis is 111% full. New jobs are being rejected." in page
     assert "100 B of 90 B (111%)" in page
     assert "1 min 30 s behind this server" in page
-    assert "System 1 nearly full" in page
+    assert "System 1 low on memory" in page
     assert "Critical: Redis is 111% full" in words((await viewer.get("/console")).text)
 
 
@@ -77,3 +80,15 @@ async def test_pages_work_and_name_the_cause_while_replicas_are_missing(viewer: 
         assert "Redis rejects writes" in page
         assert "lower min-replicas-to-write" in page
         assert "No open incidents" not in page
+
+
+async def test_memory_is_shown_by_queue_and_state_with_its_remedy(
+    operator: Visitor, viewer: Visitor, store: Store
+) -> None:
+    large = [new_job("echo", "x" * 100_000, queue="reports", delay_ms=60_000) for _ in range(3)]
+    await store.run(enqueue_jobs([*large, *(new_job("echo", queue="mail") for _ in range(30))]))
+
+    page = await operator.text("/console/system")
+
+    assert re.search(r"reports Scheduled 3 29\d\.\d KiB Delete 3 jobs… mail Waiting 30 \d\d\.\d KiB", page)
+    assert "Delete" not in await viewer.text("/console/system")

@@ -7,9 +7,12 @@ import msgspec
 import pytest
 
 from leaseforge.jobs import Progress
+from leaseforge.statistics.releases import Release
 from leaseforge.store.async_store import Store
 from leaseforge.store.keys import queue_key, system_key
+from leaseforge.transitions.enqueue import enqueue_job
 from leaseforge.transitions.worker import sweep_call
+from leaseforge.validation import new_job
 from leaseforge.workers.crashes import record_crash
 from leaseforge.workers.leases import Lease, ReportedJobLease
 from leaseforge.workers.model import Command, ReportedJob, WorkerState
@@ -224,3 +227,35 @@ async def test_a_slash_is_part_of_an_id(operator: Visitor, store: Store) -> None
     assert f'action="{address}/quiet"' in page
     assert answer.headers["location"] == address
     assert (await store.run(get_worker("rack 1/node%2F2"))).wanted is Command.QUIET
+
+
+def test_restart_of_an_old_worker_does_not_make_its_release_the_newest() -> None:
+    workers = [
+        sample.worker("mail", id=name, release=name, started_at=sample.ago(age))
+        for name, age in (("new", 60), ("old", 1))
+    ]
+
+    page = views.worker_list(sample.snapshot(*workers), ([], [Release(sample.ago(900), "old")]), TableQuery())
+
+    assert page.release == "new"
+
+
+async def test_list_names_the_queues_without_a_worker(viewer: Visitor, store: Store) -> None:
+    await store.run(enqueue_job(new_job("echo", queue="invoices")))
+
+    text = await viewer.text("/console/workers")
+
+    assert "No worker runs invoices. 1 job is waiting. Start a worker with --queues invoices" in text
+
+
+async def test_job_that_ended_since_the_last_heartbeat_is_not_listed(viewer: Visitor, store: Store) -> None:
+    await store.run(
+        register_worker(
+            msgspec.structs.replace(worker_report("one"), running=(sample.run(RUN_ID, 1),), running_count=1)
+        )
+    )
+
+    text = await viewer.text("/console/workers/one")
+
+    assert "reported 1 job. Since then, 1 has ended." in text
+    assert "Attempt" not in text

@@ -197,7 +197,7 @@ async def test_no_stream_without_a_session(stranger: Visitor) -> None:
     answer = await stranger.get("/console/queues", htmx=True)
 
     assert answer.status_code == 401
-    assert answer.headers["hx-redirect"] == "/console/login"
+    assert answer.headers["hx-redirect"] == "/console/login?expired=1"
 
 
 def test_an_event_keeps_its_lines_apart() -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, ove
 import msgspec
 
 from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.payloads import to_plain
 
 if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
     import typing_extensions
@@ -29,7 +30,8 @@ def to_ms(duration: object, field: str = "duration") -> int | None:
     """Returns a duration in whole milliseconds. Raises BadInput, which names `field`, if it is not a duration."""
     if duration is None:
         return None
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    value = to_plain(duration)
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, int | float) and not isinstance(seconds, bool):
         try:
             return round(seconds * 1000)
@@ -235,6 +237,12 @@ class NewJob(Generic[Out]):
     batch_queue: str | None = None
     task: Any = field(default=None, compare=False, repr=False)
     """The `Task` that created the job, or None. It decodes the result and is not stored."""
+    full_payload: bytes | None = field(default=None, compare=False, repr=False)
+    """For the idempotency key: the payload with the unset fields of its models, if it has any."""
+    sorted_payload: bytes | None = field(default=None, compare=False, repr=False)
+    """For the idempotency key: the payload with the items of its sets sorted, if it has any."""
+    layout_1_options: str | None = field(default=None, compare=False, repr=False)
+    """For the idempotency key: the options as layout 1 encoded them, if the request names a kind of backoff."""
 
     @property
     def delay(self) -> float:

@@ -4,6 +4,7 @@ import math
 import os
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import fields
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, cast
@@ -14,7 +15,7 @@ from leaseforge import limits
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.jobs import NO_OPTIONS, Durability, NewJob, Options
 from leaseforge.observability.trace_context import is_traceparent, is_tracestate
-from leaseforge.payloads import dump_model, encode_json
+from leaseforge.payloads import dump_model, encode_json, sort_sets, to_plain
 from leaseforge.store.keys import SYSTEM
 
 JSON = "application/json"
@@ -118,7 +119,10 @@ def new_job(
         key,
         key_limit,
     )
-    return check_job(job)
+    check_job(job)
+    if idempotency_key is not None and not isinstance(payload, _ENCODED):
+        job.sorted_payload = sort_sets(payload, body)
+    return job
 
 
 def plain_job(type: str, payload: Any, queue: str, priority: int) -> NewJob:
@@ -139,11 +143,26 @@ def _random_id() -> str:
 
 
 def check_job(job: NewJob) -> NewJob:
-    """Returns the job if all fields are valid. Raises BadInput with all invalid fields, or PayloadTooLarge."""
-    problems = _job_problems(job)
-    if problems:
-        raise BadInput(problems)
+    """Returns the job if all fields are valid. Raises BadInput with all invalid fields, or PayloadTooLarge.
+
+    Replaces Enum members and subclasses of str and int in the job with plain values.
+    """
+    # The checks accept exact types only, so that other jobs do not pay for the conversion.
+    if _job_problems(job):
+        _make_plain(job)
+        if problems := _job_problems(job):
+            raise BadInput(problems)
     return job
+
+
+def _make_plain(job: NewJob) -> None:
+    for field in fields(job):
+        if field.name != "durability":
+            setattr(job, field.name, to_plain(getattr(job, field.name)))
+    if isinstance(job.tags, tuple):
+        job.tags = tuple(map(to_plain, job.tags))
+    if job.options is not NO_OPTIONS:
+        job.options = Options(*(to_plain(getattr(job.options, field.name)) for field in fields(job.options)))
 
 
 def check_action_id(action_id: str) -> None:
@@ -201,14 +220,14 @@ def _check_size(payload: bytes) -> None:
 
 def _parse_durability(durability: str) -> Durability:
     try:
-        return Durability(durability)
+        return Durability(to_plain(durability))
     except ValueError:
         raise BadInput([FieldProblem("durability", f"must be one of {', '.join(Durability)}")]) from None
 
 
 def _job_problems(job: NewJob) -> list[FieldProblem]:
     problems = []
-    if not is_job_id(job.id):
+    if type(job.id) is not str or not is_job_id(job.id):
         problems.append(FieldProblem("id", "must be a UUID in lower-case hex with hyphens"))
     if isinstance(job.payload, bytes):
         _check_size(job.payload)
@@ -257,7 +276,7 @@ def _check_common_fields(queue: str, job_type: str, content_type: str, priority:
 
 
 def _common_problems(queue: str, job_type: str, content_type: str, priority: int) -> Iterator[FieldProblem]:
-    if message := queue_name_problem(queue):
+    if message := queue_name_problem(queue if type(queue) is str else None):
         yield FieldProblem("queue", message)
     yield from _name_problems("type", job_type, limits.MAX_TYPE_BYTES)
     yield from _name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
@@ -308,14 +327,14 @@ def _start_time_problems(job: NewJob) -> Iterator[FieldProblem]:
 
 
 def _integer_problems(field: str, value: object, low: int, high: int) -> list[FieldProblem]:
-    if isinstance(value, int) and type(value) is not bool and low <= value <= high:
+    if type(value) is int and low <= value <= high:
         return []
     return [FieldProblem(field, f"must be a whole number from {low:,} to {high:,}")]
 
 
 def _name_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem]:
     """Checks a text that operators read: invisible characters could make two names look the same."""
-    if isinstance(value, str) and value.isprintable() and 0 < len(value.encode()) <= max_bytes:
+    if type(value) is str and value.isprintable() and 0 < len(value.encode()) <= max_bytes:
         return []
     if problems := list(_text_problems(field, value, max_bytes)):
         return problems
@@ -331,7 +350,7 @@ def _key_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldPr
 
 
 def _text_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:
-    if not isinstance(value, str):
+    if type(value) is not str:
         yield FieldProblem(field, "must be a string")
         return
     if not value:
@@ -355,7 +374,8 @@ def queue_name_problem(name: object) -> str | None:
 
 
 def check_queue_name(name: str) -> str:
-    """Returns the name. Raises BadInput if it is not a valid queue name."""
+    """Returns the name as a plain string. Raises BadInput if it is not a valid queue name."""
+    name = to_plain(name)
     problem = queue_name_problem(name)
     if problem:
         raise BadInput([FieldProblem("queue", problem)])

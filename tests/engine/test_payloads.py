@@ -1,5 +1,6 @@
 """The types that payloads and results can have."""
 
+import pickle
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
@@ -7,9 +8,12 @@ from typing import Any, Literal, TypedDict
 
 import msgspec
 import pytest
+from django.utils.safestring import SafeString
+from markupsafe import Markup
 from pydantic import BaseModel, Field, RootModel, SecretStr
 
 from leaseforge import BadInput, Context, Task, TaskError, named_job, task
+from leaseforge.errors import FieldProblem, IdempotencyConflict, PayloadTooLarge, UniqueKeyTaken
 from leaseforge.registry import Registry
 from leaseforge.testing import run_task
 
@@ -97,6 +101,43 @@ def test_a_value_arrives_unchanged_as_payload_and_as_result(annotation: Any, val
 @pytest.mark.parametrize("annotation", [Any, bytes, bytes | None])
 def test_a_binary_result_stays_bytes(annotation: Any) -> None:
     assert echo_task(annotation).decode_result(b"\x89PNG") == b"\x89PNG"
+
+
+class Pixels(int):
+    pass
+
+
+class Ratio(float):
+    def __float__(self) -> float:
+        return 0.0
+
+
+@pytest.mark.parametrize(
+    ("value", "stored"),
+    [(SafeString("<b>"), b'"<b>"'), (Markup("<b>"), b'"<b>"'), ({Pixels(2): [Ratio(0.5)]}, b'{"2":[0.5]}')],
+)
+def test_subclasses_of_json_types_work_as_payload_and_as_result(value: object, stored: bytes) -> None:
+    assert named_job("echo", value).payload == stored
+    assert run_task(task(name="render")(lambda _ctx: value)).raise_if_failed().stored == stored
+
+
+def test_nan_in_a_subclass_of_float_is_refused() -> None:
+    with pytest.raises(BadInput, match="NaN"):
+        named_job("echo", [Ratio("nan")])
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        PayloadTooLarge([FieldProblem("payload", "too large")]),
+        IdempotencyConflict("key", "id"),
+        UniqueKeyTaken("a", "b"),
+    ],
+)
+def test_errors_can_be_sent_to_another_process(error: Exception) -> None:
+    copy = pickle.loads(pickle.dumps(error))
+
+    assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
 
 
 def test_a_result_of_another_type_names_the_task() -> None:

@@ -37,7 +37,9 @@ def job_from_options(
     if _PLAIN.issuperset(options) and None not in options.values():
         return plain_job(name, payload, options.get("queue", queue), options.get("priority", priority))
     if not compat.JOB_OPTIONS.isdisjoint(options):
-        payload, options = compat.convert_job_options(payload, options)
+        job = job_from_options(name, *compat.convert_job_options(payload, options), queue, priority)
+        compat.note_backoff(job, options.get("backoff"), options.get("backoff_base_ms"), options.get("backoff_cap_ms"))
+        return job
     arguments: dict[str, Any] = {"queue": queue, "priority": priority}
     problems: list[FieldProblem] = []
     for option, value in options.items():

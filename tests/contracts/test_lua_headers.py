@@ -295,8 +295,8 @@ def test_what_composed_scripts_pass_on_is_what_their_parts_take() -> None:
     assert exchange.args == claim.args
     assert exchange.repeated == settle.repeated
     assert promote.args == sweep.args[:1]
-    assert recover.args == sweep.args[:5]
-    assert trim.args == sweep.args[5:]
+    assert recover.args == sweep.args[:6]
+    assert trim.args == sweep.args[6:]
 
 
 @pytest.mark.parametrize(

@@ -77,6 +77,7 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
         idempotency_key="once",
     )
     line.run(enqueue_job(full))
+    line.run(enqueue_job(new_job("work", {"b": 1, "a": 2}, queue=line.name, delay_ms=60_000, idempotency_key="any")))
     related = new_job("work", queue=line.name, delay_ms=60_000)
     line.run(
         enqueue_job(

@@ -12,8 +12,9 @@ from hashlib import sha256
 from math import ceil
 
 from leaseforge.jobs import NewJob
-from leaseforge.transitions.enqueue import body_hash, pack_job
+from leaseforge.transitions.enqueue import pack_job
 from leaseforge.transitions.fingerprints import fingerprint
+from leaseforge.transitions.idempotency import body_hash
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge.validation import truncate
 from tests.model.clockwork import DAY_MS
@@ -110,7 +111,7 @@ class AttemptModel(QueueState):
         if job.unique_key is not None:
             stored.unique_key, stored.unique_ttl = job.unique_key, job.unique_ttl_ms
             stored.holds = 1
-            self._take_unique(job.id, stored)
+            self._take_unique(job.id, stored, due)
         if job.idempotency_key is not None:
             self.idem[scope] = (body_hash(job), job.id, now + DAY_MS)
         self._count("enqueued")

@@ -6,6 +6,7 @@ from typing import Any
 
 from leaseforge.errors import QueueNotFound
 from leaseforge.jobs import JobState
+from leaseforge.limits import MAX_LEASE_MS
 from leaseforge.queries.error_groups import list_error_groups
 from leaseforge.queries.jobs import list_jobs
 from leaseforge.queries.queues import get_queue
@@ -107,7 +108,9 @@ class Comparison(WorkerComparison):
                 assert self._store.run(script_call("promote", queue, limit)) == model.promote(limit)
             case "recover" if model.lease_ms:
                 base_ms = action.number * GRID_MS
-                lost = self._store.run(script_call("recover", queue, limit, MAX_RECOVERIES, base_ms, 2 * GRID_MS, 0))
+                lost = self._store.run(
+                    script_call("recover", queue, limit, MAX_RECOVERIES, base_ms, 2 * GRID_MS, 0, MAX_LEASE_MS)
+                )
                 expected = model.recover(limit, MAX_RECOVERIES, base_ms, 2 * GRID_MS)
                 assert (lost[0], lost[1], bool(lost[2])) == expected
             case "trim":
@@ -123,6 +126,7 @@ class Comparison(WorkerComparison):
         self._clock.ready()
         call = sweep_call(
             queue,
+            lease_cap_ms=MAX_LEASE_MS,
             max_recoveries=MAX_RECOVERIES,
             backoff_base_ms=BACKOFF[0],
             backoff_cap_ms=BACKOFF[1],

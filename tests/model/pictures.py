@@ -159,6 +159,7 @@ class _Reader:
         others: dict[str, bytes] = {}
         members: dict[str, dict[str, int]] = {}
         totals: dict[str, int] = {}
+        ordered: set[str] = set()
         picture = self._picture
         for name, value, ends in entries:
             kind, _, rest = name.partition(":")
@@ -170,6 +171,8 @@ class _Reader:
                 raw_sets[name] = {member: float(score) for member, score in _texts(value).items()}
             elif name in _OWN:
                 self._read_own(name, value)
+            elif kind == "outbox":
+                ordered |= _texts(value).keys()
             elif kind == "error":
                 totals[rest] = int(_texts(value)["total"])
             elif kind == "stats":
@@ -182,6 +185,7 @@ class _Reader:
             else:
                 self._read_ending(kind, rest, value, ends)
                 others[name] = value if isinstance(value, bytes) else repr(value).encode()
+        assert ordered == picture.outbox.keys()
         for job_id, record in records.items():
             picture.jobs[job_id] = self._job(job_id, record, parts)
         for state, places in raw_sets.items():

@@ -295,7 +295,7 @@ class QueueModel(AttemptModel):
         if job.unique_key is not None and job.was not in ENDED:
             if holder := self._holder(job_id, job.unique_key):
                 return "conflict", holder
-            self._take_unique(job_id, job)
+            self._take_unique(job_id, job, job.due)
         del self.places[job_id]
         if (place := job.finished_at if job.due is None else job.due) is not None:
             self.places[job_id] = place

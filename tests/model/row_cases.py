@@ -196,7 +196,9 @@ class RowCase:
             case Event.PROGRESS:
                 return str(line.run(progress_call(line.name, self.job_id, self._token, percent=50)))
             case Event.RECOVER:
-                recovered, *_ = line.run(script_call("recover", line.name, 200, MAX_RECOVERIES, LATER_MS, LATER_MS, 0))
+                recovered, *_ = line.run(
+                    script_call("recover", line.name, 200, MAX_RECOVERIES, LATER_MS, LATER_MS, 0, LATER_MS)
+                )
                 return str(recovered)
             case Event.TRIM:
                 line.age(self._row.source, [self.job_id], 90_000_000 if self._row.source is State.DELETED else 120_000)

@@ -8,7 +8,7 @@ from leaseforge.errors import StoreFull
 from leaseforge.jobs import NewJob, ResultCode
 from leaseforge.store.call import Call
 from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.follow_ups import ForwardResult, forward_follow_ups
+from leaseforge.transitions.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
 from leaseforge.transitions.worker import (
     ExchangeResult,
     Outcome,
@@ -199,3 +199,9 @@ class WorkerComparison(ComparisonBase):
                 for job_id, parent, refusal in zip(words[::3], words[1::3], words[2::3], strict=True):
                     assert bool(refusal) == (job_id in refused or self._requests[job_id][1].queue == NOWHERE)
                     model.forwarded(job_id, parent, refusal)
+            case "expire_forwarded":
+                target = self._models[step.keys[0][1].removeprefix("lf:{").partition("}")[0]]
+                for scope in target.idem.keys() & set(step.rest):
+                    body, job_id, ends = target.idem[scope]
+                    assert not model.outbox.get(job_id)
+                    target.idem[scope] = (body, job_id, min(ends, target.now + FORWARDED_KEY_MS))

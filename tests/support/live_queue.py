@@ -118,7 +118,7 @@ class LiveQueue:
         return self.run(renew_call(self.name, lease_ms=lease_ms, leases=[(job.id, job.token) for job in held]))
 
     def sweep(self, **options: Any) -> SweepResult:
-        return self.run(sweep_call(self.name, **options))
+        return self.run(sweep_call(self.name, **{"lease_cap_ms": LEASE_MS} | options))
 
     def kill(self, job_id: str, **details: Any) -> None:
         """Claims the first job, which must be this one, and fails it for good."""

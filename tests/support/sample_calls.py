@@ -70,7 +70,7 @@ from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
 from leaseforge.transitions.enqueue import enqueue_call, enqueue_job
-from leaseforge.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
+from leaseforge.transitions.follow_ups import expire_forwarded_call, forward_follow_ups, remove_forwarded_call
 from leaseforge.transitions.mark_error_known import mark_error_known
 from leaseforge.transitions.operator import (
     cancel_call,
@@ -200,6 +200,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_reports": read_reports_call(queue),
         "receive_reports": receive_reports_call(queue, "other", [Report(f"{queue}/b", 1, 1, 0, 0, 0, 0)]),
         "mark_reported": mark_reported_call(queue, [Report("other/b", 1, 1, 0, 0, 0, 0)], ["over"]),
+        "expire_forwarded": expire_forwarded_call(queue, ["0" * 64]),
         "read_outbox": _first(forward_follow_ups(queue)),
         "read_log": _first(get_job_log(queue, job_id)),
         "read_error_group_sizes": _first(list_error_groups(queue)),

@@ -13,7 +13,7 @@ from leaseforge.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.jobs import Job, NewJob, ResultCode
 from leaseforge.queries.jobs import get_job, get_job_summary
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import body_hash
+from leaseforge.transitions.idempotency import body_hash
 from leaseforge_api.batches.schemas import BatchRequest, MembersRequest
 from leaseforge_api.jobs.requests import IdempotencyKey, JobRequest, convert_jobs, job_from
 from leaseforge_api.jobs.routes import check_readable, trace_of

@@ -8,6 +8,7 @@ from litestar.params import HeaderParameter
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
 from leaseforge import limits
+from leaseforge.compat import note_backoff
 from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.jobs import NewJob
 from leaseforge.observability.trace_context import TraceContext
@@ -163,7 +164,7 @@ def job_from(
     if request.backoff is not None:
         delays = compat.read_backoff(request.backoff, delays, prefix)
     try:
-        return new_job(
+        job = new_job(
             request.type,
             payload,
             queue=request.queue,
@@ -189,6 +190,9 @@ def job_from(
     except BadInput as error:
         problems = [FieldProblem(prefix + _FIELDS.get(p.field, p.field), p.message) for p in error.problems]
         raise (PayloadTooLarge if isinstance(error, PayloadTooLarge) else BadInput)(problems) from error
+    if backoff := request.backoff:
+        note_backoff(job, backoff.kind, _ms(backoff.base_seconds), _ms(backoff.cap_seconds))
+    return job
 
 
 def convert_jobs(requests: Sequence[T], convert: Callable[[int, T], NewJob]) -> list[NewJob]:

@@ -13,7 +13,8 @@ from types import FrameType
 from typing import Any, Literal, TypeVar, cast
 
 from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobRef, Options, ResultCode
+from leaseforge.jobs import JobRef, NewJob, Options, ResultCode
+from leaseforge.payloads import encode_json
 from leaseforge.retry_policy import RetryPolicy
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -162,6 +163,15 @@ def convert_backoff(options: dict[str, Any]) -> None:
     if kind == "fixed":
         delay_s = fixed_delay(options.get("retry_delay"), options.get("max_retry_delay"))
         options["retry_delay"] = options["max_retry_delay"] = delay_s
+
+
+def note_backoff(job: NewJob, kind: str | None, base_ms: int | None, cap_ms: int | None) -> None:
+    """Keeps the old options in a job, so that it matches an idempotency key that the first release stored."""
+    if kind is not None:
+        options = {"m": job.options.max_attempts, "t": job.options.timeout_ms, "b": kind, "bb": base_ms, "bc": cap_ms}
+        job.layout_1_options = encode_json(
+            {name: value for name, value in options.items() if value is not None}
+        ).decode()
 
 
 def fixed_delay(base_s: float | None, cap_s: float | None) -> float:

@@ -140,7 +140,7 @@ local function store(K, id, rev, due, fields, content)
     redis.call('SET', key .. ':out', string.sub(content[2], 2))
   end
   if fields.unique_key and not ENDED[state] and not unique_holder(id, fields.unique_key) then
-    take_unique(id, fields.unique_key, fields.unique_ttl)
+    take_unique(id, fields.unique_key, fields.unique_ttl, due)
   end
   -- New jobs go behind the restored ones.
   if int_or_zero(fields.seq) > int_or_zero(redis.call('HGET', K.meta, 'seq')) then

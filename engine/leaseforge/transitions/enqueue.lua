@@ -53,7 +53,7 @@ local function is_journal_full()
 end
 
 -- Returns the fields that few jobs have, and takes the job's unique key, idempotency key and place in a batch.
-local function store_extra(id, payload, priority, extra)
+local function store_extra(id, payload, priority, extra, due)
   local fields = {}
   local function set(name, value)
     fields[#fields + 1] = name
@@ -67,6 +67,10 @@ local function store_extra(id, payload, priority, extra)
   end
   if extra.idem then
     redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. ' ' .. id, 'PX', '86400000')
+    if extra.body_sorted then
+      -- A second key, because other processes of this layout allow nothing else in the first.
+      redis.call('SET', PREFIX .. 'idem:' .. extra.idem .. ':sorted', extra.body_sorted, 'PX', '86400000')
+    end
   end
   index_job(id, extra, NOW_TEXT)
   if extra.unique or extra.key or extra.batch_queue then
@@ -83,7 +87,7 @@ local function store_extra(id, payload, priority, extra)
   if extra.unique then
     set('unique_key', extra.unique)
     set('unique_ttl', text(extra.unique_ttl))
-    take_unique(id, extra.unique, text(extra.unique_ttl))
+    take_unique(id, extra.unique, text(extra.unique_ttl), due)
   end
   return fields
 end
@@ -95,6 +99,13 @@ local function store_payload(key, payload, fields)
   end
   redis.call('SET', key .. ':in', payload)
   return unpack(fields)
+end
+
+-- Returns whether a request equals the one that used its idempotency key first. idempotency.py explains the hashes.
+local function is_repeat(extra, first_hash, taken)
+  local sorted, name = extra.body_sorted or extra.body, 'idem:' .. extra.idem .. ':sorted'
+  return first_hash == extra.body or first_hash == extra.body_layout_1 or first_hash == sorted
+    or (taken[name] or redis.pcall('GET', PREFIX .. name)) == sorted
 end
 
 -- Returns the answer for a job and the id that it names. `taken` holds the ids, idempotency keys and unique keys of the
@@ -114,13 +125,14 @@ local function decide(id, extra, taken)
   end
   local used = extra.idem and (taken['idem:' .. extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem))
   if used then
-    return string.sub(used, 1, 64) == extra.body and 'duplicate' or 'refused', string.sub(used, 66)
+    return is_repeat(extra, string.sub(used, 1, 64), taken) and 'duplicate' or 'refused', string.sub(used, 66)
   end
   if holder then
     return 'duplicate', holder
   end
   if extra.idem then
     taken['idem:' .. extra.idem] = extra.body .. ' ' .. id
+    taken['idem:' .. extra.idem .. ':sorted'] = extra.body_sorted
   end
   if extra.unique then
     taken['unique:' .. extra.unique] = id
@@ -182,7 +194,7 @@ local function enqueue(K, A)
       changed(id)
       count_state(job_type, nil, due and 'scheduled' or 'ready')
       local is_plain = extra == NO_FIELDS and priority == '0' and #payload <= LARGE_PAYLOAD
-      local fields = is_plain and NO_FIELDS or store_extra(id, payload, priority, extra)
+      local fields = is_plain and NO_FIELDS or store_extra(id, payload, priority, extra, due)
       if due then
         redis.call('HSET', key, 'state', 'scheduled', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
           'scheduled_at', due, store_payload(key, payload, fields))

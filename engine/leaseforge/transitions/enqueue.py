@@ -4,7 +4,6 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
-from hashlib import sha256
 from itertools import chain, repeat
 from typing import Any
 
@@ -20,6 +19,7 @@ from leaseforge.search.fields import FIELDS_KEY, FieldsByType, read_fields_by_ty
 from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
 from leaseforge.store.keys import LAYOUT_FIX, LAYOUT_VERSION, layout_problem, system_key
 from leaseforge.store.scripts import ENGINE
+from leaseforge.transitions.idempotency import idempotency_fields
 from leaseforge.validation import JSON, check_job
 
 _pack = msgspec.msgpack.Encoder().encode
@@ -196,33 +196,13 @@ def _extra(job: NewJob) -> bytes:
         extra["unique"] = job.unique_key
         extra["unique_ttl"] = job.unique_ttl_ms
     if job.idempotency_key is not None:
-        scope = f"{job.created_by or ''}\0{job.idempotency_key}"
-        extra["idem"] = sha256(scope.encode()).hexdigest()
-        extra["body"] = body_hash(job)
+        extra |= idempotency_fields(job)
     return _pack(extra) if extra else b""
 
 
 def _at_ms(at: datetime) -> int:
     """Unix time in ms, rounded up, so that a job never becomes ready too early."""
     return -((_EPOCH - at) // timedelta(milliseconds=1))
-
-
-def body_hash(job: NewJob) -> str:
-    """SHA-256 of everything in a request but the job id. An idempotency key accepts repeats with the same hash only."""
-    parts = (
-        job.type,
-        job.content_type,
-        job.queue,
-        job.priority,
-        job.delay_ms,
-        job.at.timestamp() if job.at else None,
-        job.options.encode(),
-        job.tags,
-        job.unique_key,
-        job.key,
-        job.payload,
-    )
-    return sha256(_pack(parts)).hexdigest()
 
 
 def enqueue_job(job: NewJob) -> Plan[Enqueued]:

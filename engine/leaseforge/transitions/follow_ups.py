@@ -6,23 +6,27 @@ of the parent's queue, because in Redis Cluster one script cannot write to two q
 
 import struct
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import msgspec
 
 from leaseforge import limits
 from leaseforge.batches.reports import batch_name, report_batch, report_batches
-from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreFull, StoreUnavailable, TooManyQueues
+from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreError, StoreFull, StoreUnavailable, TooManyQueues
 from leaseforge.jobs import NewJob, ResultCode
 from leaseforge.search.fields import FieldsByType, search_tags
-from leaseforge.store.call import Arg, Call, Plan, queue_keys
+from leaseforge.store.call import Arg, Call, Plan, queue_keys, read_result_code
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.enqueue import PackedJob, enqueue_packed_call, pack_job, register_queue
+from leaseforge.transitions.idempotency import key_digest
 from leaseforge.validation import check_queue_name
 
 _CONFLICT = "its idempotency key was used for another job"
+FORWARDED_KEY_MS = 600_000
+"""After a follow-up has left the outbox, its queue refuses a second copy for this long."""
 _MOVED = "move:"
-"""Start of the `parent` of a job that an operator moves. The rest sorts such jobs in the order of their move."""
+"""Start of the `parent` of a job that an operator moves. The rest tells its moves apart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +44,8 @@ class _Waiting:
     queue: str
     job: PackedJob
     batch: str | None
+    own_key: str | None
+    """The digest of its idempotency key, if that is only its id."""
 
 
 def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
@@ -59,7 +65,7 @@ def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
 
 
 def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
-    """Moves up to about `limit` follow-ups from a queue's outbox to their queues. Safe to repeat.
+    """Moves up to about `limit` follow-ups from a queue's outbox to their queues, in order. Safe to repeat.
 
     If one queue cannot store its jobs now, the others still get theirs. A follow-up that its queue refuses for good is
     removed and noted in the log of its parent. At the end, the queue's due reports of batches are sent.
@@ -67,8 +73,9 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     total, waiting, due_reports = yield from _read(queue, limit)
     done: list[tuple[str, str, str]] = []
     refused = 0
+    own_keys: dict[str, list[str]] = {}
     by_queue: dict[str, list[_Waiting]] = {}
-    for entry in sorted(waiting, key=lambda entry: entry.parent):
+    for entry in waiting:
         by_queue.setdefault(entry.queue, []).append(entry)
     for target, entries in by_queue.items():
         try:
@@ -85,6 +92,7 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
             continue
         else:
             refusals = [_CONFLICT if job.answer is ResultCode.REFUSED else "" for job in stored.jobs]
+            own_keys[target] = [entry.own_key for entry in entries if entry.own_key]
         for entry, refusal in zip(entries, refusals, strict=True):
             if refusal and entry.parent.startswith(_MOVED):
                 continue  # it was accepted before, so it waits until the queue takes it
@@ -93,6 +101,10 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
             refused += bool(refusal)
     if done:
         yield from remove_forwarded_call(queue, done)
+    for target, digests in own_keys.items():
+        if digests:
+            with suppress(StoreError):  # the keys then expire after a day
+                yield from expire_forwarded_call(target, digests)
     if due_reports or any(entry.batch for entry in waiting):
         yield from report_batches(queue)
     return ForwardResult(len(done) - refused, refused, max(0, total - len(done)))
@@ -124,6 +136,12 @@ def remove_forwarded_call(queue: str, done: Sequence[tuple[str, str, str]]) -> C
     return Call(ENGINE.load("remove_forwarded"), queue_keys(queue, "counts", "outbox"), (), lambda raw: int(raw), rest)
 
 
+def expire_forwarded_call(queue: str, digests: Sequence[str]) -> Call[ResultCode]:
+    """Shortens the life of idempotency keys in the queue that follow-ups were forwarded to."""
+    args = (("ttl_ms", FORWARDED_KEY_MS),)
+    return Call(ENGINE.load("expire_forwarded"), queue_keys(queue), args, read_result_code, digests)
+
+
 def _packed(word: Arg) -> bytes:
     raw = word if isinstance(word, bytes) else str(word).encode()
     return struct.pack(">I", len(raw)) + raw
@@ -142,4 +160,5 @@ def _waiting(entry: bytes) -> _Waiting:
     job = (job_id.decode(), job_type.decode(), payload, priority.decode(), delay_ms.decode(), extra)
     optional = msgspec.msgpack.decode(extra) if extra else {}
     batch = batch_name(optional["batch_queue"], optional["batch"]) if "batch_queue" in optional else None
-    return _Waiting(parent.decode(), queue.decode(), job, batch)
+    digest = key_digest(optional.get("created_by"), job[0])
+    return _Waiting(parent.decode(), queue.decode(), job, batch, digest if optional.get("idem") == digest else None)

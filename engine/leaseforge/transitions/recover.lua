@@ -6,7 +6,8 @@
 --
 -- After an outage workers get time to renew first, or every running job would run twice: if no sweep ran for half a
 -- lease, nothing is recovered for the next third of a lease. Such a pause happens at most once per lease, and once per
--- 5 s if leases are shorter. Otherwise sweeps that are slower than a lease would never recover anything.
+-- 5 s if leases are shorter. Otherwise sweeps that are slower than a lease would never recover anything. A lease counts
+-- as `lease_cap_ms` at most, so that one worker with a long lease does not delay the recovery of all others.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
@@ -24,6 +25,7 @@
 -- ARGV[3] backoff_base_ms int pause before the second recovery, doubled each time
 -- ARGV[4] backoff_cap_ms  int longest pause
 -- ARGV[5] spread          int 0 to 1000, spreads recovered jobs over up to half the pause (1000)
+-- ARGV[6] lease_cap_ms    int longest lease that counts for the pause after an outage
 -- returns recovered (ready or retrying), dead, 1 if the limit was reached
 -- flags allow-oom
 -- uses queue, crash_budget
@@ -48,9 +50,9 @@ local function note_lost(worker, id)
 end
 
 -- Notes the time of this sweep. Returns false while workers get time to renew after a gap between sweeps.
-local function may_recover(K)
+local function may_recover(K, lease_cap)
   local meta = redis.call('HMGET', K.meta, 'lease_ms', 'swept_at', 'recover_from')
-  local lease = tonumber(meta[1]) or 10000
+  local lease = math.min(tonumber(meta[1]) or 10000, lease_cap)
   local swept, from = tonumber(meta[2]), tonumber(meta[3])
   local grace = math.floor(lease / 3)
   if swept and NOW - swept > lease / 2 and not (from and NOW - (from - grace) < math.max(lease, 5000)) then
@@ -65,7 +67,7 @@ local function recover(K, A)
   check_sets(K)
   local limit, max_recoveries = tonumber(A[1]), tonumber(A[2])
   local base, cap, spread = tonumber(A[3]), tonumber(A[4]), tonumber(A[5])
-  if not may_recover(K) then
+  if not may_recover(K, tonumber(A[6])) then
     return { 0, 0, 0 }
   end
   local expired = redis.call('ZRANGE', K.running, '-inf', text(NOW), 'BYSCORE', 'LIMIT', 0, limit)

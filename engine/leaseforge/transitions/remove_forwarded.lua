@@ -8,7 +8,7 @@
 -- ARGV[1...] id text | parent text | refusal text or empty
 -- returns number of follow-ups removed
 -- flags allow-oom
--- uses queue
+-- uses queue, outbox
 local function remove_forwarded(K, A)
   local left = 0
   for i = 1, #A, 3 do
@@ -18,6 +18,7 @@ local function remove_forwarded(K, A)
     if entry and (not is_move or struct.unpack('>I4c0', entry) == A[i + 1]) then
       local batch = batch_of_outgoing(entry)
       redis.call('HDEL', K.outbox, A[i])
+      ignore_damage(redis.pcall('ZREM', outbox_order_key(entry), A[i]))
       if batch then
         count_member(batch, 'open', A[i + 2] ~= '' and 'removed' or nil)
       end

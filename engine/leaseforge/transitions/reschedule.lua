@@ -1,6 +1,7 @@
 -- reschedule: ready | scheduled | retrying -> scheduled
 --
--- Holds a job until a time. It keeps its attempts and its unique key. A job that waits for its batch is refused.
+-- Holds a job until a time. It keeps its attempts, and its unique key counts from that time. A job that waits for its
+-- batch is refused.
 --
 -- KEYS[1] guard     none never exists, see lib/queue.lua
 -- KEYS[2] ready     zset claimable jobs
@@ -25,6 +26,10 @@ local function reschedule(K, A)
   redis.call('ZREM', K[job.state], job.entry)
   if job.holds then
     release_holds(id, job.state, 'scheduled')
+    local unique_key, unique_ttl = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl'))
+    if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
+      take_unique(id, unique_key, unique_ttl, due)
+    end
   end
   redis.call('HDEL', record_key(id), 'waits')
   redis.call('HSET', record_key(id), 'state', 'scheduled', 'scheduled_at', due, 'last_op', action_id, 'rev', job.next_rev)

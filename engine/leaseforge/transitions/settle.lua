@@ -31,7 +31,7 @@
 -- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
 -- returns per job: the state it has now, or fenced, or already_done
 -- flags allow-oom
--- uses queue, crash_budget, enqueue
+-- uses queue, crash_budget, enqueue, outbox
 
 -- Names of the outcomes in a job's history.
 local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled' }
@@ -153,7 +153,7 @@ local function store_follow_ups(K, families)
     ignore_damage(redis.pcall('HINCRBY', record_key(family.parent), 'follow_ups', text(#family.own / 6 + #family.outgoing)))
     for _, job in ipairs(family.outgoing) do
       -- A member of a batch counts as open in this queue while it is in the outbox.
-      if redis.call('HSETNX', K.outbox, job.id, job.entry) == 1 and job.batch then
+      if add_to_outbox(K, job.id, job.entry) and job.batch then
         count_member(job.batch, nil, 'open')
       end
     end

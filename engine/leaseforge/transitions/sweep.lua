@@ -24,12 +24,13 @@
 -- ARGV[3] backoff_base_ms int pause before the second recovery, doubled each time
 -- ARGV[4] backoff_cap_ms  int longest pause
 -- ARGV[5] spread          int 0 to 1000, spreads recovered jobs over up to half the pause (1000)
--- ARGV[6] trim_limit      int maximum number of jobs to remove, 1 to 500
--- ARGV[7] recent_ms       int jobs that ended less than this long ago are kept
--- ARGV[8] age_ms          int maximum age of completed and cancelled jobs
--- ARGV[9] keep            int maximum number of completed, and of cancelled jobs
--- ARGV[10] dead_age_ms     int maximum age of dead jobs
--- ARGV[11] dead_keep       int maximum number of dead jobs
+-- ARGV[6] lease_cap_ms    int longest lease that counts for the pause after an outage
+-- ARGV[7] trim_limit      int maximum number of jobs to remove, 1 to 500
+-- ARGV[8] recent_ms       int jobs that ended less than this long ago are kept
+-- ARGV[9] age_ms          int maximum age of completed and cancelled jobs
+-- ARGV[10] keep            int maximum number of completed, and of cancelled jobs
+-- ARGV[11] dead_age_ms     int maximum age of dead jobs
+-- ARGV[12] dead_keep       int maximum number of dead jobs
 -- returns recovered, dead, promoted, trimmed, ms until the next due job or schedule or -1, 1 to call again at once, outbox size plus due reports of batches, due schedules; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
@@ -56,9 +57,9 @@ local function end_due_pause(K)
 end
 
 local function sweep(K, A)
-  local recovered = recover(K, { A[1], A[2], A[3], A[4], A[5] })
+  local recovered = recover(K, { A[1], A[2], A[3], A[4], A[5], A[6] })
   local promoted = promote(K, { A[1] })
-  local trimmed = trim(K, { A[6], A[7], A[8], A[9], A[10], A[11] })
+  local trimmed = trim(K, { A[7], A[8], A[9], A[10], A[11], A[12] })
   roll_up(K, {})
   end_due_pause(K)
   if read_meta().held then

@@ -240,7 +240,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     cancel: {"cancel"},
     configure: {"configure"},
     speak: {"progress", "log"},
-    forward: {"register_queue", "enqueue", "remove_forwarded"},
+    forward: {"register_queue", "read_outbox", "enqueue", "remove_forwarded", "expire_forwarded"},
     change_alert_rule: {"save_alert_rule"},
     open_and_close_incident: {"save_incident"},
     add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},

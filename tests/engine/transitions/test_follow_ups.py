@@ -14,7 +14,7 @@ from leaseforge.queries.jobs import get_job_log
 from leaseforge.queries.queues import list_queue_names
 from leaseforge.transitions.claim import Claim
 from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.follow_ups import forward_follow_ups
+from leaseforge.transitions.follow_ups import FORWARDED_KEY_MS, forward_follow_ups
 from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge.validation import new_job
 from tests.support.live_queue import LiveQueue
@@ -76,6 +76,51 @@ def test_those_of_another_queue_wait_in_the_outbox_until_they_are_forwarded(line
     assert (stored.queue, stored.state, stored.priority, stored.tags) == ("mail", JobState.SCHEDULED, -4, ("a",))
     assert set(line.run(list_queue_names())) == {"line", "mail", "print"}
     assert line.count("forwarded") == 2
+
+
+def forward_all(line: LiveQueue) -> None:
+    for _ in range(50):
+        if not line.run(forward_follow_ups(line.name, limit=7)).left:
+            return
+    raise AssertionError("the outbox does not empty")
+
+
+def ready_in(line: LiveQueue, queue: str) -> list[str]:
+    return [entry[16:].decode() for entry in line.raw.zrange(f"lf:{{{queue}}}:ready", 0, -1)]
+
+
+def test_those_of_other_queues_keep_their_order(line: LiveQueue) -> None:
+    jobs = [child(queue) for queue in ("mail", "print") * 40]
+    for family in (jobs[:50], jobs[50:]):
+        line.settle(parent(line), Outcome.COMPLETE, follow_ups=tuple(family))
+
+    forward_all(line)
+
+    for queue in ("mail", "print"):
+        assert ready_in(line, queue) == [job.id for job in jobs if job.queue == queue]
+    assert line.raw.keys(line.key("outbox*")) == []
+
+
+def test_outbox_is_shared_with_workers_that_keep_no_order(line: LiveQueue) -> None:
+    forwarded, unordered, *others = jobs = [child("mail") for _ in range(12)]
+    line.settle(parent(line), Outcome.COMPLETE, follow_ups=tuple(jobs))
+    line.raw.hdel(line.key("outbox"), forwarded.id)
+    line.raw.zrem(line.key("outbox:mail"), unordered.id)
+
+    forward_all(line)
+
+    assert sorted(ready_in(line, "mail")) == sorted(job.id for job in (unordered, *others))
+    assert line.raw.keys(line.key("outbox*")) == []
+
+
+def test_only_a_key_that_the_task_chose_lasts_a_day_after_forwarding(line: LiveQueue) -> None:
+    line.settle(parent(line), Outcome.COMPLETE, follow_ups=(child("mail"), child("mail", idempotency_key="key")))
+
+    forward_all(line)
+
+    lasts_long = {key.decode(): line.raw.pttl(key) > FORWARDED_KEY_MS for key in line.raw.keys("lf:{mail}:idem:*")}
+    assert lasts_long.pop(f"lf:{{mail}}:{IDEMPOTENCY_KEY}")
+    assert list(lasts_long.values()) == [False]
 
 
 def test_a_round_repeated_forwards_nothing_twice(line: LiveQueue) -> None:

@@ -1,10 +1,15 @@
 """enqueue with an idempotency key: the first id for 24 h, whatever becomes of the job."""
 
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
 from typing import Any
 
+import msgspec
 import pytest
+from pydantic import BaseModel
 
+from leaseforge import named_job
 from leaseforge.errors import IdempotencyConflict
 from leaseforge.jobs import ResultCode
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
@@ -23,6 +28,81 @@ def test_the_same_key_and_body_answer_the_first_id(line: LiveQueue) -> None:
 
     assert (first.answer, again.answer) == (ResultCode.CREATED, ResultCode.DUPLICATE)
     assert again.id == first.id
+
+
+class Team(BaseModel):
+    members: set[int]
+
+
+@dataclass
+class League:
+    teams: list[Team]
+
+
+# 0 and 8 collide in a small set, so their order is that of their insertion.
+@pytest.mark.parametrize("in_one_call", [False, True])
+@pytest.mark.parametrize(
+    ("one", "other", "answer"),
+    [
+        ({"a": 1, "b": 2}, {"b": 2, "a": 1}, "duplicate"),
+        ({"b": 2, "a": 1}, {"a": 1, "b": 2}, "duplicate"),
+        ({"c": 3, "b": 2, 1: 1}, {"b": 2, 1: 1, "c": 3}, "duplicate"),
+        (msgspec.Raw(b'{"b": 2.5, "a": 1}'), {"a": 1, "b": 2.5}, "duplicate"),
+        ({8, 0}, frozenset([0, 8]), "duplicate"),
+        ({"a": {frozenset([8, 0]), "b"}}, {"a": {frozenset([0, 8]), "b"}}, "duplicate"),
+        (League([Team(members=[8, 0])]), League([Team(members=[0, 8])]), "duplicate"),
+        ([8, 0], [0, 8], "refused"),
+        ({"b": 2, "a": 1}, {"b": 1, "a": 2}, "refused"),
+        (b'{"b":2,"a":1}', b'{"a":1,"b":2}', "refused"),
+        (msgspec.Raw(b"0.1"), msgspec.Raw(b"0.100000000000000000001"), "refused"),
+    ],
+)
+def test_payloads_are_compared_by_value(line: LiveQueue, one: Any, other: Any, answer: str, in_one_call: bool) -> None:
+    jobs = [new_job(**FIELDS | {"payload": payload}) for payload in (one, other)]
+    if not in_one_call:
+        line.run(enqueue_job(jobs.pop(0)))
+
+    assert line.run(enqueue_jobs(jobs))[-1].answer == answer
+
+
+def stored_form(*last_parts: object, options: str = "") -> str:
+    """The hash of FIELDS as releases store it. Layout 1 has no option `key` before the payload."""
+    parts = ("pay", "application/json", "line", 0, 0, None, options, (), None, *last_parts)
+    return sha256(msgspec.msgpack.encode(parts)).hexdigest()
+
+
+STORED_KEY = "idem:" + sha256(b"\0order-7").hexdigest()
+UNSORTED, UNSORTED_JSON = {"b": {8, 0}, "a": 1}, b'{"b":[8,0],"a":1}'
+
+
+@pytest.mark.parametrize("stored", [stored_form(UNSORTED_JSON), stored_form(None, UNSORTED_JSON)], ids=["1", "5 and 6"])
+def test_a_key_that_a_release_stored_matches(line: LiveQueue, stored: str) -> None:
+    first = line.add()
+    line.raw.set(line.key(STORED_KEY), f"{stored} {first}", px=60_000)
+
+    again, with_key = (new_job(**FIELDS | {"payload": UNSORTED}, key=key) for key in (None, "acme"))
+
+    assert [(one.answer, one.id) for one in line.run(enqueue_jobs([again, with_key]))] == [
+        ("duplicate", first),
+        ("refused", first),
+    ]
+
+
+def test_a_key_that_layout_1_stored_with_a_kind_of_backoff_matches(line: LiveQueue) -> None:
+    stored = stored_form(b"1", options='{"m":3,"b":"fixed","bb":40000,"bc":60000}')
+    line.raw.set(line.key(STORED_KEY), f"{stored} {line.add()}", px=60_000)
+    old = {"max_attempts": 3, "backoff": "fixed", "backoff_base_ms": 40_000, "backoff_cap_ms": 60_000}
+
+    with pytest.deprecated_call():
+        again = named_job("pay", 1, queue="line", idempotency_key="order-7", **old)
+
+    assert line.run(enqueue_job(again)).answer == "duplicate"
+
+
+def test_every_process_of_the_layout_can_read_a_new_key(line: LiveQueue) -> None:
+    first = line.run(enqueue_job(new_job(**FIELDS | {"payload": UNSORTED})))
+
+    assert line.raw.get(line.key(STORED_KEY)).decode() == f"{stored_form(None, UNSORTED_JSON)} {first.id}"
 
 
 def test_an_instant_is_the_same_body_when_repeated(line: LiveQueue) -> None:

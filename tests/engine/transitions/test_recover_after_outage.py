@@ -1,6 +1,9 @@
 """recover after a gap in sweeping: live workers may renew first, so that an outage is no mass double run."""
 
+import pytest
+
 from leaseforge.jobs import JobState, ResultCode
+from leaseforge.transitions.worker import sweep_call
 from tests.support.live_queue import LEASE_MS, LiveQueue
 
 
@@ -88,13 +91,15 @@ def test_a_gap_more_than_a_lease_after_the_last_one_counts_anew(line: LiveQueue)
     assert line.sweep().recovered == 0
 
 
-def test_the_longest_lease_in_use_decides_what_a_gap_is(line: LiveQueue) -> None:
+@pytest.mark.parametrize("gap_ms", [8_000, 31 * 60_000])
+def test_one_long_lease_changes_neither_what_a_gap_is_nor_the_pause(line: LiveQueue, gap_ms: int) -> None:
     line.add()
-    line.claim_one(run_id="patient", lease_ms=6 * LEASE_MS)
+    line.claim_one(run_id="patient", lease_ms=3_600_000)
     expired(line)
-    line.sweep_stopped(ago_ms=LEASE_MS)
+    line.sweep_stopped(ago_ms=gap_ms)
 
-    assert line.sweep().recovered == 1
+    assert line.run(sweep_call(line.name)).recovered == 0
+    assert int(line.raw.hget(line.key("meta"), "recover_from")) <= line.now_ms() + 3_333
 
 
 def test_due_jobs_are_promoted_all_the_same(line: LiveQueue) -> None:

@@ -1,13 +1,15 @@
 """Unique keys: one live job holds one, and it is free the moment that job has ended, however it did."""
 
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from leaseforge.errors import UniqueKeyTaken
 from leaseforge.jobs import Enqueued, JobState, ResultCode
 from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import cancel_job, delete_job, purge_queue, retry_job
+from leaseforge.transitions.operator import cancel_job, delete_job, purge_queue, restore_job, retry_job
+from leaseforge.transitions.waiting import reschedule_job
 from leaseforge.transitions.worker import Outcome
 from leaseforge.validation import new_job
 from tests.support.audit import audit_all
@@ -125,6 +127,20 @@ def test_the_key_lasts_its_time_and_no_longer(line: LiveQueue) -> None:
     line.add(unique_key=KEY, unique_ttl_ms=5000)
 
     assert 0 < line.raw.pttl(line.key(f"unique:{KEY}")) <= 5000
+
+
+@pytest.mark.parametrize("how", ["delay", "at", "reschedule", "restore"])
+def test_the_time_of_the_key_counts_from_the_due_time(line: LiveQueue, how: str) -> None:
+    due = {"at": {"at": datetime.now(UTC) + timedelta(days=2)}, "reschedule": {}}.get(how, {"delay_ms": 172_800_000})
+    job_id = line.add(unique_key=KEY, unique_ttl_ms=60_000, **due)
+    if how == "reschedule":
+        line.run(reschedule_job(job_id, delay=172_800, action_id="op"))
+    if how == "restore":
+        line.run(delete_job(job_id))
+        line.run(restore_job(job_id, action_id="op"))
+
+    ends_ms = line.raw.pexpiretime(line.key(f"unique:{KEY}"))
+    assert ends_ms - line.raw.zscore(line.key("scheduled"), job_id) == pytest.approx(60_000, abs=30_000)
 
 
 def test_a_replay_takes_its_key_again_or_is_refused(line: LiveQueue) -> None:

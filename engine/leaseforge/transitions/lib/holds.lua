@@ -15,10 +15,11 @@ local function unique_holder(id, unique_key)
   return nil
 end
 
--- Gives a unique key to a job. A damaged `ttl` counts as one day, because an error here would leave half a transition.
-local function take_unique(id, unique_key, ttl)
-  local ms = int_or_zero(ttl)
-  redis.call('SET', PREFIX .. 'unique:' .. unique_key, id, 'PX', text(ms > 0 and ms or 86400000))
+-- Gives a unique key to a job, for `ttl` from its due time or from now. A damaged `ttl` counts as one day, because an
+-- error here would leave half a transition.
+local function take_unique(id, unique_key, ttl, due)
+  local ms, wait = int_or_zero(ttl), math.max(0, int_or_zero(due) - NOW)
+  redis.call('SET', PREFIX .. 'unique:' .. unique_key, id, 'PX', text(wait + (ms > 0 and ms or 86400000)))
 end
 
 -- A record has the flag `holds` if the job occupies something until it ends, such as a unique key. Scripts call the next
@@ -54,12 +55,12 @@ end
 
 -- Call it when an ended or deleted job is to run again. The caller checks `unique_holder` first.
 local function retake_holds(id, from)
-  local unique_key, unique_ttl, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl',
-    'batch', 'batch_queue'))
+  local unique_key, unique_ttl, batch, home, due = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl',
+    'batch', 'batch_queue', 'due'))
   if batch and home and ENDED[from] then
     count_member(home .. '/' .. batch, from == 'deleted' and 'removed' or from, 'open')
   end
   if unique_key then
-    take_unique(id, unique_key, unique_ttl)
+    take_unique(id, unique_key, unique_ttl, due)
   end
 end

@@ -1,7 +1,7 @@
 -- Moves a waiting job to the outbox, from where it is forwarded to another queue like a follow-up.
 --
 -- The journal gets the change from remove_forwarded.lua, so that Postgres keeps the job until the other queue has it.
--- uses waiting, enqueue
+-- uses waiting, enqueue, outbox
 
 -- Returns the optional arguments of `enqueue` for a job. `digest` identifies this move.
 local function moved_fields(id, digest)
@@ -47,7 +47,7 @@ local function move(K, id, action_id, to_queue)
   for i, value in ipairs(entry) do
     entry[i] = struct.pack('>I4', #value) .. value
   end
-  redis.call('HSET', K.outbox, id, table.concat(entry))
+  add_to_outbox(K, id, table.concat(entry))
   redis.call('ZREM', K[job.state], job.entry)
   if job.holds then
     release_holds(id, job.state, 'moved')

@@ -1,0 +1,45 @@
+-- read_outbox: reads the oldest follow-ups that wait for other queues
+--
+-- A random sample decides how many jobs each queue gets, so that a queue that takes none does not block the others.
+-- Some workers of this layout keep no order: their jobs are returned as sampled, and the ids that they left are removed.
+--
+-- KEYS[1] guard  none never exists, see lib/queue.lua
+-- KEYS[2] outbox hash follow-ups for other queues
+-- KEYS[3] reports zset batch name -> time of its next report
+-- ARGV[1] limit int maximum number, 1 to 200
+-- returns size of the outbox, packed follow-ups, number of due reports of batches
+-- flags allow-oom
+-- uses queue, outbox
+local function read_oldest(K, order_key, limit, entries)
+  local found = 0
+  for _ = 1, limit + 1000 do
+    local id = found < limit and redis.call('ZRANGE', order_key, found, found)[1]
+    if not id then
+      return
+    end
+    local entry = redis.call('HGET', K.outbox, id)
+    if entry and outbox_order_key(entry) == order_key then
+      found, entries[#entries + 1] = found + 1, entry
+    else
+      redis.call('ZREM', order_key, id)
+    end
+  end
+end
+
+local function read_outbox(K, A)
+  local sample = redis.call('HRANDFIELD', K.outbox, A[1], 'WITHVALUES')
+  local entries, shares = {}, {}
+  for i = 1, #sample, 2 do
+    local order_key = outbox_order_key(sample[i + 1])
+    if type(redis.pcall('ZSCORE', order_key, sample[i])) == 'string' then
+      shares[order_key] = (shares[order_key] or 0) + 1
+    else
+      entries[#entries + 1] = sample[i + 1]
+    end
+  end
+  for order_key, share in pairs(shares) do
+    read_oldest(K, order_key, share, entries)
+  end
+  local reports = int_or_zero(ignore_damage(redis.pcall('ZCOUNT', K.reports, '-inf', NOW_TEXT)))
+  return { redis.call('HLEN', K.outbox), entries, reports }
+end

@@ -104,6 +104,7 @@ TASKFORGE_PATHS = {"/enqueue", "/jobs/{job_id}", "/dlq", "/dlq/{job_id}/retry"}
 NOT_AUDITED = {
     "POST /api/jobs",  # jobs speak for themselves, thousands a second
     "POST /api/jobs/bulk",
+    "POST /api/jobs/import",
     "POST /api/batches",
     "POST /api/batches/{job_id}/jobs",
     "POST /enqueue",

@@ -9,6 +9,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
+from leaseforge.client.arguments import accept_enums
 from leaseforge.client.compat import accept_old_calls
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.client.plans import LimitChanges
@@ -37,6 +38,7 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 
+@accept_enums
 @accept_old_calls
 class AsyncClient:
     """Enqueues and manages jobs. Use a client in one event loop at a time, and close it before the loop ends.

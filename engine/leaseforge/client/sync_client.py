@@ -6,6 +6,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
+from leaseforge.client.arguments import accept_enums
 from leaseforge.client.compat import accept_old_calls
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
@@ -31,6 +32,7 @@ In = TypeVar("In")
 Out = TypeVar("Out")
 
 
+@accept_enums
 @accept_old_calls
 class Client:
     """Enqueues and manages jobs. Threads can share a client.

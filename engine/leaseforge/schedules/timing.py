@@ -51,21 +51,9 @@ class Schedule:
     missed: Missed = "run_once"
 
     def __post_init__(self) -> None:
-        self._clean()
+        _clean(self)
         if self.warning:
             warnings.warn(f"{self.warning}. For an interval, use every=", stacklevel=3)
-
-    def _clean(self) -> None:
-        for field in fields(self):
-            object.__setattr__(self, field.name, to_plain(getattr(self, field.name)))
-        if isinstance(self.cron, str):
-            object.__setattr__(self, "cron", clean_cron(self.cron))
-        object.__setattr__(self, "timezone", clean_zone(self.timezone))
-        if problems := list(self._problems()):
-            raise BadInput(problems)
-        # Durations are kept as seconds, so that a schedule equals its stored copy.
-        object.__setattr__(self, "every", None if self.every is None else to_ms(self.every) / 1000)
-        object.__setattr__(self, "jitter", to_ms(self.jitter) / 1000)
 
     @property
     def warning(self) -> str | None:
@@ -89,31 +77,45 @@ class Schedule:
         zone = _zone(self.timezone)
         return [from_unix_ms(ms).astimezone(zone) for ms in islice(due_times(self, name, after_ms), count)]
 
-    def _problems(self) -> Iterator[FieldProblem]:
-        if (self.cron is None) == (self.every is None):
-            yield FieldProblem("cron", "give either a cron expression or every")
-        if self.cron is not None and (problem := cron_problem(self.cron)):
-            yield FieldProblem("cron", problem)
-        if self.every is not None and not 1000 <= to_ms(self.every, "every") <= 366 * _DAY_MS:
-            yield FieldProblem("every", "must be from 1 second to 366 days")
-        if to_ms(self.jitter, "jitter") is None or not 0 <= to_ms(self.jitter) <= _DAY_MS:
-            yield FieldProblem("jitter", "must be from 0 seconds to 1 day")
-        try:
-            _zone(self.timezone)
-        except (KeyError, ValueError, TypeError, OSError):
-            yield FieldProblem("timezone", "must be a time zone that this system knows, such as Europe/Berlin")
-        for field, choices in (("overlap", get_args(Overlap)), ("missed", get_args(Missed))):
-            if getattr(self, field) not in choices:
-                yield FieldProblem(field, f"must be one of {', '.join(choices)}")
-
 
 def build_schedule(**options: Any) -> Schedule:
     """Does the same as `Schedule(...)` without Python's warning, for stored schedules and the input of users."""
     when = object.__new__(Schedule)
     for field in fields(Schedule):
         object.__setattr__(when, field.name, options.get(field.name, field.default))
-    when._clean()
+    _clean(when)
     return when
+
+
+def _clean(when: Schedule) -> None:
+    for field in fields(when):
+        object.__setattr__(when, field.name, to_plain(getattr(when, field.name)))
+    if isinstance(when.cron, str):
+        object.__setattr__(when, "cron", clean_cron(when.cron))
+    object.__setattr__(when, "timezone", clean_zone(when.timezone))
+    if problems := list(_problems(when)):
+        raise BadInput(problems)
+    # Durations are kept as seconds, so that a schedule equals its stored copy.
+    object.__setattr__(when, "every", None if when.every is None else to_ms(when.every) / 1000)
+    object.__setattr__(when, "jitter", to_ms(when.jitter) / 1000)
+
+
+def _problems(when: Schedule) -> Iterator[FieldProblem]:
+    if (when.cron is None) == (when.every is None):
+        yield FieldProblem("cron", "give either a cron expression or every")
+    if when.cron is not None and (problem := cron_problem(when.cron)):
+        yield FieldProblem("cron", problem)
+    if when.every is not None and not 1000 <= to_ms(when.every, "every") <= 366 * _DAY_MS:
+        yield FieldProblem("every", "must be from 1 second to 366 days")
+    if to_ms(when.jitter, "jitter") is None or not 0 <= to_ms(when.jitter) <= _DAY_MS:
+        yield FieldProblem("jitter", "must be from 0 seconds to 1 day")
+    try:
+        _zone(when.timezone)
+    except (KeyError, ValueError, TypeError, OSError):
+        yield FieldProblem("timezone", "must be a time zone that this system knows, such as Europe/Berlin")
+    for field, choices in (("overlap", get_args(Overlap)), ("missed", get_args(Missed))):
+        if getattr(when, field) not in choices:
+            yield FieldProblem(field, f"must be one of {', '.join(choices)}")
 
 
 def has_same_times(one: Schedule, other: Schedule) -> bool:

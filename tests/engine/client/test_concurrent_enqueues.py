@@ -26,6 +26,15 @@ async def test_callers_share_a_call_and_each_gets_its_own_result(line: LiveQueue
     assert results[3] == JobRef(jobs[3].id, "default", True)
 
 
+async def test_a_job_that_cannot_be_sent_fails_alone(line: LiveQueue) -> None:
+    jobs = [named_job("work"), named_job("work"), replace(named_job("work"), parent="no Parent"), named_job("work")]
+
+    async with AsyncClient(line.url) as client:
+        results = await asyncio.gather(*(client.enqueue(job) for job in jobs), return_exceptions=True)
+
+    assert [isinstance(result, JobRef) for result in results] == [True, True, False, True]
+
+
 async def test_closing_waits_for_started_enqueues(line: LiveQueue) -> None:
     async with AsyncClient(line.url) as client:
         callers = [asyncio.create_task(client.enqueue("work")) for _ in range(5)]

@@ -23,7 +23,7 @@ class _UserEntry(Struct, forbid_unknown_fields=True):
     """One user in LEASEFORGE_USERS."""
 
     username: str
-    roles: Annotated[list[Role], Meta(min_length=1)]
+    roles: Annotated[list[str], Meta(min_length=1)]
     password: str = ""
     password_hash: str = ""
 
@@ -213,13 +213,17 @@ class AuthSettings:
 
 def _declared_account(number: int, entry: _UserEntry) -> DeclaredAccount:
     try:
-        username(entry.username)
+        if not USERNAME.fullmatch(name := entry.username.strip()):
+            raise ValueError(f"username {USERNAME_RULE}")
+        roles = [role.strip().lower() for role in entry.roles]
+        if unknown := [role for role in roles if role not in tuple(Role)]:
+            raise ValueError(f"roles must be from {', '.join(Role)}, not {unknown[0]!r}")
         if bool(entry.password) == bool(entry.password_hash):
             raise ValueError("must have either password or password_hash")
         if entry.password:
-            password(entry.password, entry.username)
+            password(entry.password, name)
         elif not is_encoded_hash(entry.password_hash):
             raise ValueError("password_hash must be an argon2id hash ($argon2id$...)")
     except ValueError as error:
         raise ValueError(f"user {number}: {error}") from None
-    return DeclaredAccount(entry.username, tuple(entry.roles), entry.password, entry.password_hash)
+    return DeclaredAccount(name, tuple(map(Role, roles)), entry.password, entry.password_hash)

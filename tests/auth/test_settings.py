@@ -56,7 +56,7 @@ def test_the_administrator_and_listed_users_are_declared() -> None:
         ('[{"username": "ada", "roles": ["root"], "password": "long enough"}]', "root"),
         ('[{"username": "ada", "roles": ["viewer"], "passwort": "long enough"}]', "passwort"),
         ('[{"username": "ada", "roles": ["viewer"]}]', "user 1: must have either"),
-        ('[{"username": "a b", "roles": ["viewer"], "password": "long enough"}]', "user 1: must be 1 to 64"),
+        ('[{"username": "a b", "roles": ["viewer"], "password": "long enough"}]', "user 1: username must be 1 to 64"),
         ('[{"username": "ada", "roles": ["viewer"], "password": "short"}]', "user 1: must have at least 8 characters"),
         ('[{"username": "ada", "roles": ["viewer"], "password_hash": "md5"}]', "argon2id"),
         ('[{"username": "admin", "roles": ["viewer"], "password": "long enough"}]', "must not repeat a username"),
@@ -134,3 +134,9 @@ def test_any_spelling_of_an_https_url_makes_cookies_secure(url: str) -> None:
     read = settings(WEB_URL=url)
 
     assert (read.web_url, read.is_https) == ("https://jobs.example.com", True)
+
+
+def test_the_roles_of_a_listed_user_may_have_capitals_and_spaces() -> None:
+    [ada] = settings(USERS='\ufeff[{"username": "ada ", "roles": [" Operator"], "password": "long enough"}]').users
+
+    assert (ada.username, ada.roles) == ("ada", (Role.OPERATOR,))

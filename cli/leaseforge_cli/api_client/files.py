@@ -1,10 +1,11 @@
 """Reads JSON and secrets from arguments, files and standard input, in the encodings that editors and shells write."""
 
 import codecs
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from io import BufferedIOBase
+from io import BufferedIOBase, IncrementalNewlineDecoder
 from pathlib import Path
 from typing import cast
 
@@ -68,22 +69,31 @@ def read_json(argument: str, *, noun: str, max_bytes: int) -> bytes:
     except RecursionError:
         raise CommandFailed(f"the {noun} {_TOO_DEEP}") from None
     except msgspec.DecodeError as error:
-        hint = '; replace typographic quotes with "' if "\u201c" in argument else ""
-        raise CommandFailed(f"the {noun} is not JSON: {error}{hint}", ExitCode.USAGE) from error
+        raise CommandFailed(f"the {noun} {_describe(content, error)}", ExitCode.USAGE) from error
     return content
+
+
+def _describe(content: bytes, error: msgspec.DecodeError) -> str:
+    """Quotes the place of a syntax error, which the decoder gives only as a number."""
+    if not content:
+        return "is empty"
+    position = re.search(r"\(byte (\d+)\)", str(error))
+    near = content[int(position[1]) :][:20].decode(errors="ignore") if position else ""
+    hint = '; replace typographic quotes with "' if "\u201c" in near else ""
+    return f"is not JSON: {error}{f' at {near!r}' if near else ''}{hint}"
 
 
 def read_lines(file: BufferedIOBase, *, max_length: int) -> Iterator[str]:
     """Yields the lines without their ends. Raises CommandFailed for a longer line or an unknown encoding."""
     chunk = file.read(4)
-    decoder = codecs.getincrementaldecoder(detect_encoding(chunk))()
+    decoder = IncrementalNewlineDecoder(codecs.getincrementaldecoder(detect_encoding(chunk))(), translate=True)
     rest, number = "", 1
     while True:
         try:
             *lines, rest = (rest + decoder.decode(chunk, final=not chunk)).split("\n")
         except UnicodeError as error:
             raise CommandFailed(f"the input {NOT_TEXT}", ExitCode.USAGE) from error
-        yield from (line.rstrip("\r") for line in lines)
+        yield from lines
         number += len(lines)
         if len(rest) > max_length:
             raise CommandFailed(f"line {number:,} is longer than {max_length:,} characters", ExitCode.USAGE)
@@ -91,7 +101,7 @@ def read_lines(file: BufferedIOBase, *, max_length: int) -> Iterator[str]:
             break
         chunk = file.read1(_CHUNK_BYTES)
     if rest:
-        yield rest.rstrip("\r")
+        yield rest
 
 
 def read_secret_line() -> str:

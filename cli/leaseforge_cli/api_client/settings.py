@@ -21,7 +21,7 @@ def api_url(text: str) -> str:
 
 def api_token(text: str) -> str:
     """Checks that a token can be sent in a header."""
-    if not text.isascii() or not text.isprintable() or " " in text:
+    if not text or not text.isascii() or not text.isprintable() or " " in text:
         raise ValueError("must be an access token or an API token, without spaces")
     return text
 

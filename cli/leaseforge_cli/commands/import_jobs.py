@@ -37,6 +37,8 @@ def import_jobs(file: str, skip_masked: bool) -> int:
     # Standard input can be read only once, and an export can be larger than the memory.
     with api_client() as client, open_input(file) as source, tempfile.TemporaryFile() as checked:
         total = _check_lines(read_lines(source, max_length=MAX_LINE_LENGTH), checked, skip_masked=skip_masked)
+        if not total:
+            raise CommandFailed("the file has no jobs to import", ExitCode.USAGE)
         checked.seek(0)
         outcomes = _send_jobs(client, checked, total)
     repeated = f"; {outcomes[ResultCode.DUPLICATE]:,} imported before" if outcomes[ResultCode.DUPLICATE] else ""
@@ -82,7 +84,8 @@ def _read_job(number: int, line: str) -> ExportedJob | None:
             _report(number, "warning: the export is incomplete and ends here")
             return None
         used = {name: value for name, value in fields.items() if name in ExportedJob.__struct_fields__}
-        return msgspec.json.decode(msgspec.json.encode(used), type=ExportedJob)
+        # Tools that edit such files may write 3 as 3.0 or "3".
+        return msgspec.json.decode(msgspec.json.encode(used), type=ExportedJob, strict=False)
     except RecursionError:
         raise BadInput([FieldProblem("JSON", f"is nested deeper than {MAX_JSON_DEPTH} levels")]) from None
     except msgspec.DecodeError as error:

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from leaseforge.typed_text import trim
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import Passwords
@@ -223,7 +224,7 @@ def _password() -> str:
     if sys.stdin.isatty():
         password: str = click.prompt("Password", hide_input=True, confirmation_prompt=True)
         return password
-    line = read_secret_line().removeprefix("\ufeff")
+    line = trim(read_secret_line())
     if not line:
         raise CommandFailed("no password on standard input: pipe one in, or use --generate", ExitCode.USAGE)
     return line

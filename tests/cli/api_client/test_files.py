@@ -42,17 +42,23 @@ def test_a_secret_is_the_first_line(encoding, pipe):
     [
         (b"[" * 65 + b"]" * 65, "nested deeper than 64 levels"),
         (b"[" * 100_000 + b"]" * 100_000, "nested deeper than 64 levels"),
+        (b'{"a": NaN}', "at 'NaN}'"),
+        (b"\r\n", "is empty"),
         (b'"Zo\xeb"', "save it as UTF-8"),
         ("{\u201ca\u201d: 1}".encode(), "typographic quotes"),
         (b'"' + b"x" * (2**20 - 1) + b'"', "larger than 1 MiB"),
     ],
-    ids=["deep", "very deep", "latin-1", "quotes", "large"],
+    ids=["deep", "very deep", "NaN", "empty", "latin-1", "quotes", "large"],
 )
 def test_a_refused_payload_names_the_cause(content, cause, pipe):
     pipe(content)
 
     with pytest.raises(CommandFailed, match=cause):
         read_payload("-")
+
+
+def test_lines_may_end_in_any_way():
+    assert list(read_lines(io.BytesIO(b"abc\r\nd\re\nf"), max_length=9)) == ["abc", "d", "e", "f"]
 
 
 def test_a_payload_of_the_largest_size_may_end_with_a_newline(pipe):

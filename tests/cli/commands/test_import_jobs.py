@@ -109,13 +109,21 @@ def test_one_bad_line_stops_the_import_and_is_named(run, bad, message):
     assert run("jobs", "show", imported_id(good_id)).code == ExitCode.NOT_FOUND
 
 
-def test_a_csv_file_is_refused_with_advice(run):
-    assert "JSON Lines with payloads" in run("jobs", "import", "-", stdin=b"id,queue\r\n1,a\r\n").err
+@pytest.mark.parametrize(
+    ("content", "advice"), [(b"id,queue\r\n1,a\r\n", "JSON Lines with payloads"), (b"", "no jobs")]
+)
+def test_another_file_is_refused_with_advice(run, content, advice):
+    assert advice in run("jobs", "import", "-", stdin=content).err
 
 
 def test_jobs_that_are_left_out_are_named_by_their_lines(run, api_store):
     holder = add(api_store, "cli.import", unique_key="held")
-    lines = [*(line() for _ in range(1000)), line(payload_masked=True), line(unique_key="held"), '{"cut": {}}']
+    lines = [
+        *(line(priority=3.0) for _ in range(1000)),
+        line(payload_masked=True),
+        line(unique_key="held"),
+        '{"cut": {}}',
+    ]
 
     ran = run("jobs", "import", "-", "--skip-masked", stdin="".join(lines).encode())
 

@@ -5,8 +5,11 @@ import signal
 import threading
 from pathlib import Path
 
+import pytest
+
 from leaseforge.client import Client
 from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.errors import ReplicasUnavailable
 from leaseforge.store.sync_store import connect_sync
 from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
 from tests.support import OwnServer, eventually_sync
@@ -50,6 +53,12 @@ class Consumer(threading.Thread):
                 )
                 self.completed += len(settlements)
                 settlements = [Settlement(job.id, job.token, Outcome.COMPLETE) for job in answer.claimed]
+
+
+@pytest.mark.one_server
+def test_a_short_timeout_does_not_end_the_wait_for_a_replica(line: LiveQueue) -> None:
+    with Client(line.url, timeout=1) as client, pytest.raises(ReplicasUnavailable, match="0 of 1 replicas"):
+        client.enqueue("work", queue=line.name, durability="replicated")
 
 
 def test_acknowledged_jobs_survive_a_killed_server_and_run_once(server: OwnServer, tmp_path: Path) -> None:

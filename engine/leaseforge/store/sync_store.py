@@ -37,7 +37,7 @@ class SyncStore:
         self._known_queues: dict[str, tuple[float, Any]] = {}
         self._connections = connections
         self._opening = threading.Lock()
-        self._nodes: dict[RedisUrl, Client] = {}
+        self._nodes: dict[tuple[RedisUrl, float], Client] = {}
         self._opened: Client | None = None
 
     @overload
@@ -119,27 +119,31 @@ class SyncStore:
 
     def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
-        pipeline = self._node_of(step.call).pipeline(transaction=False)
+        pipeline = self._replicating_client(step).pipeline(transaction=False)
         for command in step.commands():
             pipeline.execute_command(*command)
         return read_replicated(pipeline.execute(raise_on_error=False))
 
-    def _node_of(self, call: Call[Any]) -> Client:
+    def _replicating_client(self, step: Replicated[Any]) -> Client:
+        """Returns a client for the call's server that also waits as long as WAIT does."""
+        node = self._node_of(step.call), self.timeout_s + step.timeout_ms / 1000
+        with self._opening:
+            if node not in self._nodes:
+                self._nodes[node] = self._open(*node)
+            return self._nodes[node]
+
+    def _node_of(self, call: Call[Any]) -> RedisUrl:
         if self.address.kind != "cluster":
-            return self._client
+            return self.address
         key = call.keys[0][1]
         # The client follows redirects and so updates its map of slots.
         self._client.exists(key)
         node = self._client.get_node_from_key(key)
-        address = RedisUrl("single", ((node.host, node.port),), **self.address.credentials())
-        with self._opening:
-            if address not in self._nodes:
-                self._nodes[address] = self._open(address)
-            return self._nodes[address]
+        return RedisUrl("single", ((node.host, node.port),), **self.address.credentials())
 
-    def _open(self, address: RedisUrl) -> Client:
+    def _open(self, address: RedisUrl, timeout_s: float) -> Client:
         # One more for the kept connection, which never returns to the pool.
-        return open_client(BLOCKING, address, timeout_s=self.timeout_s, connections=self._connections + 1)
+        return open_client(BLOCKING, address, timeout_s=timeout_s, connections=self._connections + 1)
 
     def _call(self, call: Call[T]) -> T:
         result: T
@@ -205,7 +209,7 @@ class SyncStore:
         if self._opened is None:
             with self._opening:
                 if self._opened is None:
-                    client = self._open(self.address)
+                    client = self._open(self.address, self.timeout_s)
                     self._kept = SyncKeptConnection(client)
                     self._opened = client
         return self._opened

@@ -44,7 +44,7 @@ class _Waiting:
     queue: str
     job: PackedJob
     batch: str | None
-    own_key: str | None
+    own_key: str | None = None
     """The digest of its idempotency key, if that is only its id."""
 
 

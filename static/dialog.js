@@ -21,8 +21,9 @@
   // A confirmation fetched by a link opens as a dialog; a successful submit closes it.
   document.addEventListener("htmx:after:swap", (event) => {
     const { ctx } = event.detail;
-    if (ctx.target === dialog || ctx.response?.raw.ok === false) isSubmitted = false;
-    if (ctx.target === dialog && dialog.childElementCount) {
+    const isDialog = ctx.target === dialog || ctx.target === "#dialog"; // HX-Retarget leaves a selector
+    if (isDialog || ctx.response?.raw.ok === false) isSubmitted = false;
+    if (isDialog && dialog.childElementCount) {
       if (!dialog.open) dialog.showModal();
       dialog.querySelector("[autofocus]")?.focus();
       restoreDraft();

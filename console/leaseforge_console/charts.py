@@ -12,13 +12,14 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from leaseforge_console.filters import NOTHING, clock, duration, local, number
+from leaseforge_console.filters import NOTHING, about, clock, duration, local, number
 
 Values = Sequence[float | None]
 """One value for each step. None leaves a gap."""
 
 _CHART_HEIGHT = 100
 _SPARK_HEIGHT = 20
+_DURATIONS = (duration, about)
 _MIN_BAR = 1.5
 _MARK_LABEL_PERCENT = 20
 
@@ -74,7 +75,7 @@ def chart(
     width = max(1, *(len(each.values) for each in series))
     span = timedelta(seconds=step_s * width)
     shown = [(each, known) for each in series if (known := [value for value in each.values if value is not None])]
-    top = _axis_top(max((max(known) for _, known in shown), default=0), is_duration=format_value is duration)
+    top = _axis_top(max((max(known) for _, known in shown), default=0), is_duration=format_value in _DURATIONS)
     summary = "; ".join(f"{each.name}: last {text(known[-1])}, peak {text(max(known))}" for each, known in shown)
     columns = [[_point_label(start + span * index / width, step_s) for index in range(width)]]
     columns += [[text(value) for value in each.values] for each, _ in shown]
@@ -151,7 +152,7 @@ def _axis_top(peak: float, *, is_duration: bool) -> float:
 
 def _axis_label(value: float, format_value: Callable[[float], str]) -> str:
     units = ((86_400, " d"), (3_600, " h"), (60, " min"), (1, " s"))
-    for size, unit in units if format_value is duration else ((10**9, "G"), (10**6, "M"), (1000, "k")):
+    for size, unit in units if format_value in _DURATIONS else ((10**9, "G"), (10**6, "M"), (1000, "k")):
         if value >= size:
             return f"{value / size:.3g}{unit}"
     return format_value(value)

@@ -81,6 +81,10 @@ def test_selected_jobs_are_deleted_and_a_closed_dialog_changes_nothing(
     expect(bar.get_by_role("status")).to_have_text("5 selected")
     bar.get_by_role("button", name="Retry…").click()
     expect(console.dialog).to_contain_text("Retry 5 failed jobs?")
+    console.watch.check()
+    console.dialog.get_by_label("the disk is full").uncheck()
+    console.dialog.get_by_role("button", name="Retry", exact=True).click()
+    expect(console.dialog).to_contain_text("Retry 4 failed jobs?")
     with page.expect_response("**/discard"):
         page.keyboard.press("Escape")
 

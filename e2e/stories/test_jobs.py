@@ -8,6 +8,9 @@ from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, wait_for_state
 from e2e.product import Product
 from leaseforge.jobs import JobState
+from leaseforge.transitions.operator import retry_job
+from leaseforge.transitions.worker import Outcome, Settlement, exchange_call, log_call
+from tests.api.support import NUMBERS, RUN_ID
 
 
 def test_a_job_is_submitted_and_cancelled_while_it_runs(
@@ -96,3 +99,24 @@ def test_an_erased_job_disappears_for_others_who_look_at_it(
         console.expect_message(f"Deleted job {job_id}")
         expect(other.heading()).to_have_text("No such job")
     assert len(loads) == 1
+
+
+def test_a_job_says_which_log_lines_were_dropped(visit: Callable[..., Console], product: Product, queue: str) -> None:
+    [job_id] = enqueue(product, queue, max_attempts=1)
+
+    def exchange(**options):
+        return product.store.run(exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=60_000, **options))
+
+    for size in (1, 125):
+        [claim] = exchange(want=1).claimed
+        for first in (1, size + 1):
+            product.store.run(log_call(queue, job_id, claim.token, first=first, lines=["row"] * size))
+        exchange(
+            want=0, settlements=[Settlement(job_id, claim.token, Outcome.FAIL, error_kind="OSError", max_attempts=1)]
+        )
+        product.store.run(retry_job(job_id, action_id=f"after-{size}"))
+
+    history = visit(f"/jobs/{job_id}").page.get_by_role("region", name="History")
+
+    expect(history.get_by_role("listitem").nth(1)).to_contain_text("Its log lines, if any, were dropped.")
+    expect(history).to_contain_text("Log, 200 lines, 50 earlier lines dropped")

@@ -1,12 +1,14 @@
-"""An operator pauses, purges and resumes a queue from the Queues page."""
+"""Operators pause, purge and limit a queue, and hold the jobs of one customer."""
 
 from collections.abc import Callable
 
 from playwright.sync_api import expect
 
 from e2e.console import Console
-from e2e.producing import enqueue
-from e2e.product import Product
+from e2e.producing import count, enqueue
+from e2e.product import OPERATOR, Product
+from leaseforge.jobs import JobState
+from leaseforge.queries.queues import QueueLimits, get_queue
 
 
 def test_a_queue_is_paused_purged_and_resumed(visit: Callable[..., Console], product: Product, queue: str) -> None:
@@ -45,3 +47,50 @@ def test_a_queue_is_paused_purged_and_resumed(visit: Callable[..., Console], pro
     console.resume(queue)
     console.expect_message(f"Resumed {queue}")
     expect(row).not_to_contain_text("Paused by")
+
+
+def test_the_jobs_of_one_customer_are_held_and_released(
+    visit: Callable[..., Console], product: Product, queue: str
+) -> None:
+    enqueue(product, queue, count=30, tags=["customer:acme"])
+    enqueue(product, queue, count=2, tags=["customer:globex"])
+    console = visit(f"/queues/{queue}")
+    page = console.page
+    expect(page.locator("#queue-summary")).to_contain_text("94% of the waiting jobs have customer:acme")
+
+    page.get_by_label("Actions for jobs of acme").click()
+    page.get_by_role("button", name="Reschedule…").click()
+    console.dialog.get_by_role("button", name="1 hour").click()
+    console.watch.check()
+    console.dialog.get_by_role("button", name="Continue").click()
+    expect(console.dialog).to_contain_text("Jobs that arrive later still run")
+    console.dialog.get_by_role("button", name="Reschedule 30 jobs").click()
+    expect(console.heading()).to_contain_text("Done")
+    assert count(product, queue, JobState.READY) == 2
+
+    page.get_by_role("link", name="Rescheduled").click()
+    page.locator("#jobs tbody").get_by_role("checkbox").first.check()
+    actions = ["Run now…", "Cancel…", "Delete…", "Move…", "Change priority…", "Reschedule…"]
+    expect(page.locator("#selection [name=action]:visible")).to_have_text(actions)
+
+    page.go_back()
+    page.get_by_role("button", name="Run now…").click()
+    console.dialog.get_by_role("button", name="Run 30 jobs").click()
+    expect(page.get_by_role("row", name="Made ready 30")).to_be_visible()
+    assert count(product, queue, JobState.READY) == 32
+
+
+def test_two_operators_change_the_limits_of_one_queue(
+    visit: Callable[..., Console], product: Product, queue: str
+) -> None:
+    enqueue(product, queue)
+    first, second = visit(f"/queues/{queue}/settings"), visit(f"/queues/{queue}/settings", login=OPERATOR, anew=True)
+
+    for console, label, value in ((first, "At a time", "2"), (second, "Rate", "5")):
+        console.page.get_by_label(label, exact=True).fill(value)
+        console.page.get_by_role("button", name="Review changes…").click()
+        expect(console.dialog.locator("dt")).to_have_text([label])
+        console.dialog.get_by_role("button", name="Save").click()
+        console.expect_message("Saved the settings")
+
+    assert product.store.run(get_queue(queue)).limits == QueueLimits(max_running=2, rate=5)

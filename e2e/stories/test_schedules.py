@@ -5,6 +5,11 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from e2e.console import Console
+from e2e.product import Product
+from leaseforge.schedules.actions import declare_schedule, get_schedule
+from leaseforge.schedules.calls import write_call
+from leaseforge.schedules.timing import Schedule
+from leaseforge.validation import new_job
 
 
 def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Console], queue: str) -> None:
@@ -25,3 +30,29 @@ def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Conso
     with console.watch.expecting(404):
         console.dialog.get_by_role("button", name="Delete schedule").click()
         expect(console.heading()).to_have_text("Schedules")
+
+
+def test_the_old_name_of_a_renamed_schedule_is_explained_and_deleted(
+    visit: Callable[..., Console], product: Product, served_queue: str
+) -> None:
+    name, job = f"old-{served_queue}", new_job("echo", queue=served_queue)
+    product.store.run(declare_schedule(name, job, Schedule("0 3 * * *"), is_starting=True))
+
+    def make_late(*, declared_ago_s: int) -> None:
+        info = product.store.run(get_schedule(name))
+        now_ms = round(info.as_of.timestamp() * 1000)
+        fields = {"declared_at": now_ms - 1000 * declared_ago_s}
+        product.store.run(write_call(served_queue, name, info.rev, now_ms - 900_000, fields))
+
+    make_late(declared_ago_s=0)
+    console = visit(f"/schedules?queue={served_queue}")
+    page = console.page
+    expect(page.locator("#schedules")).to_contain_text("late: not in the code")
+    page.get_by_role("link", name=name, exact=True).click()
+    expect(page.locator("#schedule .notice")).to_contain_text("Workers of other queues still declare it.")
+
+    make_late(declared_ago_s=600)  # the deploy has finished
+    page.get_by_role("link", name="Delete…").click()
+    with console.watch.expecting(404):
+        console.dialog.get_by_role("button", name="Delete schedule").click()
+        console.expect_message(f"Deleted {name}")

@@ -27,7 +27,7 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
     live, still = visit("/workers", login=OPERATOR), visit("/account", login=OPERATOR)
     expect(live.live).to_have_attribute("data-state", "live")
     console.purge(queue)
-    expect(console.dialog).to_be_visible()
+    console.dialog.get_by_label("Reason").fill("test data")
 
     with console.watch.expecting(401), live.watch.expecting(401), still.watch.expecting(401):
         product.store.run(change_account(OPERATOR[0], everywhere=True))
@@ -39,6 +39,9 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
     console.log_in(*OPERATOR)
     expect(console.heading()).to_have_text("Queues")
     assert count(product, queue, JobState.READY) == 2
+    console.page.wait_for_load_state()
+    console.purge(queue)
+    expect(console.dialog.get_by_label("Reason")).to_have_value("test data")
     still.log_in(*OPERATOR)
     expect(still.page).to_have_url(f"{console.url}/console/account")
 
@@ -47,3 +50,20 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
     expect(still.heading()).to_have_text("Sign in to Leaseforge")
     still.page.go_back()
     expect(still.heading()).to_have_text("Sign in to Leaseforge")
+
+
+def test_a_reason_survives_the_end_of_the_session(visit: Callable[..., Console], product: Product, queue: str) -> None:
+    enqueue(product, queue)
+    console = visit(f"/queues/{queue}", login=OPERATOR, anew=True)
+    page = console.page
+    page.get_by_role("link", name="Pause…").click()
+    console.dialog.get_by_label("Reason").fill("the provider is down")
+
+    with console.watch.expecting(401):
+        product.store.run(change_account(OPERATOR[0], everywhere=True))
+        expect(page.get_by_role("alert")).to_contain_text("Your session has expired.")
+    console.log_in(*OPERATOR)
+    expect(console.live).to_have_attribute("data-state", "live")
+    page.get_by_role("link", name="Pause…").click()
+
+    expect(console.dialog.get_by_label("Reason")).to_have_value("the provider is down")

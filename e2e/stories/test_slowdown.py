@@ -27,8 +27,8 @@ def test_operator_finds_the_slower_type(visit: Callable[..., Console], product: 
     panel = page.get_by_role("region", name="Time to run")
     chart, p95 = panel.get_by_role("img"), panel.locator("[data-chart-value]").first
     chart.press("Home")
-    expect(p95).to_have_text("2.0 s")
+    expect(p95).to_have_text("2 s")
     chart.press("Escape")
-    expect(p95).to_have_text("4.0 s")
+    expect(p95).to_have_text("4 s")
     chart.hover()
-    expect(p95).to_have_text("2.0 s")
+    expect(p95).to_have_text("2 s")

@@ -37,7 +37,7 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
     if query.queue and all(queue.name != query.queue for queue in snapshot.queues):
         raise QueueNotFound(query.queue)
 
-    age_s = await store.run(find_data_age())
+    age_s = await store.run(find_data_age(query.queue or None))
     # A fifth more than the age, because the first bucket starts earlier. Whole minutes, so that the cache applies.
     seconds = query.seconds if age_s is None else min((age_s // 50 + 1) * 60, query.seconds)
 

@@ -12,7 +12,7 @@ from leaseforge.statistics.history import DAY_S, WEEK_S
 from leaseforge.statistics.releases import Release
 from leaseforge.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
 from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
-from leaseforge_console.filters import about, duration, number, rate
+from leaseforge_console.filters import about, number, rate
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
 
 RANGES = {
@@ -119,8 +119,8 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
     slower = [row for row in trends if (row.change or 0) >= _SLOWER and (row.now.run_p95_ms or 0) >= _MIN_SLOW_MS]
     table = _table(trends, query, table_query)
     series = (
-        ("Time to run", _duration_series("run", query, data), duration),
-        ("Time waiting", _duration_series("wait", query, data), duration),
+        ("Time to run", _duration_series("run", query, data), about),
+        ("Time waiting", _duration_series("wait", query, data), about),
         ("Completed per minute", _rate_series(query, data), rate),
         ("Failed", _failure_series(query, data), number),
     )

@@ -95,14 +95,14 @@ def step_for(seconds: int) -> BucketSize:
     return BucketSize.HOUR
 
 
-def find_data_age() -> Plan[int | None]:
-    """Seconds since the first job was counted in any queue, at most 90 days. None if no job was counted."""
-    age_s = None
+def find_data_age(queue: str | None = None) -> Plan[int | None]:
+    """Seconds since the first job was counted in one queue or in any, at most 90 days. None if there is none."""
+    name, age_s = SYSTEM if queue is None else check_queue_name(queue), None
     for step in reversed(BucketSize):
         buckets = KEPT_BUCKETS[step] if age_s is None else age_s // step + 1
         if buckets > KEPT_BUCKETS[step]:
             break
-        now_ms, rows = yield from _stats_call(SYSTEM, step, buckets)
+        now_ms, rows = yield from _stats_call(name, step, buckets)
         first = next((index for index, row in enumerate(rows) if any(row)), None)
         if first is None:
             break

@@ -10,10 +10,9 @@
 
   function showActions(states) {
     if (!states.length) return;
-    const buttons = [...document.querySelectorAll("[data-for-states]")];
-    for (const button of buttons) button.hidden = !button.dataset.forStates.split(" ").some((state) => states.includes(state));
-    const first = buttons.find((button) => !button.hidden);
-    for (const button of buttons) button.classList.toggle("primary", button === first);
+    for (const button of document.querySelectorAll("[data-for-states]")) {
+      button.hidden = !button.dataset.forStates.split(" ").some((state) => states.includes(state));
+    }
   }
 
   function update() {

@@ -1,5 +1,6 @@
 """The metrics page and its export."""
 
+from datetime import UTC, datetime
 from typing import Annotated, Any, Literal
 
 from litestar import Response, get
@@ -7,7 +8,7 @@ from litestar.di import NamedDependency, Provide
 from litestar.params import FromQuery, QueryParameter
 
 from leaseforge.errors import QueueNotFound
-from leaseforge.statistics.history import DAY_S, BucketSize, find_data_age
+from leaseforge.statistics.history import DAY_S, BucketSize, find_data_age, redis_time_s
 from leaseforge.statistics.releases import list_releases
 from leaseforge.statistics.trends import History, get_history, get_recent_history
 from leaseforge.store.async_store import Store
@@ -49,7 +50,8 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
 
     comparisons = query.comparisons(age_s)
     before = await read(views.COMPARISONS[query.compare][1]) if query.compare in comparisons else None
-    return MetricsData(await read(0), before, await store.run(list_releases()), comparisons, age_s)
+    first_at = None if age_s is None else datetime.fromtimestamp(await store.run(redis_time_s()) - age_s, UTC)
+    return MetricsData(await read(0), before, await store.run(list_releases()), comparisons, first_at)
 
 
 _DEPENDENCIES = {"metrics_query": Provide(_read_query)}

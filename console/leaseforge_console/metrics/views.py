@@ -70,20 +70,18 @@ class MetricsQuery:
 
 @dataclass(frozen=True, slots=True)
 class MetricsData:
-    """The period, the earlier period if it is compared, and the releases. `age_s` is the age of the first data."""
+    """The period, the earlier period if it is compared, and the releases. `first_at` is the start of all data."""
 
     now: History
     before: History | None
     releases: Sequence[Release]
     comparisons: dict[str, str]
-    age_s: int | None
+    first_at: datetime | None
 
     @property
     def start(self) -> datetime:
         """The start of the period, or of the data if that is later."""
-        if self.age_s is None:
-            return self.now.start
-        return max(self.now.start, self.now.read_at - timedelta(seconds=self.age_s))
+        return max(self.now.start, self.first_at or self.now.start)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +126,9 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
         query=query,
         ranges={name: label for name, (label, _) in RANGES.items()},
         comparisons=data.comparisons,
-        since=data.start if data.age_s is not None and data.age_s < query.seconds else None,
+        since=data.start
+        if data.start > data.now.read_at - timedelta(seconds=query.seconds - data.now.step_s)
+        else None,
         types=sorted({*data.now.by_type, query.type} - {""}),
         queues=queues,
         total=data.now.timeline(query.type).total,

@@ -8,7 +8,7 @@ from leaseforge.queries.queues import read_each
 from leaseforge.store.call import Call, Plan, queue_keys
 from leaseforge.store.scripts import ENGINE
 
-_OVERHEAD_BYTES = 500
+_OVERHEAD_BYTES = 400
 """What Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
 
 

@@ -250,3 +250,11 @@ async def test_toast_links_to_the_entry_only_for_readers_of_the_log(
     assert "admin paused queue media Action queue.pause" in text
     assert "Signed in with Console session" in text
     assert "1 entry." in text
+
+
+async def test_entry_of_one_job_names_its_type_and_queue(admin: Visitor, store: Store) -> None:
+    job = await store.run(enqueue_job(new_job("send_email", queue="mail")))
+
+    await admin.submit(f"/console/jobs/{job.id}/cancel")
+
+    assert f"cancelled job {job.id[:8]}… of send_email in mail" in await admin.text("/console/audit?q=send_email")

@@ -93,3 +93,11 @@ def test_the_unfinished_step_is_drawn_only_if_it_shows_a_rise(completed: int, de
 
     assert chart.drawing.width == steps
     assert chart.legend[0][2] == str(20 + completed)
+
+
+def test_unknown_type_links_to_its_jobs() -> None:
+    snapshot = sample.snapshot(sample.queue("mail", ready=3), sample.worker("mail"))
+
+    [incident] = rules.find_incidents(snapshot, Signals(waiting_types={"mail": {"resize": 3}}))
+
+    assert incident.action.path == "/jobs?q=queue%3Amail+type%3Aresize+state%3Aready"

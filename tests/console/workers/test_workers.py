@@ -91,9 +91,11 @@ async def test_crash_shows_cause_and_jobs_until_dismissed(
 
     listed = (await operator.get("/console/workers")).text
     page = (await operator.get("/console/workers/tester")).text
+    job_page = await operator.text(f"/console/jobs/{job_id}")
     await operator.post("/console/workers/tester/dismiss")
 
     assert cause in listed
+    assert cause in job_page
     assert job_id in listed
     assert "0 of 0 slots busy 1 crashed" in words(listed)
     assert "&lt;b&gt;last words" in page

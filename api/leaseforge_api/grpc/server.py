@@ -1,6 +1,7 @@
 """Runs the gateway process: listens, reports its health, and completes open calls before it stops."""
 
 import asyncio
+import codecs
 import resource
 import signal
 from collections.abc import AsyncIterator
@@ -154,14 +155,19 @@ def _connection_limit() -> tuple[str, int]:
     return "grpc.max_allowed_incoming_connections", limit
 
 
+def _read_pem(path: str) -> bytes:
+    """GRPC fails on a byte order mark, although the check of the settings accepts it."""
+    return Path(path).read_bytes().removeprefix(codecs.BOM_UTF8)
+
+
 def _listen(server: grpc.aio.Server, settings: GatewaySettings) -> int:
     """Opens the port. Raises CannotServe."""
     address = settings.address_text
     try:
         if not settings.tls_cert:
             return server.add_insecure_port(address)
-        pair = (Path(settings.tls_key).read_bytes(), Path(settings.tls_cert).read_bytes())
-        authorities = Path(settings.client_ca).read_bytes() if settings.client_ca else None
+        pair = (_read_pem(settings.tls_key), _read_pem(settings.tls_cert))
+        authorities = _read_pem(settings.client_ca) if settings.client_ca else None
         credentials = grpc.ssl_server_credentials([pair], authorities, require_client_auth=authorities is not None)
         return server.add_secure_port(address, credentials)
     except RuntimeError as error:

@@ -83,13 +83,15 @@ class GatewaySettings(ProcessSettings):
         try:
             context.load_cert_chain(self.tls_cert, self.tls_key, password="")
         except (OSError, ValueError) as error:
-            message = f"cannot be used with LEASEFORGE_GATEWAY_TLS_KEY: {error}"
+            message = f"cannot be used with LEASEFORGE_GATEWAY_TLS_KEY: {error}. Both must be PEM files in UTF-8"
             problems.append(FieldProblem("LEASEFORGE_GATEWAY_TLS_CERT", message))
         try:
             if self.client_ca:
                 context.load_verify_locations(self.client_ca)
         except (OSError, ValueError) as error:
-            problems.append(FieldProblem("LEASEFORGE_GATEWAY_CLIENT_CA", f"cannot be used: {error}"))
+            problems.append(
+                FieldProblem("LEASEFORGE_GATEWAY_CLIENT_CA", f"cannot be used: {error}. It must be a PEM file in UTF-8")
+            )
         return problems
 
 

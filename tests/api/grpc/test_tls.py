@@ -45,7 +45,9 @@ async def test_a_client_certificate_replaces_the_token(
     other_cert, other_key = certificate(tmp_path_factory.mktemp("other"))
     own = grpc.ssl_channel_credentials(cert.read_bytes(), key.read_bytes(), cert.read_bytes())
     foreign = grpc.ssl_channel_credentials(cert.read_bytes(), other_key.read_bytes(), other_cert.read_bytes())
-    settings = {"TLS_CERT": str(cert), "TLS_KEY": str(key), "CLIENT_CA": str(cert), "AUTH": "off"}
+    saved = cert.with_name("with-byte-order-mark.pem")
+    saved.write_text(cert.read_text(), "utf-8-sig", newline="\r\n")
+    settings = {"TLS_CERT": str(saved), "TLS_KEY": str(key), "CLIENT_CA": str(saved), "AUTH": "off"}
 
     async with gateway(store, **{f"GATEWAY_{name}": value for name, value in settings.items()}) as address:
         async with grpc.aio.secure_channel(address, own) as channel:

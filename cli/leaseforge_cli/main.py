@@ -27,6 +27,7 @@ COMMANDS = {
     "loadgen": ("leaseforge_cli.loadgen.command:loadgen", "Enqueue demo jobs at a constant rate."),
     "login": ("leaseforge_cli.commands.login:login", "Log in to a server."),
     "logout": ("leaseforge_cli.commands.login:logout", "Delete the saved login."),
+    "migrate": ("leaseforge_cli.commands.migrate:migrate", "Convert the data of an earlier release."),
     "probe": ("leaseforge_cli.commands.probe:probe", "Check whether the local server, worker or gateway is alive."),
     "queues": ("leaseforge_cli.commands.queues:queues", "List, show, limit, pause, resume and purge queues."),
     "reindex": ("leaseforge_cli.commands.reindex:reindex", "Repair the search index and the counts by job type."),

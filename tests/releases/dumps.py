@@ -6,6 +6,7 @@ data seems a few minutes old. The audit trail keeps its times, because they are 
 
 import json
 import re
+import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
@@ -40,11 +41,11 @@ class Release:
         file = FOLDER / self.commit / "journal.json"
         return json.loads(file.read_text()) if file.exists() else None
 
-    def load(self, url: str, *, age_s: int = AGE_S) -> int:
+    def load(self, url: str, *, shift_s: int | None = None) -> int:
         """Loads the dump into an empty database. Returns by how many seconds its times moved."""
         saved_at = self.facts["saved_at"]
+        shift_s = int(time.time()) - AGE_S - saved_at if shift_s is None else shift_s
         with raw_client(url) as client, client.pipeline(transaction=False) as pipeline:
-            shift_s = client.time()[0] - age_s - saved_at
             for line in (FOLDER / self.commit / "redis.jsonl").read_text().splitlines():
                 key, kind, ttl_ms, value = json.loads(line)
                 if ":audit" not in key:
@@ -128,7 +129,7 @@ def _move_times(key: str, value: Any, saved_at: int, shift_s: int) -> tuple[str,
     def move(text: str) -> str:
         if text.startswith("hour:"):
             return f"hour:{move_bucket(text[5:], 3600)}"
-        return _TIME_MS.sub(lambda time: str(int(time[0]) + shift_s * 1000), text)
+        return _TIME_MS.sub(lambda match: str(int(match[0]) + shift_s * 1000), text)
 
     if bucket := _BUCKET.fullmatch(key):
         return bucket[1] + move_bucket(bucket[3], int(bucket[2])), value

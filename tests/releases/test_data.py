@@ -11,6 +11,10 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.store.sync_store import connect_sync
+from leaseforge_api.alerts.model import AlertRule
+from leaseforge_api.alerts.sender import AlertSender
+from leaseforge_api.alerts.store import list_rules
+from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.accounts.saved_views import list_views_call
 from tests.cluster.topologies import running_databases
 from tests.releases.dumps import RELEASES, Release
@@ -37,6 +41,7 @@ class Upgraded:
     shift: timedelta
     responses: dict[str, Any]
     views: dict[str, Any]
+    alerts: list[AlertRule]
 
     def job(self, name: str) -> dict[str, Any]:
         return self.http.get(f"/api/jobs/{self.facts['jobs'][name]}").json()
@@ -49,6 +54,10 @@ def upgraded(request, fork_server, tmp_path_factory) -> Iterator[Upgraded]:
     with running_databases(folder / "redis") as databases, ProcessGroup(folder, fork_server) as start:
         url = databases.clean_database()
         shift = timedelta(seconds=release.load(url))
+        migrate = start([*LEASEFORGE, "migrate"], env={"LEASEFORGE_REDIS_URL": secure_url(url, "migrate")})
+        assert migrate.wait() == 0, migrate.output()
+        with closing(connect_sync(url)) as store:
+            alerts = store.run(list_rules())
         with raw_client(url) as client:
             # The server must not send alerts: their destination is gone.
             client.delete("lf:{sys}:alerts")
@@ -60,7 +69,7 @@ def upgraded(request, fork_server, tmp_path_factory) -> Iterator[Upgraded]:
             responses = {path: http.get(path).json() for path in (*facts["responses"], *facts["searches"])}
             saved = store.run(list_views_call("ada"))
             views = {view.name: http.get(f"/api/{view.list}?{view.query}&limit=100").json() for view in saved}
-            yield Upgraded(facts, url, start, server, http, shift, responses, views)
+            yield Upgraded(facts, url, start, server, http, shift, responses, views, alerts)
 
 
 def differences(old: Any, new: Any, shift: timedelta, path: str) -> Iterator[str]:
@@ -117,6 +126,14 @@ def test_passwords_sessions_and_tokens_still_work(upgraded):
         assert http.get("/api/jobs", headers=personal).status_code == 200
         assert http.get("/api/users", headers=personal).status_code == 403
         assert http.get("/api/auth/me", headers=upgraded.server.login("ada")).json()["roles"] == ["operator"]
+
+
+def test_alert_rules_keep_their_destination(upgraded):
+    settings = ServerSettings.read({"LEASEFORGE_REDIS_URL": upgraded.redis_url, "LEASEFORGE_AUTH_SECRET": SECRET})
+
+    rules = [(AlertSender(settings).decrypt(rule.encrypted_url), rule.filter.queues) for rule in upgraded.alerts]
+
+    assert rules == ([(upgraded.facts["alert_url"], ("unused*",))] if "alert_url" in upgraded.facts else [])
 
 
 def test_the_audit_trail_verifies(upgraded):

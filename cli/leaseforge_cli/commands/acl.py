@@ -6,6 +6,7 @@ from hashlib import sha256
 
 import click
 
+from leaseforge.migrations.step import migration_permissions
 from leaseforge.store.permissions import producer_permissions, reader_permissions, worker_permissions
 from leaseforge_auth.redis_users import gateway_permissions, server_permissions
 
@@ -15,6 +16,7 @@ ROLES = {
     "producer": producer_permissions,
     "gateway": gateway_permissions,
     "reader": reader_permissions,
+    "migrate": migration_permissions,
 }
 # Commands of redis-py for connecting and for clusters. CLIENT TRACKING would reveal the names of all keys.
 _CONNECT = ("+@connection", "-@dangerous", "-client|tracking", "+cluster|slots", "+cluster|shards")

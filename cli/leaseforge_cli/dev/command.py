@@ -21,6 +21,7 @@ from leaseforge_cli.dev.first_login import Login, banner, first_login, server_en
 from leaseforge_cli.dev.ports import check_free, local_url, wait_until_ready
 from leaseforge_cli.dev.processes import DevProcesses, StopRequests, child_process
 from leaseforge_cli.dev.settings import DevSettings
+from leaseforge_cli.dev.upgrade import upgrade_data
 from leaseforge_worker.processes.process import restart_delays
 
 REDIS_CHECK_INTERVAL_S = 0.5
@@ -83,6 +84,7 @@ async def _run(settings: DevSettings, folder: DataFolder, code: WorkerCode) -> N
     await asyncio.to_thread(redis.start)
     _say("redis is already running" if redis.is_reused else f"redis started, data in {folder.redis}")
     try:
+        await asyncio.to_thread(upgrade_data, redis, folder, _say)
         await _run_with_redis(redis.url, settings, folder, code, requests, _keep_running(redis))
     finally:
         await asyncio.to_thread(redis.stop)

@@ -2,6 +2,7 @@
 
 import os
 import secrets
+import shutil
 from pathlib import Path
 
 from leaseforge.typed_text import decode_text
@@ -22,6 +23,19 @@ class DataFolder:
     def redis(self) -> Path:
         """Folder of the embedded server's data."""
         return self.path / "redis"
+
+    def back_up_redis(self, layout: int) -> Path:
+        """Copies the data of the stopped server aside. Keeps an earlier copy: it is from before any migration."""
+        backup = self.path / f"redis-layout-{layout}"
+        if not backup.exists():
+            unfinished = self.path / "redis-copy"
+            try:
+                shutil.rmtree(unfinished, ignore_errors=True)
+                shutil.copytree(self.redis, unfinished, ignore=shutil.ignore_patterns("*.sock"))
+                unfinished.rename(backup)
+            except OSError as error:
+                raise CommandFailed(f"cannot copy the data before its migration: {error}") from error
+        return backup
 
     def signing_secret(self) -> str:
         """The secret that signs tokens. Created at the first start and kept, so that sessions survive a restart."""

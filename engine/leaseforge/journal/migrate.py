@@ -28,6 +28,15 @@ async def migrate(dsn: str) -> list[str]:
     return applied
 
 
+async def list_pending(dsn: str) -> list[str]:
+    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable as it does."""
+    async with connect(dsn) as connection:
+        pending = [name for name, _ in _migrations()[await read_version(connection) :]]
+        if not pending:
+            await check_schema(connection)
+    return pending
+
+
 async def check_schema(connection: Connection) -> None:
     """Raises JournalUnavailable if the tables are missing, or not those of this version."""
     known = len(_migrations())

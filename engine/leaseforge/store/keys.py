@@ -39,9 +39,12 @@ PAYLOAD_SCHEMAS_PUBLISHED = "forms-published"
 TASK_DEFAULTS = "task-defaults"
 TASK_DEFAULTS_PUBLISHED = "task-defaults-published"
 
-LAYOUT_FIX = "use the matching release, or follow docs/upgrading.md"
 LAYOUT_VERSION = 6
 """Version of the stored data. Raise it when programs of the old and the new version cannot share a store."""
+OLD_LAYOUTS = (1, 5)
+"""Layouts of earlier releases. `leaseforge migrate` converts them."""
+MIGRATING = "-migrating"
+"""Follows the old version while a migration is unfinished, so that no release uses the data."""
 
 
 @lru_cache(maxsize=65_536)
@@ -79,6 +82,19 @@ def worker_key(worker_id: str) -> str:
 def worker_command_key(worker_id: str) -> str:
     """The pending command for a worker."""
     return system_key(f"command:{worker_id}")
+
+
+def old_layout(stored: bytes | None) -> int | None:
+    """Returns the layout that `leaseforge migrate` must convert, or None if it is current or unknown."""
+    version = (stored or b"").removesuffix(MIGRATING.encode())
+    return next((layout for layout in OLD_LAYOUTS if version == b"%d" % layout), None)
+
+
+def layout_fix(stored: bytes | None) -> str:
+    """Returns what to do about `layout_problem`."""
+    if old_layout(stored) is None:
+        return "use the release that wrote the data, or a later one"
+    return "stop the earlier release, back up Redis and run `leaseforge migrate` (see docs/upgrading.md)"
 
 
 def layout_problem(stored: bytes | None) -> str | None:

@@ -9,7 +9,7 @@ import structlog
 from leaseforge.errors import ReplicasUnavailable, StoreUnsuitable
 from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, Replicated
-from leaseforge.store.keys import LAYOUT_FIX, LAYOUT_VERSION, layout_problem, system_key
+from leaseforge.store.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
 from leaseforge.store.retry import is_retryable
 from leaseforge.store.scripts import ENGINE
 from leaseforge.store.server_report import software_name
@@ -124,7 +124,7 @@ def check_timing(latency_ms: float, clock_ahead_ms: float) -> Iterator[Finding]:
 def check_layout(stored: bytes | None) -> Finding:
     """Checks the stored layout version, which is None in an empty store."""
     if problem := layout_problem(stored):
-        return Finding("layout", "error", problem, LAYOUT_FIX)
+        return Finding("layout", "error", problem, layout_fix(stored))
     return Finding("layout", "ok", f"version {LAYOUT_VERSION}" if stored else "no version is stored yet")
 
 

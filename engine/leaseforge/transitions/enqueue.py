@@ -17,7 +17,7 @@ from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgr
 from leaseforge.observability import tracing
 from leaseforge.search.fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
 from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
-from leaseforge.store.keys import LAYOUT_FIX, LAYOUT_VERSION, layout_problem, system_key
+from leaseforge.store.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.transitions.idempotency import idempotency_fields
 from leaseforge.validation import JSON, check_job
@@ -122,7 +122,7 @@ def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType]:
 def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
     layout_version, fields = raw
     if problem := layout_problem(layout_version):
-        raise StoreUnsuitable(f"{problem}: {LAYOUT_FIX}")
+        raise StoreUnsuitable(f"{problem}: {layout_fix(layout_version)}")
     if fields == b"refused":
         raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
     return read_fields_by_type(fields)

@@ -49,7 +49,8 @@ def test_each_user_passes_and_nothing_is_left_or_refused(redis_url: str, admin: 
     levels = {finding["check"]: finding["level"] for finding in report["findings"]}
     assert (result.return_value, report["verdict"]) == (0, "warning")
     assert levels.items() >= {"permissions": "ok", "layout": "ok", "clock": "ok", "persistence": "warning"}.items()
-    assert (levels["lua"], levels["scripts"], levels.get("job")) == ("ok", "ok", None if role == "reader" else "ok")
+    job = None if role in ("reader", "migrate") else "ok"
+    assert (levels["lua"], levels["scripts"], levels.get("job")) == ("ok", "ok", job)
     assert (admin.dbsize(), admin.acl_log()) == (0, [])
 
 

@@ -1,8 +1,6 @@
 import os
 import signal
 import stat
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -12,7 +10,6 @@ from leaseforge.embedded import binary
 from leaseforge.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, choose_binary, find_binary
 from leaseforge.embedded.server import EmbeddedServer
 from tests.support import OwnServer, eventually_sync, unavailable
-from tests.support.docs import sources
 
 
 @pytest.fixture(autouse=True)
@@ -28,18 +25,6 @@ def test_data_survives_a_clean_stop_and_the_next_start_finds_it(tmp_path: Path) 
     with EmbeddedServer(tmp_path / "data") as server, redis.Redis.from_url(server.url) as client:
         assert client.get("kept") == b"yes"
         assert client.config_get("maxmemory-policy") == {"maxmemory-policy": "noeviction"}
-
-
-def test_the_upgrade_guide_sets_the_layout_of_a_stopped_server(tmp_path: Path) -> None:
-    folder = tmp_path / ".leaseforge" / "redis"
-    with EmbeddedServer(folder) as server, redis.Redis.from_url(server.url) as client:
-        client.mset({"lf:{sys}:schema": 5, "kept": "yes"})
-    [command] = sources("upgrading.md", "sh")
-
-    subprocess.run(["sh", "-c", command.replace("python", sys.executable, 1)], cwd=tmp_path, check=True)
-
-    with EmbeddedServer(folder) as server, redis.Redis.from_url(server.url) as client:
-        assert client.mget("lf:{sys}:schema", "kept") == [b"6", b"yes"]
 
 
 def test_acknowledged_writes_survive_a_killed_server(tmp_path: Path) -> None:

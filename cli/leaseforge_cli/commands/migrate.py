@@ -1,0 +1,139 @@
+"""`leaseforge migrate`: converts the data of an earlier release, and updates the journal's tables."""
+
+import asyncio
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable
+
+import click
+
+from leaseforge.config import EngineSettings, read_settings, seconds
+from leaseforge.journal.settings import JournalSettings
+from leaseforge.migrations.runner import Migration, Reporter, find_live_processes, find_migration, run_migration
+from leaseforge.migrations.step import MigrationFailed, MigrationStep
+from leaseforge.store.keys import LAYOUT_VERSION
+from leaseforge.store.sync_store import SyncStore, connect_sync
+from leaseforge_cli.api_client.output import SettingType, confirm, count_of, is_interactive
+from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+
+REDIS_RETRY_S = 30.0
+"""Long enough for a failover."""
+PROGRESS_EVERY_S = 2.0
+CHECK_INTERVAL_S = 1.0
+MAX_NAMED_PROCESSES = 5
+
+
+@click.command()
+@click.option("--dry-run", is_flag=True, help="print the steps and change nothing")
+@click.option("--yes", "-y", is_flag=True, help="do not ask for confirmation")
+@click.option(
+    "--wait",
+    type=SettingType(seconds(0, 86_400)),
+    default="0",
+    help="wait this long for the heartbeats of stopped processes to expire, such as 2m",
+)
+def migrate(dry_run: bool, yes: bool, wait: float) -> None:
+    """Convert the data of an earlier release.
+
+    Also updates the journal's tables if LEASEFORGE_PG_DSN is set. Does nothing if the data is current. You can
+    interrupt it and run it again. See docs/upgrading.md.
+    """
+    # The first process of a container ignores SIGTERM unless it has a handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
+    dsn = read_settings(JournalSettings, os.environ).pg_dsn
+    with connect_sync(read_settings(EngineSettings, os.environ).redis_url, retry_s=REDIS_RETRY_S) as store:
+        migration = store.run(find_migration())
+        journal_steps = _find_journal_steps(dsn)
+        if migration is None and not journal_steps:
+            click.echo("Nothing to migrate: the data is current.")
+            return
+        _print_steps(store, migration, journal_steps)
+        if dry_run:
+            if migration and (processes := store.run(find_live_processes())):
+                click.echo(f"Not possible yet: {_describe_processes(processes)}")
+            click.echo("Dry run: nothing was changed.")
+            return
+        if is_interactive():
+            confirm("Earlier releases cannot use the data afterwards. Do you have a backup?", yes=yes)
+        if migration:
+            wait_for_processes(store, wait, click.echo)
+            convert_data(store, migration, click.echo)
+    if journal_steps:
+        from leaseforge.journal.migrate import migrate as migrate_journal
+
+        asyncio.run(migrate_journal(dsn))
+        click.echo("The journal's tables are current.")
+
+
+def wait_for_processes(store: SyncStore, wait_s: float, say: Callable[[str], None]) -> None:
+    """Waits until no process of the earlier release has a recent heartbeat. Raises CommandFailed after `wait_s`."""
+    deadline = time.monotonic() + wait_s
+    if (processes := store.run(find_live_processes())) and wait_s:
+        say(f"Waiting up to {wait_s:g} s for the heartbeats of the earlier release to expire.")
+    while processes:
+        if time.monotonic() >= deadline:
+            raise CommandFailed(_describe_processes(processes), ExitCode.CONFLICT)
+        time.sleep(CHECK_INTERVAL_S)
+        processes = store.run(find_live_processes())
+
+
+def convert_data(store: SyncStore, migration: Migration, say: Callable[[str], None]) -> None:
+    """Runs the migration. Prints a line after each step, and every few seconds during a long one."""
+    progress = _Progress(migration, say)
+    reporter = Reporter(progress.start, progress.advance, progress.end, lambda text: say(f"Warning: {text}"))
+    try:
+        store.run(run_migration(migration, reporter))
+    except MigrationFailed as error:
+        raise CommandFailed(f"{error}. Then run `leaseforge migrate` again.", ExitCode.CONFLICT) from error
+    say(f"The data in Redis has layout version {LAYOUT_VERSION}.")
+
+
+class _Progress:
+    def __init__(self, migration: Migration, say: Callable[[str], None]) -> None:
+        self._steps = migration.steps
+        self._say = say
+
+    def start(self, step: MigrationStep) -> None:
+        self._step, self._count, self._printed_at = step, 0, time.monotonic()
+
+    def advance(self, count: int) -> None:
+        self._count += count
+        if time.monotonic() - self._printed_at >= PROGRESS_EVERY_S:
+            self._print(self._step, " so far")
+
+    def end(self, step: MigrationStep) -> None:
+        self._print(step, "")
+
+    def _print(self, step: MigrationStep, suffix: str) -> None:
+        position = f"[{self._steps.index(step) + 1}/{len(self._steps)}]"
+        self._say(f"{position} {step.description}: {count_of(self._count, step.unit)}{suffix}")
+        self._printed_at = time.monotonic()
+
+
+def _find_journal_steps(dsn: str) -> list[str]:
+    if not dsn:
+        return []
+    from leaseforge.journal.migrate import list_pending  # needs the extra `postgres`
+
+    return asyncio.run(list_pending(dsn))
+
+
+def _print_steps(store: SyncStore, migration: Migration | None, journal_steps: list[str]) -> None:
+    if migration:
+        click.echo(f"Redis at {store.address}, from layout {migration.layout} to {LAYOUT_VERSION}:")
+        for number, step in enumerate(migration.steps, 1):
+            click.echo(f"  {number}. {step.description}")
+        click.echo("  Set the layout version")
+    if journal_steps:
+        click.echo(f"The journal in Postgres: {', '.join(journal_steps)}")
+
+
+def _describe_processes(processes: list[str]) -> str:
+    named = ", ".join(processes[:MAX_NAMED_PROCESSES])
+    others = f" and {len(processes) - MAX_NAMED_PROCESSES:,} more" if len(processes) > MAX_NAMED_PROCESSES else ""
+    return (
+        f"processes of the earlier release have a recent heartbeat: {named}{others}. "
+        "Stop them. A heartbeat expires about 30 seconds later; --wait 2m waits for that."
+    )

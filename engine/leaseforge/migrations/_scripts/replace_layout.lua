@@ -1,0 +1,14 @@
+-- replace_layout: changes the layout version, unless another process has changed it
+--
+-- KEYS[1] guard none never exists, see lib/queue.lua
+-- ARGV[1] expected text the stored version
+-- ARGV[2] version  text the new one
+-- returns the version that is stored now
+-- flags allow-oom
+-- uses records
+local function replace_layout(K, A)
+  if redis.call('GET', PREFIX .. 'schema') == A[1] then
+    redis.call('SET', PREFIX .. 'schema', A[2])
+  end
+  return redis.call('GET', PREFIX .. 'schema')
+end

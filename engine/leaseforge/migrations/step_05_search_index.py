@@ -1,0 +1,25 @@
+"""Layout 1 has no search index and no counts by job type."""
+
+from leaseforge.jobs import JobState
+from leaseforge.migrations.step import MigrationFailed, MigrationStep, StepContext
+from leaseforge.search.reindex import reindex_call
+from leaseforge.store.call import Plan
+
+
+def build_index(context: StepContext) -> Plan[None]:
+    """Writes both from the records. Raises MigrationFailed if a producer adds jobs during a count."""
+    for queue in context.queues:
+        for state in JobState:
+            progress = b""
+            while True:
+                progress, jobs, is_counted, _ = yield from reindex_call(queue, state, progress)
+                context.advance(jobs)
+                if not progress:
+                    break
+            if not is_counted:
+                raise MigrationFailed(
+                    f"the queue {queue} changed during the count: stop the applications that enqueue jobs"
+                )
+
+
+STEP = MigrationStep("Build the search index", "job", 1, build_index)

@@ -221,6 +221,15 @@ def kind_of(error: Exception) -> ErrorKind:
     return ErrorKind(status, status.phrase.lower().replace(" ", "-"), title, advice, hides_message=not has_message)
 
 
+def kind_for(request: Request[Any, Any, Any], error: Exception) -> ErrorKind:
+    """Like `kind_of`, but the advice for a body that is too large names the limit of the request's route."""
+    kind = kind_of(error)
+    if isinstance(error, RequestEntityTooLarge):
+        limit = request.route_handler.resolve_request_max_body_size()
+        return msgspec.structs.replace(kind, advice=f"{kind.advice} The limit is {limit:,} bytes.")
+    return kind
+
+
 def error_message(error: Exception) -> str:
     """The exception's own message; the first few problems if it has a long list of them."""
     if not isinstance(error, errors.BadInput | ValidationException):
@@ -245,7 +254,7 @@ def error_headers(error: Exception) -> dict[str, str]:
 
 def problem_of(request: Request[Any, Any, Any], error: Exception) -> tuple[Problem, dict[str, str]]:
     """The problem document and headers for this exception. Logs unexpected ones."""
-    kind = kind_of(error)
+    kind = kind_for(request, error)
     if kind.status == HTTPStatus.INTERNAL_SERVER_ERROR:
         log.error(log_events.REQUEST_FAILED, request_id=request_id(request.scope), exc_info=error)
     document = Problem(

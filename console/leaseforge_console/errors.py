@@ -10,7 +10,7 @@ from litestar.response import Redirect
 
 from leaseforge import errors
 from leaseforge.observability import log_events
-from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_of
+from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_for
 from leaseforge_auth import errors as auth
 from leaseforge_auth.access.route_access import is_event_stream
 from leaseforge_auth.oidc.errors import SsoError
@@ -57,7 +57,7 @@ def respond(console: Console, request: ConsoleRequest, error: Exception, referen
         refused = console.render_plain(request, "login/sso_error.html", sso_page, status=sso_page.status)
         refused.headers.update(error_headers(error))
         return refused
-    kind = kind_of(error)
+    kind = kind_for(request, error)
     status, title, advice = kind.status, kind.title, _advice(error, kind)
     if type(error) is errors.StoreUnavailable:
         advice = _OUTAGE_ADVICE.get(request.app.state.redis_kind, advice)

@@ -110,7 +110,8 @@ def _payload(job: ExportedJob) -> bytes:
         return job.payload_base64
     if job.payload is UNSET:
         raise BadInput([FieldProblem("payload", 'is missing: export "JSON Lines with payloads"')])
-    check_json_depth(bytes(job.payload), "payload")
+    if len(job.payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one
+        check_json_depth(bytes(job.payload), "payload")
     return bytes(job.payload)
 
 

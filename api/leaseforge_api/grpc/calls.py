@@ -19,6 +19,7 @@ from leaseforge.observability import log_events
 from leaseforge.observability.trace_context import TraceContext, read_headers
 from leaseforge_api.grpc.access import Access, with_certificate
 from leaseforge_api.grpc.errors import code_of, status_of
+from leaseforge_api.grpc.field_limits import check_field_limits
 from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.errors import NotAuthenticated
@@ -92,7 +93,7 @@ class CallInterceptor(grpc.aio.ServerInterceptor):
 
                 async def decode_and_answer() -> Any:
                     decode = _decode_all if handler.request_streaming else _decode
-                    return await answer(decode(handler.request_deserializer, request), context)
+                    return await answer(decode(method, handler.request_deserializer, request), context)
 
                 return await self._answer(method, started, known, context, decode_and_answer())
 
@@ -160,13 +161,16 @@ async def _fail(error: Exception) -> None:
     raise error
 
 
-def _decode(deserialize: Callable[[bytes], Any], content: bytes) -> Any:
+def _decode(method: str, deserialize: Callable[[bytes], Any], content: bytes) -> Any:
+    check_field_limits(method, content)
     try:
         return deserialize(content)
     except DecodeError as error:
         raise BadInput([FieldProblem("", f"use the message types of queue.proto: {error}")]) from error
 
 
-async def _decode_all(deserialize: Callable[[bytes], Any], contents: AsyncIterator[bytes]) -> AsyncIterator[Any]:
+async def _decode_all(
+    method: str, deserialize: Callable[[bytes], Any], contents: AsyncIterator[bytes]
+) -> AsyncIterator[Any]:
     async for content in contents:
-        yield _decode(deserialize, content)
+        yield _decode(method, deserialize, content)

@@ -159,7 +159,8 @@ def job_from(
     if request.delay_seconds is not None and request.scheduled_at is not None:
         raise BadInput([FieldProblem(prefix + "scheduled_at", "cannot be combined with delay_seconds")])
     payload = NO_PAYLOAD if request.payload is UNSET else request.payload
-    check_json_depth(bytes(payload), prefix + "payload")
+    if len(payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one, without a search through it
+        check_json_depth(bytes(payload), prefix + "payload")
     delays = request.retry_delay_seconds, request.max_retry_delay_seconds
     if request.backoff is not None:
         delays = compat.read_backoff(request.backoff, delays, prefix)

@@ -17,6 +17,7 @@ from leaseforge.limits import MAX_BULK
 from leaseforge.typed_text import detect_encoding
 from leaseforge.validation import MAX_JSON_DEPTH
 from leaseforge_api.errors import UnsupportedContentType
+from leaseforge_api.server.list_limits import check_list_limits
 
 T = TypeVar("T")
 
@@ -26,6 +27,8 @@ MAX_BODY_BYTES = 1024 * 1024 + ENVELOPE_BYTES
 MAX_BULK_BODY_BYTES = 16 * 1024 * 1024
 MAX_PROBLEMS = 100
 
+_PIECE_BYTES = 64 * 1024
+_MAX_MESSAGE = 1000
 _INVALID_ENUM = "Invalid enum value "
 _MESSAGE = re.compile(r"^(?P<message>.*?)(?: - at `(?P<place>.*)`)?$", re.DOTALL)
 
@@ -82,7 +85,8 @@ def read_json(body: bytes, model: type[T]) -> T:
     if (encoding := detect_encoding(body)) != "utf-8":
         raise _bad("", f"the body is not valid UTF-8: it looks like {encoding[:6].upper()}")
     try:
-        body.decode()
+        _check_utf8(body)
+        check_list_limits(body, model)
         return msgspec.json.decode(body, type=model)
     except UnicodeDecodeError as error:
         raise _bad("", "the body is not valid UTF-8") from error
@@ -94,6 +98,14 @@ def read_json(body: bytes, model: type[T]) -> T:
         raise BadInput(others or [_problem("", error)]) from error
     except msgspec.DecodeError as error:
         raise _bad("", f"the body is not JSON: {error}") from error
+
+
+def _check_utf8(body: bytes) -> None:
+    """Raises UnicodeDecodeError. Decodes in pieces, because one emoji makes a text four times as large."""
+    if not body.isascii():
+        decoder = codecs.getincrementaldecoder("utf-8")()
+        for start in range(0, len(body), _PIECE_BYTES):
+            decoder.decode(body[start : start + _PIECE_BYTES], final=start + _PIECE_BYTES >= len(body))
 
 
 def _all_problems(body: bytes, model: type[Any]) -> list[FieldProblem]:
@@ -179,8 +191,11 @@ def _choices(annotation: Any) -> Iterator[str]:
 
 def _problem(field: str, error: msgspec.ValidationError, annotation: Any = None) -> FieldProblem:
     """Rewrites the decoder's message: `Expected `int`, got `str` - at `$.a`` -> a: must be int, not str."""
-    found = _MESSAGE.match(str(error))
-    message, place = (found["message"], found["place"] or "") if found else (str(error), "")
+    text = str(error)
+    if len(text) > _MAX_MESSAGE:  # it quotes the input
+        text = f"{text[:100]}…{text[-100:]}"
+    found = _MESSAGE.match(text)
+    message, place = (found["message"], found["place"] or "") if found else (text, "")
     inner = place.removeprefix("$").removeprefix(".")
     name = f"{field}.{inner}" if field and inner and not inner.startswith("[") else field + inner
     message = message.replace("`", "").replace("Expected ", "must be ", 1).replace(", got ", ", not ", 1)

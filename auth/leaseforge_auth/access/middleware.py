@@ -10,6 +10,7 @@ from litestar.enums import ScopeType
 from litestar.exceptions import HTTPException, NotFoundException
 from litestar.types import ASGIApp, Receive, Scope, Send
 
+from leaseforge.errors import BadInput, FieldProblem
 from leaseforge_auth.access import route_access
 from leaseforge_auth.access.addresses import Network, request_address
 from leaseforge_auth.access.headers import first_header
@@ -25,6 +26,8 @@ from leaseforge_auth.tokens.api_tokens import PREFIX, ApiTokens
 
 FORM = "application/x-www-form-urlencoded"
 MAX_QUERY_BYTES = 8 * 1024
+MAX_FORM_FIELDS = 2_000
+"""Twice the number of jobs that a form can select."""
 
 
 class Authenticate:
@@ -143,12 +146,15 @@ async def _authorize(
     """Checks form token and permission of an authenticated caller, and begins the audited action either way."""
     is_audited, reason = route_access.AUDIT in opt, ""
     try:
+        if _is_form(request) and (await request.body()).count(b"&") >= MAX_FORM_FIELDS:
+            # Counted first, because parsing takes 45 times the memory of a form with empty fields.
+            raise BadInput([FieldProblem("", f"the form must have at most {MAX_FORM_FIELDS:,} fields")])
         if checks_form:
             csrf.check_token(await _sent_form_token(request), identity.csrf_token)
         _check_permission(identity, opt)
         if is_audited:
             reason = await audit.read_reason(request)
-    except (AuthError, HTTPException):  # HTTPException: the body is too large or incomplete
+    except (AuthError, BadInput, HTTPException):  # HTTPException: the body is too large or incomplete
         if is_audited:
             await audit.action_of(request).begin(identity, is_limited=True)
         raise
@@ -169,11 +175,16 @@ def _check_permission(identity: Identity, opt: Mapping[str, Any]) -> None:
         raise NotPermitted(" or ".join(accepted) or "a permission that no role has")
 
 
+def _is_form(request: Request[Any, Any, Any]) -> bool:
+    media_type = request.headers.get("content-type", "").partition(";")[0].strip().lower()
+    return request.method not in csrf.SAFE_METHODS and media_type == FORM
+
+
 async def _sent_form_token(request: Request[Any, Any, Any]) -> str | None:
     """Returns the form token from the header or the form. The route can still read the body."""
     if (sent := request.headers.get(csrf.HEADER)) is not None:
         return sent
-    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != FORM:
+    if not _is_form(request):
         return None
     value = (await request.form()).get(csrf.FORM_FIELD)
     return value if isinstance(value, str) else None

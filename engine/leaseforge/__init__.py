@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from leaseforge.app import App
     from leaseforge.bulk.model import BulkOperation
     from leaseforge.client import AsyncClient, Client
-    from leaseforge.context import Context
+    from leaseforge.context import Context, Interrupted
     from leaseforge.errors import (
         AttemptEnded,
         BadInput,
@@ -69,6 +69,7 @@ __all__ = [
     "ErrorGroupNotFound",
     "FieldProblem",
     "IdempotencyConflict",
+    "Interrupted",
     "Job",
     "JobFailed",
     "JobNotFound",
@@ -117,6 +118,7 @@ _MODULES = {
     "BulkOperation": "leaseforge.bulk.model",
     "Client": "leaseforge.client",
     "Context": "leaseforge.context",
+    "Interrupted": "leaseforge.context",
     "FieldProblem": "leaseforge.errors",
     "IdempotencyConflict": "leaseforge.errors",
     "Job": "leaseforge.jobs",

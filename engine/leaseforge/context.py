@@ -11,6 +11,7 @@ from leaseforge.observability import tracing
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.tasks import AnyTask, Payload, Result, Task, build_job
 from leaseforge.transitions.claim import Claim
+from leaseforge.validation import check_job
 
 if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
     import typing_extensions
@@ -21,6 +22,30 @@ else:
 
 NO_STATE: Final[Any] = object()
 """The state of a worker without a lifespan."""
+
+
+_INTERRUPTIONS: Final = {
+    "timeout": "the task ran longer than its timeout",
+    "cancelled": "the job was cancelled",
+    "lease_lost": "the job's lease was lost",
+    "shutdown": "the worker is shutting down",
+}
+
+
+class Interrupted(BaseException):
+    """Raised in a task that still runs 2 s after `ctx.cancelled` became true. Clean up and let it pass.
+
+    `reason` is timeout, cancelled, lease_lost or shutdown. `except Exception` does not catch it.
+    """
+
+    reason: str = "cancelled"
+
+    def __init__(self, reason: str | None = None) -> None:
+        self.reason = reason or self.reason
+        super().__init__(_INTERRUPTIONS.get(self.reason, self.reason))
+
+    def __reduce__(self) -> tuple[type["Interrupted"], tuple[str]]:
+        return Interrupted, (self.reason,)
 
 
 class RunState(Protocol):
@@ -161,7 +186,7 @@ class Context(Generic[State]):
     def cancelled(self) -> bool:
         """True when the attempt must stop: the job was cancelled, timed out, or was given to another worker.
 
-        `async def` tasks are interrupted. A thread cannot be interrupted, so a long `def` task must check this.
+        An `async def` task is cancelled at once. A `def` task that still runs 2 s later gets `Interrupted`.
         """
         return self._run.cancelled
 
@@ -192,7 +217,7 @@ class Context(Generic[State]):
 
         Raises BadInput, PayloadTooLarge, TooManyFollowUps or AttemptEnded.
         """
-        return self._follow_up(build_job(task, payload, options, default_queue=self._claimed.queue))
+        return self._follow_up(self._build_job(task, payload, options))
 
     @overload
     def add_to_batch(
@@ -211,8 +236,12 @@ class Context(Generic[State]):
         claimed = self._claimed
         if claimed.batch is None:
             raise BadInput([FieldProblem("batch", "this job is not a member of a batch: use ctx.enqueue")])
-        job = build_job(task, payload, options, default_queue=claimed.queue)
+        job = self._build_job(task, payload, options)
         return self._follow_up(replace(job, batch=claimed.batch, batch_queue=claimed.batch_queue))
+
+    def _build_job(self, task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> NewJob:
+        job = build_job(task, payload, options, default_queue=self._claimed.queue)
+        return check_job(job) if job is task else job  # the caller may have changed a job that it created
 
     def _follow_up(self, job: NewJob) -> JobRef[Any]:
         if job.durability is not Durability.LOCAL:

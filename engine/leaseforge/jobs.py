@@ -290,6 +290,8 @@ class Attempt:
     error: JobError | None
     traceback: str
     release: str = ""
+    abandoned: bool = False
+    """True if the worker settled the attempt although its code had not ended."""
 
 
 @dataclass(frozen=True, slots=True)

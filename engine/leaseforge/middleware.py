@@ -45,9 +45,9 @@ class Middleware:
     def error(self, ctx: Context, error: BaseException) -> Awaitable[None] | None:
         """Called with the exception of the task or of an inner hook, innermost middleware first.
 
-        If the attempt is stopped, the exception is a CancelledError. After a successful `before`, exactly one of
-        `after` and `error` is called. An exception raised here is only logged. No hook is called if the payload cannot
-        be decoded.
+        If the attempt is stopped, the exception is a CancelledError or Interrupted. After a successful `before`,
+        exactly one of `after` and `error` is called. An exception raised here is only logged. No hook is called if the
+        payload cannot be decoded.
         """
         return None
 

@@ -61,6 +61,7 @@ class Task(Generic[In, Out]):
         isolation: Isolation | None = None,
         search: Sequence[str] = (),
         schedule: Schedule | None = None,
+        interrupt: bool = True,
     ) -> None:
         self.function: Final = function
         self.name: Final = name
@@ -72,6 +73,9 @@ class Task(Generic[In, Out]):
         self.retry_on: Final = retry_on
         self.middleware: Final = tuple(middleware)
         self.isolation: Final = isolation
+        if not isinstance(interrupt, bool):
+            raise TaskError(f"task '{name}': interrupt must be True or False, not {interrupt!r}")
+        self.interrupt: Final = interrupt
         self.is_async: Final = inspect.iscoroutinefunction(function)
         try:
             self._payload_parameter = payload_parameter(function)
@@ -269,6 +273,7 @@ def task(
     search: Sequence[str] = (),
     schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
+    interrupt: bool = True,
     isolate: bool = False,
     memory_mb: int | None = None,
     cpu_time: Seconds | None = None,
@@ -292,6 +297,7 @@ def task(
     search: Sequence[str] = (),
     schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
+    interrupt: bool = True,
     isolate: bool = False,
     memory_mb: int | None = None,
     cpu_time: Seconds | None = None,
@@ -314,6 +320,9 @@ def task(
 
     `search` names up to 8 fields of the payload. With `search=["order"]`, the query `order:4711` finds the job.
     Everyone who may list jobs sees these values.
+
+    A task that goes on for 2 s after a timeout, a cancellation or a lost lease gets `Interrupted`. With
+    `interrupt=False` it does not: its job is settled while the code still runs.
 
     `isolate=True` runs the task in a child process. Use it for code that can crash, leak memory or hold the GIL. The
     task must be at the top level of an importable module. `memory_mb` limits the memory that an attempt may add
@@ -354,6 +363,7 @@ def task(
             key_limit=key_limit,
             search=search,
             schedule=schedule,
+            interrupt=interrupt,
             retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),
             isolation=_parse_isolation(task_name, isolate=isolate, memory_mb=memory_mb, cpu_s=cpu_s),

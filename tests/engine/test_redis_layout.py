@@ -28,6 +28,7 @@ from leaseforge.transitions.operator import cancel_job, configure_queue, delete_
 from leaseforge.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.validation import new_job
 from leaseforge.workers.registration import command_worker, register_worker
+from leaseforge.workers.stacks import request_stack_call, save_stack_call
 from leaseforge.workers.task_info import publish_payload_schemas, publish_task_defaults
 from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue
@@ -119,6 +120,7 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
 
     later = line.add()
     line.settle(line.claim_one(), Outcome.FAIL, error_kind="Broken", max_attempts=9, delay_ms=60_000)
+    line.raw.hset(line.record_key(later), "spared", 1)
     assert line.state(later) == "retrying"
     line.add()
     elsewhere = new_job("next", queue="elsewhere")
@@ -148,6 +150,8 @@ def lived(line: LiveQueue, redis_url: str) -> LiveQueue:
     line.run(publish_task_defaults({"work": RetryPolicy()}))
     line.run(publish_payload_schemas({"work": b'{"type":"integer"}'}))
     line.run(command_worker(REPORT.id, "quiet"))
+    line.run(save_stack_call(REPORT.id, full.id, "stack"))
+    line.run(request_stack_call(REPORT.id, full.id))
     line.run(roll_up_all(holder="one", missed_s=7200))
     return line
 

@@ -64,7 +64,7 @@ async def test_a_lease_that_was_lost_to_a_held_gil_says_so_in_the_history(
 async def test_the_slots_of_handlers_that_do_not_stop_are_free_after_their_timeout(
     store: Store, crew: Crew, redis_url: str, stubborn: str
 ) -> None:
-    worker = crew.worker(lease_s=0.6, concurrency=3, wrap=harsh)
+    worker = crew.worker(lease_s=0.6, concurrency=3, LEASEFORGE_STOP_TIMEOUT_SECONDS="0.1", wrap=harsh)
     stuck = await enqueue(store, *many(stubborn, 2, timeout_ms=200, max_attempts=1))
     for job_id in stuck:
         job = await ended(store, job_id)
@@ -85,7 +85,7 @@ async def test_the_slots_of_handlers_that_do_not_stop_are_free_after_their_timeo
 async def test_a_worker_with_as_many_lost_handlers_as_slots_leaves_and_its_successor_goes_on(
     store: Store, crew: Crew, redis_url: str
 ) -> None:
-    worn = crew.worker(lease_s=0.6, concurrency=2, drain_s=1.0, wrap=harsh)
+    worn = crew.worker(lease_s=0.6, concurrency=2, drain_s=1.0, LEASEFORGE_STOP_TIMEOUT_SECONDS="0.1", wrap=harsh)
     once: dict[str, Any] = {"timeout_ms": 200, "max_attempts": 1}
     await enqueue(store, new_job("swallows_cancel", **once), new_job("thread_until_gate", **once))
 

@@ -104,6 +104,7 @@ from leaseforge.workers.leases import leases_call, lost_call
 from leaseforge.workers.model import WorkerReport, WorkerState
 from leaseforge.workers.queries import get_worker, list_workers
 from leaseforge.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.workers.stacks import read_stack_call, request_stack_call, save_stack_call
 from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.support.live_queue import trim_call
 
@@ -190,6 +191,8 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         **bulk_samples(queue, job_id),
         **journal_samples(queue, job_id),
         "configure": configure_call(queue, {"max_running": 5}),
+        "request_stack": request_stack_call("w1", job_id),
+        "save_stack": save_stack_call("w1", job_id, "stack"),
         "command_worker": _first(command_worker("w1", "quiet")),
         "progress": progress_call(queue, job_id, token, percent=5),
         "log": log_call(queue, job_id, token, first=1, lines=["one", "two"]),
@@ -227,6 +230,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "read_task_info": payload_schema_call("work"),
         "save_alert_rule": alerts.save_rule_call("on-call", b"", b"{}"),
         "read_alert_rules": alerts.rules_call(),
+        "read_stack": read_stack_call("w1", job_id),
         "read_worker": _first(get_worker("w1")),
         "read_workers": _first(list_workers()),
     }

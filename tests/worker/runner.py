@@ -18,7 +18,12 @@ class Runner:
     """Attempts over the given tasks, and what they ended with."""
 
     def __init__(
-        self, *tasks: AnyTask, slots: int = 4, defaults: RetryPolicy | None = None, registry: Registry | None = None
+        self,
+        *tasks: AnyTask,
+        slots: int = 4,
+        defaults: RetryPolicy | None = None,
+        registry: Registry | None = None,
+        stop_timeout_s: float = 30.0,
     ) -> None:
         self.clock = Clock()
         self.ended: list[ClaimedJob] = []
@@ -28,6 +33,7 @@ class Runner:
             registry or Registry(tasks),
             defaults or RetryPolicy(),
             slots=slots,
+            stop_timeout_s=stop_timeout_s,
             ended=self.ended.append,
             slots_exhausted=self._count_exhausted,
             meters=self.meters,
@@ -41,6 +47,12 @@ class Runner:
         job = held(self.clock, claimed(type, payload=payload, options=options, **facts))
         self.attempts.start(job)
         return job
+
+    async def expire(self, job: ClaimedJob) -> None:
+        """Moves the clock to the job's next deadline, and waits until the worker has acted on it."""
+        deadline = self.clock.now = job.deadline
+        self.attempts._deadlines._sweep()
+        await eventually(lambda: job.ended or job.deadline != deadline)
 
     async def end(self, job: ClaimedJob) -> Settlement | None:
         await eventually(lambda: job in self.ended, within_s=60)  # child processes start slowly on a busy machine

@@ -183,7 +183,7 @@ def test_a_handler_on_the_workers_loop_is_told_that_it_cannot_wait_for_its_own_e
 def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
     client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(attempt, "GRACE_S", 0.05)
+    monkeypatch.setattr(attempt, "SHORT_GRACE_S", 0.05)
     begun = threading.Event()
 
     @task
@@ -208,7 +208,7 @@ def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_
     def hangs(ctx: Context) -> None:
         release.wait(60)
 
-    worker = Worker([hangs], redis_url=redis_url, concurrency=1).start()
+    worker = Worker([hangs], redis_url=redis_url, concurrency=1, stop_timeout=0).start()
     assert not worker.wait(timeout=0)
     job_id = client.enqueue("hangs").id
 

@@ -282,7 +282,7 @@ async def test_a_job_an_operator_cancels_is_stopped_and_settled_cancelled(
     def deaf(ctx: Context) -> None:
         release.wait(20)
 
-    async with a_worker(redis_url, coroutine, polite, deaf, lease_s=0.6):
+    async with a_worker(redis_url, coroutine, polite, deaf, lease_s=0.6, stop_timeout_s=0.5):
         [job_id] = await enqueue(store, new_job(kind.replace(" ", ".")))
         await running(store, 1)
         await store.run(cancel_job(job_id, action_id="stop it"))
@@ -432,7 +432,9 @@ async def test_a_worker_whose_threads_are_all_stuck_drains_and_says_so(store: St
     def stuck(ctx: Context) -> None:
         release.wait(20)
 
-    worker = BaseWorker(WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2), Registry([stuck]))
+    worker = BaseWorker(
+        WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2, stop_timeout_s=0), Registry([stuck])
+    )
     run = asyncio.create_task(worker.run())
     await enqueue(store, *many("stuck", 2))
 

@@ -12,7 +12,8 @@ _POLL_S = 0.005
 class BackgroundRunner(ABC):
     """Runs once, either in the caller's event loop or in a thread between `start` and `stop`."""
 
-    def __init__(self) -> None:
+    def __init__(self, slots: int = 1) -> None:
+        self._slots = slots
         self._is_used = False
         self._thread: threading.Thread | None = None
         self._status = 0
@@ -89,9 +90,9 @@ class BackgroundRunner(ABC):
         self._is_used = True
 
     def _run_in_thread(self) -> None:
-        event_loop = WorkerEventLoop()
+        event_loop = WorkerEventLoop(slots=self._slots)
         try:
-            self._status = event_loop.loop.run_until_complete(self._run())
+            self._status = event_loop.run(self._run())
         except BaseException as error:  # raised in the thread that calls `wait` or `stop`
             self._error = error
         finally:

@@ -2,8 +2,16 @@
 
 import asyncio
 import importlib.util
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+import signal
+import threading
+from collections.abc import Callable, Coroutine
+from contextvars import Context
+from typing import Any, TypeVar
+
+from leaseforge_worker import forks
+from leaseforge_worker.running.to_thread import ToThreadPool
+
+T = TypeVar("T")
 
 TIMER_TOLERANCE_S = 0.002
 """A timer can fire this much too early, because uvloop counts whole milliseconds."""
@@ -13,11 +21,15 @@ _TIDY_S = 1.0
 class WorkerEventLoop:
     """A new event loop with its own threads for `asyncio.to_thread`."""
 
-    def __init__(self, *, prefers_uvloop: bool = False) -> None:
+    def __init__(self, *, slots: int = 1, prefers_uvloop: bool = False) -> None:
         loops = importlib.import_module("uvloop") if prefers_uvloop and importlib.util.find_spec("uvloop") else asyncio
         self.loop: asyncio.AbstractEventLoop = loops.new_event_loop()
-        self._executor = ThreadPoolExecutor(thread_name_prefix="to_thread")
+        self._executor = ToThreadPool(slots)
         self.loop.set_default_executor(self._executor)
+
+    def run(self, main: Coroutine[Any, Any, T]) -> T:
+        """See `run_to_end`."""
+        return run_to_end(self.loop, main)
 
     def close(self) -> int:
         """Closes the loop. Returns the number of coroutines that still run although they were cancelled."""
@@ -25,12 +37,37 @@ class WorkerEventLoop:
         for task in left:
             task.cancel()
         if left:
-            _, left = self.loop.run_until_complete(asyncio.wait(left, timeout=_TIDY_S))
+            _, left = self.run(asyncio.wait(left, timeout=_TIDY_S))
         self._executor.shutdown(wait=False, cancel_futures=True)
         if not left:
-            self.loop.run_until_complete(self.loop.shutdown_asyncgens())
+            self.run(self.loop.shutdown_asyncgens())
         self.loop.close()
         return len(left)
+
+
+def run_to_end(loop: asyncio.AbstractEventLoop, main: Coroutine[Any, Any, T], context: Context | None = None) -> T:
+    """Runs the loop until `main` has ended, even if a handler stops the loop.
+
+    asyncio leaves the loop when any task raises SystemExit or KeyboardInterrupt. That task keeps the exception, so the
+    handler that awaits it fails once the loop runs again.
+    """
+    depth = forks.depth
+    task = loop.create_task(main, context=context)
+    task.add_done_callback(lambda _task: loop.stop())
+    while not task.done():
+        try:
+            loop.run_forever()
+        except (SystemExit, KeyboardInterrupt) as error:
+            if forks.depth != depth:
+                forks.exit_fork(error)
+            if isinstance(error, KeyboardInterrupt) and _may_be_ctrl_c():
+                raise
+    return task.result()
+
+
+def _may_be_ctrl_c() -> bool:
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    return is_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
 def in_event_loop(function: Callable[..., None]) -> Callable[..., None]:

@@ -44,11 +44,27 @@ def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path |
     if not apps:
         tasks = compat.apply_module_middleware(tasks, modules)
     try:
+        check_runtime()
         registry = Registry(tasks, app=next(iter(apps), None))
         registry.task_references()
     except TaskError as error:
         raise LoadError(str(error)) from error
     return registry
+
+
+def check_runtime() -> None:
+    """Raises TaskError if gevent or eventlet has replaced the threads or the event loop's `select`."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    if gevent is not None and any(map(gevent.is_module_patched, ("threading", "select"))):
+        call = "gevent.monkey.patch_all"
+    elif eventlet is not None and any(map(eventlet.is_monkey_patched, ("thread", "select"))):
+        call = "eventlet.monkey_patch"
+    else:
+        return
+    raise TaskError(
+        f"a worker needs real threads and cannot run after {call}(). Call it only in the entry point of your web "
+        "server, not in a module that tasks import"
+    )
 
 
 def add_to_import_path(folder: Path) -> None:

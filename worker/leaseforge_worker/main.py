@@ -4,7 +4,6 @@ import asyncio
 import gc
 import os
 import signal
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -13,14 +12,16 @@ from types import FrameType
 
 import structlog
 
-from leaseforge.errors import LifespanFailed, WorkerStuck
+from leaseforge.errors import LeaseforgeError, LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
 from leaseforge.registry import Registry
+from leaseforge_worker import forks
 from leaseforge_worker.event_loop import WorkerEventLoop
 from leaseforge_worker.loops.registration import new_run_id
 from leaseforge_worker.processes.parent_link import ParentChannel
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.running.interrupts import interruptible_main_thread
+from leaseforge_worker.running.job import ClaimedJob, Clock
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import SLOTS_EXHAUSTED, BaseWorker
 
@@ -57,28 +58,34 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
     A worker with a `parent` only drains: the parent kills it after a second signal. If a handler still runs at the end,
     this function does not return but ends the process. Raises AddressInUse, StoreUnsuitable, StoreUnavailable.
     """
-    configure_logging(settings.log_level, format=settings.log_format)
+    configure_logging(settings.log_level, format=settings.log_format, keep_existing=True)
     run_id = new_run_id()
     recording = tracing.start_tracing(settings.tracing, "leaseforge-worker", instance=run_id)
-    own = WorkerEventLoop(prefers_uvloop=settings.uvloop)
+    own = WorkerEventLoop(slots=settings.concurrency, prefers_uvloop=settings.uvloop)
     gc.freeze()  # imported modules stay until the end, and each scan of them would delay jobs by tens of milliseconds
     try:
         asyncio.set_event_loop(own.loop)
         began = parent.report_started if parent else lambda: None
+        beat = parent.beat if parent else lambda _is_working: None
         traces = None
         if recording is not None:
             from leaseforge_worker.tracing import JobTraces  # needs OpenTelemetry
 
             traces = JobTraces(recording, run_id)
-        worker = BaseWorker(settings, tasks, run_id=run_id, began=began, traces=traces)
+        worker = BaseWorker(settings, tasks, run_id=run_id, began=began, beat=beat, frozen=_exit_frozen, traces=traces)
         with _stopping_signals(worker.ask_to_stop, lambda: parent is not None and not parent.is_closed):
             if parent is not None:
                 parent.stop_on_exit(worker.ask_to_stop)
             try:
-                status = own.loop.run_until_complete(worker.run())
+                status = own.run(worker.run())
             except WorkerStuck:  # the worker has logged it
                 status = SLOTS_EXHAUSTED
             except LifespanFailed:  # logged, too. It may have left threads that would block the exit
+                status = 1
+            except LeaseforgeError:
+                raise
+            except BaseException:  # for example, a handler cancelled all tasks of the event loop
+                log.exception(log_events.LOOP_CRASHED, loop="worker")
                 status = 1
     finally:
         if recording is not None:
@@ -88,10 +95,22 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
         asyncio.set_event_loop(None)
     if coroutines or threads:
         log.warning(log_events.WORKER_CUT_OFF, worker=worker.run_id, threads=threads, coroutines=coroutines)
-        sys.stdout.flush()
-        sys.stderr.flush()
+        forks.flush_output()
         os._exit(status)
     return status
+
+
+def _exit_frozen(suspects: list[ClaimedJob]) -> None:
+    """Ends a process whose event loop stays blocked. Other workers recover its jobs when their leases end."""
+
+    def report() -> None:
+        log.error(log_events.WORKER_FROZEN, types=sorted({job.claim.type for job in suspects}))
+        forks.flush_output()
+
+    reporter = threading.Thread(target=report, daemon=True)  # the output may be what blocks the loop
+    reporter.start()
+    reporter.join(_TIDY_S)
+    os._exit(SLOTS_EXHAUSTED)
 
 
 @contextmanager
@@ -107,13 +126,13 @@ def _stopping_signals(stop: Callable[[], None], is_led: Callable[[], bool]) -> I
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = {number: signal.signal(number, handle) for number in SIGNALS}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
+    with forks.handling_signals(SIGNALS, handle), interruptible_main_thread():
+        try:
+            yield
+        finally:
             # A parent may repeat its request to stop, which must not kill a worker that is already exiting.
-            signal.signal(number, signal.SIG_IGN if is_led() else handler)
+            for number in SIGNALS if is_led() else ():
+                signal.signal(number, signal.SIG_IGN)
 
 
 def _wait_for_threads(timeout_s: float) -> list[str]:

@@ -16,6 +16,7 @@ from leaseforge.tasks import AnyTask, TaskError
 from leaseforge.transitions.follow_ups import forward_follow_ups
 from leaseforge.transitions.operator import promote_call
 from leaseforge.transitions.worker import sweep_call
+from leaseforge_worker.loader import check_runtime
 from leaseforge_worker.settings import program_settings
 from leaseforge_worker.worker import BaseWorker
 
@@ -47,9 +48,11 @@ class Worker(BaseWorker):
         concurrency: int | None = None,
         lease: Seconds | None = None,
         drain: Seconds | None = None,
+        stop_timeout: Seconds | None = None,
         metrics_address: str = "off",
     ) -> None:
         _check_arguments(tasks, app)
+        check_runtime()
         registry = Registry(tasks, app=app)
         settings = program_settings(
             redis_url=find_redis_url() if redis_url is None else redis_url,
@@ -57,6 +60,7 @@ class Worker(BaseWorker):
             concurrency=concurrency,
             lease_s=lease,
             drain_s=drain,
+            stop_timeout_s=stop_timeout,
             metrics_address=metrics_address,
         )
         super().__init__(settings, registry)

@@ -19,8 +19,7 @@ class Readiness:
     """Decides whether the worker is ready. Callable from any thread, also while the event loop is blocked.
 
     A worker accepts work if it is not quiet or draining, and its last claim or wait for work was answered within 10 s
-    or no slot is free. Empty and paused queues do not matter. A worker with free slots whose event loop is blocked is
-    not ready.
+    or no slot is free. Empty and paused queues do not matter. A worker whose event loop is blocked is not ready.
     """
 
     def __init__(
@@ -47,7 +46,7 @@ class Readiness:
             self._redis_status.claim_answered()
 
     def health(self, state: WorkerState, slots: Slots | None) -> Health:
-        """The state that probes report. `slots` is None until the worker has connected to Redis."""
+        """The state that probes report. `slots` is None before the start and while the event loop is blocked."""
         redis_ok = not self._redis_status.degraded and self._redis_status.since_contact_s < max(
             _SILENCE_S, self._lease_s
         )

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from leaseforge.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
 from leaseforge.errors import BadInput, FieldProblem, SettingsError
-from leaseforge.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MIN_LEASE_MS
+from leaseforge.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEMORY_MB, MIN_LEASE_MS
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
 from leaseforge.retry_policy import RetryPolicy
@@ -66,6 +66,24 @@ class WorkerSettings(ProcessSettings):
         parse=seconds(0, 3600),
         help="time for running jobs to finish when the worker stops; the others go back to their queues",
     )
+    stop_timeout_s: float = setting(
+        "LEASEFORGE_STOP_TIMEOUT_SECONDS",
+        default=30.0,
+        parse=seconds(0, 3600),
+        help="time for a timed-out or cancelled task to end; then its job is settled although the code still runs",
+    )
+    max_jobs: int = setting(
+        "LEASEFORGE_WORKER_MAX_JOBS",
+        default=0,
+        parse=whole_number(0, 1_000_000_000),
+        help="replace a worker process after this many jobs; 0: never",
+    )
+    max_memory_mb: int = setting(
+        "LEASEFORGE_WORKER_MAX_MEMORY_MB",
+        default=0,
+        parse=whole_number(0, MAX_MEMORY_MB),
+        help="replace a worker process that uses more than this many MiB after a job; 0: never",
+    )
     retry_delay_s: float = setting(
         "LEASEFORGE_RETRY_DELAY",
         default=5.0,
@@ -91,6 +109,11 @@ class WorkerSettings(ProcessSettings):
     def lease_ms(self) -> int:
         """The lease in milliseconds."""
         return round(self.lease_s * 1000)
+
+    @property
+    def is_recycled(self) -> bool:
+        """True if a limit replaces the worker's process. That needs a parent process."""
+        return bool(self.max_jobs or self.max_memory_mb)
 
     @property
     def policy(self) -> RetryPolicy:

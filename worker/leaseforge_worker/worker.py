@@ -2,7 +2,9 @@
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -30,17 +32,20 @@ from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.lifespan import run_lifespan
-from leaseforge_worker.loops.drain import drain
+from leaseforge_worker.loops.drain import drain, wait_for_jobs_with_timeout
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.loops.queue_discovery import QueueDiscovery
 from leaseforge_worker.loops.registration import WorkerRegistration, new_run_id
 from leaseforge_worker.loops.scheduler import Scheduler
+from leaseforge_worker.loops.stack_reporter import StackReporter
 from leaseforge_worker.loops.supervisor import end_tasks
 from leaseforge_worker.loops.sweeper import QueueSweeper
+from leaseforge_worker.loops.watchdog import Watchdog
 from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
 from leaseforge_worker.readiness import Readiness
 from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.running.job import ClaimedJob
 from leaseforge_worker.running.job_runner import JobRunner
 from leaseforge_worker.settings import WorkerSettings
 
@@ -54,6 +59,8 @@ log = structlog.get_logger()
 OK = 0
 SLOTS_EXHAUSTED = 75
 """Exit status of a process whose worker is stuck. A new process can run jobs again."""
+RECYCLED = 76
+"""Exit status of a process that has reached its limit of jobs or memory. Its parent replaces it."""
 
 _SHORTEST_TIMEOUT_S = 0.5
 _LONGEST_TIMEOUT_S = 5.0
@@ -62,8 +69,8 @@ _LONGEST_TIMEOUT_S = 5.0
 class BaseWorker(BackgroundRunner):
     """Runs jobs until it is stopped. main.py runs it as a process, program.py inside a user's program.
 
-    `began` is called once, in the event loop, when the worker starts to claim jobs. Raises TaskError if a child
-    process could not import an isolated task.
+    `began` is called once, in the event loop, when the worker starts to claim jobs. For `beat` and `frozen` see
+    Watchdog. Raises TaskError if a child process could not import an isolated task.
     """
 
     def __init__(
@@ -73,9 +80,11 @@ class BaseWorker(BackgroundRunner):
         *,
         run_id: str | None = None,
         began: Callable[[], None] = lambda: None,
+        beat: Callable[[bool], None] = lambda _is_working: None,
+        frozen: Callable[[list[ClaimedJob]], None] = lambda _suspects: None,
         traces: "JobTraces | None" = None,
     ) -> None:
-        super().__init__()
+        super().__init__(settings.concurrency)
         tasks.task_references()
         self.run_id = run_id or new_run_id()
         self.meters = WorkerMetrics(types=frozenset(tasks.names()))
@@ -84,6 +93,8 @@ class BaseWorker(BackgroundRunner):
         self._settings = replace(settings, queues=settings.queues.with_default(task.queue for task in tasks))
         self._tasks = tasks
         self._began = began
+        self._beat = beat
+        self._frozen = frozen
         self._traces = traces
         self._readiness = Readiness(
             redis_status=self.redis_status, meters=self.meters, heartbeats=self.heartbeats, lease_s=settings.lease_s
@@ -91,7 +102,10 @@ class BaseWorker(BackgroundRunner):
         self._exposition = Exposition(self.meters, self.heartbeats, self._gauges)
         self._health: HealthServer | None = None
         self._jobs: JobRunner | None = None
+        self._watchdog: Watchdog | None = None
         self._stop_asked = asyncio.Event()
+        self._drain_until: float | None = None
+        """Set by `ask_to_stop`. A worker that stops without it is being recycled."""
         self._stop_soon: Callable[[], None] = self._stop_asked.set
         self._is_stopping = False
         self._is_stuck = False
@@ -111,7 +125,8 @@ class BaseWorker(BackgroundRunner):
 
     def health(self) -> Health:
         """The answer for probes. Callable from any thread, also while a handler blocks the event loop."""
-        return self._readiness.health(self.state, self._jobs.slots if self._jobs else None)
+        is_blocked = self._watchdog is not None and self._watchdog.is_blocked
+        return self._readiness.health(self.state, self._jobs.slots if self._jobs and not is_blocked else None)
 
     def metrics(self) -> bytes:
         """This process's metrics in the Prometheus text format. Callable from any thread."""
@@ -125,6 +140,7 @@ class BaseWorker(BackgroundRunner):
     def ask_to_stop(self) -> None:
         """Starts a drain. Can be called again, from any thread and from a signal handler."""
         self._is_stopping = True
+        self._drain_until = self._drain_until or time.monotonic() + self._settings.drain_s
         self._stop_soon()
 
     async def run(self) -> int:
@@ -160,7 +176,7 @@ class BaseWorker(BackgroundRunner):
                 f"the worker has ended: handlers that did not stop when their time was over hold all "
                 f"{settings.concurrency} slots. Restart the program, and use isolate=True for tasks that may hang"
             )
-        return OK
+        return RECYCLED if self._drain_until is None else OK
 
     async def _work_in_lifespan(self, store: Store, sync_store: SyncStore) -> None:
         """Works between the startup and the shutdown of the App. `ask_to_stop` cancels a startup that still runs."""
@@ -196,20 +212,21 @@ class BaseWorker(BackgroundRunner):
             forwarder=forwarder,
             renew_soon=lambda: renewer.refresh(),
             slots_exhausted=self._stop_stuck,
+            recycle=self._recycle,
             redis_status=redis_status,
             meters=meters,
             heartbeats=heartbeats,
             verbose=level_of("worker", self._settings.log_level) <= logging.DEBUG,
             traces=self._traces,
         )
-        registration = self._create_registration(sync_store, jobs.slots)
+        registration = self._create_registration(sync_store, jobs)
         renewer = LeaseRenewer(
             store=sync_store,
             claimed_jobs=jobs.claimed_jobs,
             lease_ms=self._settings.lease_ms,
             stop_fenced=in_event_loop(jobs.stop_fenced),
             stop_cancelled=in_event_loop(jobs.stop_cancelled),
-            renewed=in_event_loop(jobs.slots.leases_renewed),
+            renewed=in_event_loop(jobs.leases_renewed),
             each_pass=registration.run_once,
             redis_status=redis_status,
             meters=meters,
@@ -217,6 +234,14 @@ class BaseWorker(BackgroundRunner):
         )
         sweeper = self._create_sweeper(store, jobs.slots, registration, forwarder)
         waiter = WakeupWaiter(store=store, slots=jobs.slots, wake=jobs.wake, redis_status=redis_status)
+        watchdog = self._watchdog = Watchdog(
+            attempts=jobs.attempts,
+            running=jobs.slots.running,
+            stop_timeout_s=self._settings.stop_timeout_s,
+            is_drain_over=lambda: self._drain_until is not None and self._drain_until <= time.monotonic(),
+            frozen=self._frozen,
+            beat=self._beat,
+        )
 
         async with asyncio.TaskGroup() as group:
             loops: list[asyncio.Task[None]] = []
@@ -238,6 +263,7 @@ class BaseWorker(BackgroundRunner):
             else:
                 serve(self._settings.queues.names)
             renewer.start()  # in a thread. It also registers the worker with its queues, so they come first
+            watchdog.start()
             start("progress", jobs.progress.run)
             start("sweep", sweeper.run)
             start("forward", forwarder.run)
@@ -248,18 +274,27 @@ class BaseWorker(BackgroundRunner):
             drain_s = 0.0  # if this task is cancelled
             try:
                 await self._stop_asked.wait()
-                drain_s = self._settings.drain_s
+                recycled_until = time.monotonic() + self._settings.drain_s
+                await wait_for_jobs_with_timeout(jobs, unless=lambda: self._drain_until is not None)
+                drain_s = max(0.0, round((self._drain_until or recycled_until) - time.monotonic(), 1))
             finally:
                 self._is_stopping = True
                 await drain(jobs, timeout_s=drain_s, waits=waits, forwarder=forwarder)
                 await end_tasks(loops)
-                # In threads, because both may wait for Redis.
-                await asyncio.to_thread(renewer.stop, within_s=0.2 if redis_status.degraded else 1.0)
-                await asyncio.to_thread(registration.leave)
+                watchdog.stop()
+                await _in_own_thread(partial(renewer.stop, within_s=0.2 if redis_status.degraded else 1.0))
+                await _in_own_thread(registration.leave)
                 jobs.close()
         log.info(log_events.WORKER_STOPPED, worker=self.run_id, abandoned=jobs.attempts.abandoned)
 
-    def _create_registration(self, store: SyncStore, slots: Slots) -> WorkerRegistration:
+    def _create_registration(self, store: SyncStore, jobs: JobRunner) -> WorkerRegistration:
+        slots, attempts = jobs.slots, jobs.attempts
+        stacks = StackReporter(
+            store=store,
+            run_id=self.run_id,
+            jobs=lambda: [*slots.running, *attempts.abandoned_jobs],
+            format_stack=attempts.format_stack,
+        )
         return WorkerRegistration(
             store=store,
             run_id=self.run_id,
@@ -270,6 +305,8 @@ class BaseWorker(BackgroundRunner):
             period_s=self._settings.lease_s / 3,
             queues=lambda: slots.queues,
             running=lambda: list(slots.running),
+            abandoned=lambda: list(attempts.abandoned_jobs),
+            answer_stacks=stacks.answer,
             state=lambda: self.state,
             command=in_event_loop(partial(self._handle_command, slots)),
             redis_status=self.redis_status,
@@ -300,12 +337,10 @@ class BaseWorker(BackgroundRunner):
 
     def _handle_command(self, slots: Slots, command: str) -> None:
         """Carries out an operator's command. Ignores commands of later releases."""
-        if self._is_stopping:
-            return
         match command:
             case "quiet":
                 slots.pause()
-            case "resume":
+            case "resume" if not self._is_stopping:
                 slots.resume()
             case "stop":
                 self.ask_to_stop()
@@ -316,6 +351,15 @@ class BaseWorker(BackgroundRunner):
             compat.log_error_with_old_name(log, log_events.WORKER_STUCK, worker=self.run_id)
             self._is_stuck = True
             self.ask_to_stop()
+
+    def _recycle(self, reason: str) -> None:
+        """Stops claiming and drains, so that the parent replaces this process."""
+        if not self._is_stopping and self._jobs is not None:
+            log.info(log_events.WORKER_RECYCLED, worker=self.run_id, reason=reason)
+            self._is_stopping = True
+            self._jobs.slots.pause()
+            self._jobs.slots.give_back_waiting()
+            self._stop_asked.set()
 
     def _swept(self, slots: Slots) -> None:
         self.heartbeats.beat("sweep")
@@ -347,3 +391,12 @@ class BaseWorker(BackgroundRunner):
             lease_s=settings.lease_s,
             metrics="{}:{}".format(*self._health.address) if self._health else "off",
         )
+
+
+async def _in_own_thread(function: Callable[[], None]) -> None:
+    """Runs a call that may wait for Redis. The threads of `asyncio.to_thread` may all be busy with jobs."""
+    executor = ThreadPoolExecutor(1, thread_name_prefix="shutdown")
+    try:
+        await asyncio.get_running_loop().run_in_executor(executor, function)
+    finally:
+        executor.shutdown(wait=False)

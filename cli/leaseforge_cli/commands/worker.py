@@ -55,6 +55,9 @@ def setting_option(flag: str, field: str, metavar: str) -> Callable[[Callable[..
 @setting_option("--batch-size", "batch_size", "N")
 @setting_option("--lease", "lease_s", "SECONDS")
 @setting_option("--drain", "drain_s", "SECONDS")
+@setting_option("--stop-timeout", "stop_timeout_s", "SECONDS")
+@setting_option("--max-jobs", "max_jobs", "N")
+@setting_option("--max-memory", "max_memory_mb", "MIB")
 @setting_option("--metrics-addr", "metrics_address", "HOST:PORT")
 @setting_option("--log-level", "log_level", "LEVEL")
 @click.option("--parent-fd", type=int, hidden=True, help="set by a parent that starts several processes")
@@ -75,6 +78,7 @@ def worker(
     Modules are looked for in the current folder first. A first SIGTERM or Ctrl-C stops claiming and finishes what
     runs; a second one ends the process at once. With --processes a parent does so for all of its processes, and
     restarts those that crash. Each process serves probes and metrics on one of the ports after the parent's.
+    --max-jobs and --max-memory start such a parent too.
     """
     parent = None if parent_fd is None else _parent(parent_fd)
     if not modules and not demo:
@@ -91,7 +95,7 @@ def worker(
     if parent is not None:
         settings = replace(settings, metrics_address=process_address(settings.metrics_address, process_number))
     try:
-        if settings.processes > 1 and parent is None:
+        if (settings.processes > 1 or settings.is_recycled) and parent is None:
             arguments = ctx.meta[ARGUMENTS]
             return run_processes(
                 settings, lambda number, fd: _child_command(number, fd, arguments), fatal_statuses=SAID_WHY

@@ -8,7 +8,9 @@ import logging
 import os
 import re
 import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -88,11 +90,13 @@ def level_of(name: str, text: str) -> int:
     return _Thresholds(text).of(COMPONENTS.get(name, name))
 
 
-def configure_logging(level: str, *, format: str = "auto") -> None:
+def configure_logging(level: str, *, format: str = "auto", keep_existing: bool = False) -> None:
     """Configures logging for the whole process. `level` comes from `parse_levels`.
 
     The format `auto` is text if standard output is a terminal, and JSON otherwise. Tracebacks do not contain the values
     of variables, because these can be secrets.
+
+    With `keep_existing`, a setup that the program has made for structlog or for Python's logging stays as it is.
     """
     thresholds = _Thresholds(level)
     is_text = format == "text" or (format == "auto" and sys.stdout.isatty())
@@ -106,33 +110,43 @@ def configure_logging(level: str, *, format: str = "auto") -> None:
         redact,
         *_rendering(is_text),
     ]
-    structlog.configure(
-        processors=[thresholds.keep, *shared],
-        wrapper_class=structlog.make_filtering_bound_logger(thresholds.least),
-        logger_factory=_named_logger,
-        cache_logger_on_first_use=True,
-    )
-    _Configured.level, _Configured.format = level, format
-    _Configured.wrapper = structlog.get_config()["wrapper_class"]
+    if not keep_existing or not structlog.is_configured() or _is_structlog_ours():
+        structlog.configure(
+            processors=[thresholds.keep, *shared],
+            wrapper_class=structlog.make_filtering_bound_logger(thresholds.least),
+            logger_factory=_named_logger,
+            cache_logger_on_first_use=True,
+        )
+        _Configured.config = structlog.get_config()
+    _Configured.level, _Configured.format, _Configured.keeps_existing = level, format, keep_existing
     root = logging.getLogger()
-    for handler in [handler for handler in root.handlers if isinstance(handler, _LibraryHandler)]:
+    ours = [handler for handler in root.handlers if isinstance(handler, _LibraryHandler)]
+    for handler in ours:
         root.removeHandler(handler)
-    root.addHandler(_LibraryHandler(thresholds, shared))
-    root.setLevel(thresholds.least)
+    if keep_existing and any(not isinstance(handler, logging.NullHandler) for handler in root.handlers):
+        return
+    root.addHandler(_LibraryHandler(thresholds, shared, is_fallback=keep_existing))
+    if not keep_existing or ours or root.level == logging.WARNING:  # Python's default
+        root.setLevel(thresholds.least)
 
 
 def configured_logging() -> tuple[str, str]:
-    """Returns level and format for child processes. Both are empty if the program configured structlog itself."""
-    is_ours = structlog.get_config()["wrapper_class"] is _Configured.wrapper
-    return (_Configured.level, _Configured.format) if is_ours else ("", "")
+    """Returns level and format for child processes. Both are empty if the program has replaced this setup."""
+    is_in_force = _Configured.keeps_existing or _is_structlog_ours()
+    return (_Configured.level, _Configured.format) if is_in_force else ("", "")
+
+
+def _is_structlog_ours() -> bool:
+    return structlog.get_config() == _Configured.config
 
 
 class _Configured:
-    """The last arguments of `configure_logging`."""
+    """What the last call of `configure_logging` has set."""
 
     level = ""
     format = ""
-    wrapper: type | None = None
+    keeps_existing = False
+    config: Mapping[str, Any] = {}
 
 
 class _Thresholds:
@@ -170,6 +184,20 @@ def _prefixes(name: str) -> Iterator[str]:
         name = name.rpartition(".")[0]
 
 
+_writing = threading.RLock()
+"""A fork waits for it. Otherwise the fork could inherit a locked standard output, and hang at its first `print`."""
+
+
+def _unlock_in_fork() -> None:
+    global _writing
+    _writing = threading.RLock()
+
+
+os.register_at_fork(
+    before=lambda: _writing.acquire(), after_in_parent=lambda: _writing.release(), after_in_child=_unlock_in_fork
+)
+
+
 class _Output:
     """Writes lines to the current standard output. `name` is the module that logs."""
 
@@ -178,8 +206,13 @@ class _Output:
 
     def msg(self, line: str) -> None:
         """Writes a line in one call, so that lines of several threads do not mix."""
-        sys.stdout.write(line + "\n")
-        sys.stdout.flush()
+        with _writing:
+            try:
+                sys.stdout.write(line + "\n")
+                sys.stdout.flush()
+            except (OSError, ValueError, AttributeError):  # a task may close or replace the stream
+                with suppress(OSError):
+                    os.write(1, f"{line}\n".encode(errors="backslashreplace"))
 
     def warning(self, line: str) -> None:
         """Writes a line and passes it to the listeners."""
@@ -239,14 +272,16 @@ def _escape_traceback(_logger: Any, _method: str, event: MutableMapping[str, Any
 class _LibraryHandler(logging.Handler):
     """Logs the records of libraries as the event `library_line`."""
 
-    def __init__(self, thresholds: _Thresholds, processors: Sequence[Processor]) -> None:
+    def __init__(self, thresholds: _Thresholds, processors: Sequence[Processor], *, is_fallback: bool) -> None:
+        """A fallback leaves out the records that a handler of the program takes."""
         super().__init__()
+        self._is_fallback = is_fallback
         self._thresholds = thresholds
         self._processors = processors
 
     def emit(self, record: logging.LogRecord) -> None:
         """Logs a record, unless it is below the level of its logger."""
-        if record.levelno < self._thresholds.of(record.name):
+        if record.levelno < self._thresholds.of(record.name) or (self._is_fallback and _has_other_handler(record)):
             return
         try:
             method = record.levelname.lower() if record.levelname.lower() in _NUMBERS else "info"
@@ -259,3 +294,14 @@ class _LibraryHandler(logging.Handler):
             getattr(output, method)(line)
         except Exception:
             self.handleError(record)
+
+
+def _has_other_handler(record: logging.LogRecord) -> bool:
+    logger: logging.Logger | None = logging.getLogger(record.name)
+    while logger is not None:
+        for handler in logger.handlers:
+            is_other = not isinstance(handler, _LibraryHandler | logging.NullHandler)
+            if is_other and record.levelno >= handler.level and handler.filter(record):
+                return True
+        logger = logger.parent
+    return False

@@ -212,6 +212,7 @@ def _attempt(entry: bytes) -> Attempt:
         error=JobError(kind, str(fields.get("m", ""))) if kind else None,
         traceback=str(fields.get("t", "")),
         release=str(fields.get("r", "")),
+        abandoned=bool(fields.get("a")),
     )
 
 

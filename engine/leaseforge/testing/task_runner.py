@@ -27,6 +27,8 @@ P = ParamSpec("P")
 
 _LEASE_S = 3600.0
 """Longer than any test, so that the lease is at risk only if the test asks for it."""
+_STOP_TIMEOUT_S = 3.0
+"""Shorter than in a worker, so that a test of a timeout does not wait long for a blocked thread."""
 
 
 class TaskNotCompleted(LeaseforgeError):
@@ -38,8 +40,9 @@ class TaskResult:
     """The result of an attempt.
 
     `state` is the state of the job after it: completed, retrying, dead or cancelled. `reason` says why the job is dead
-    (attempts_exhausted, permanent, bad_payload). `retry_in` is the seconds before the next attempt. `result` is the
-    return value of the task, `stored` its encoded form. `error` is the stored error, `exception` the original one.
+    (attempts_exhausted, permanent, bad_payload, bad_result, result_too_large). `retry_in` is the seconds before the
+    next attempt. `result` is the return value of the task, `stored` its encoded form. `error` is the stored error,
+    `exception` the original one.
     `follow_ups` are the jobs that the attempt enqueued; there are none if it did not complete. `progress` is the last
     progress, `log` has the log lines.
     """
@@ -100,7 +103,12 @@ async def run_task_async(
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
     local_task: AnyTask = Task(
-        task.function, name=task.name, options=task.options, retry_on=task.retry_on, middleware=task.middleware
+        task.function,
+        name=task.name,
+        options=task.options,
+        retry_on=task.retry_on,
+        middleware=task.middleware,
+        interrupt=task.interrupt,
     )
     await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
     return _task_result(claimed_job, recorder)
@@ -125,7 +133,7 @@ def run_task(*args: Any, **fields: Any) -> TaskResult:
     except RuntimeError:
         event_loop = WorkerEventLoop()
         try:
-            return event_loop.loop.run_until_complete(run_task_async(*args, **fields))
+            return event_loop.run(run_task_async(*args, **fields))
         finally:
             event_loop.close()
     raise RuntimeError("an event loop is already running: use `await run_task_async(...)`")
@@ -154,6 +162,7 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
         RetryPolicy(),
         state=state,
         slots=1,
+        stop_timeout_s=_STOP_TIMEOUT_S,
         ended=lambda _job: ended.set(),
         slots_exhausted=lambda: None,
         meters=WorkerMetrics(types=frozenset(registry.names())),

@@ -37,13 +37,17 @@ class Command(StrEnum):
 
 
 class ReportedJob(msgspec.Struct, frozen=True, array_like=True):
-    """A running job in a worker's report. `started_ms` is Unix time by the worker's clock."""
+    """A running job in a worker's report. `started_ms` is Unix time by the worker's clock.
+
+    `stop` says why the worker stops the attempt: timeout, cancelled, fenced or released. Otherwise it is ''.
+    """
 
     id: str
     queue: str
     type: str
     fence: int
     started_ms: int
+    stop: str = ""
 
     @property
     def started_at(self) -> datetime:
@@ -56,6 +60,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
 
     `running` names the first 100 jobs, `running_count` counts all. Without another report within `ttl_ms` the worker is
     lost. After a crash, the parent process adds `exit_status` (128 + the number for a signal) and `last_log`.
+    `abandoned` names the first 100 attempts that were settled although their code still runs. Only workers with
+    `can_inspect` report them and answer requests for stacks.
     """
 
     id: str
@@ -76,6 +82,9 @@ class WorkerReport(msgspec.Struct, frozen=True):
     release: str = ""
     exit_status: int | None = None
     last_log: str = ""
+    abandoned: tuple[ReportedJob, ...] = ()
+    abandoned_count: int = 0
+    can_inspect: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +99,8 @@ class Registered:
     consumers: dict[str, int]
     is_new: bool = False
     """Redis did not know this worker: it has just started, was silent for long, or Redis lost its data."""
+    stack_requests: tuple[str, ...] = ()
+    """The ids of the jobs whose stacks operators want to see."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +129,9 @@ class WorkerInfo:
     release: str = ""
     exit_status: int | None = None
     last_log: str = ""
+    abandoned: tuple[ReportedJob, ...] = ()
+    abandoned_count: int = 0
+    can_inspect: bool = False
 
 
 def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[WorkerInfo]) -> list[QueueInfo]:

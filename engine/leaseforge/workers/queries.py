@@ -94,6 +94,9 @@ def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> Wo
         running_count=decoded.running_count,
         running=decoded.running,
         running_by_queue=decoded.running_by_queue,
+        abandoned=decoded.abandoned,
+        abandoned_count=decoded.abandoned_count,
+        can_inspect=decoded.can_inspect,
     )
 
 

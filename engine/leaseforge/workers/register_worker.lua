@@ -5,12 +5,13 @@
 -- KEYS[1] workers  zset   id -> last seen
 -- KEYS[2] worker   string last report of this worker
 -- KEYS[3] command  string pending command: id, space, quiet | resume | stop
+-- KEYS[4] stack_requests hash job id -> time of the request
 -- ARGV[1] id      text    the worker's run id
 -- ARGV[2] report  msgpack its report
 -- ARGV[3] ttl_ms  int     without another report within this time the worker is lost
 -- ARGV[4] heard  text    id of the last command it received, or empty
 -- ARGV[5...] queue text
--- returns id of the command or empty, command or empty, 1 if the worker was not listed, then per queue the number of live workers
+-- returns id of the command or empty, command or empty, 1 if the worker was not listed, ids of the jobs whose stacks are requested, then per queue the number of live workers
 -- flags allow-oom
 local function register_worker(K, A)
   local id, ttl = A[1], tonumber(A[3])
@@ -24,7 +25,7 @@ local function register_worker(K, A)
     redis.call('DEL', K.command)
     command, word = nil, nil
   end
-  local reply = { command or '', word or '', added }
+  local reply = { command or '', word or '', added, redis.call('HKEYS', K.stack_requests) }
   for i = 5, #A do
     local key = 'lf:{sys}:consumers:' .. A[i]
     redis.call('ZADD', key, NOW, id)

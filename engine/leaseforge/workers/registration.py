@@ -11,6 +11,7 @@ from leaseforge.store.call import Call, Plan, read_result_code
 from leaseforge.store.keys import system_key, worker_command_key, worker_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.workers.model import Command, Registered, WorkerReport, is_worker_id
+from leaseforge.workers.stacks import stack_requests_key
 
 _pack = msgspec.msgpack.Encoder().encode
 
@@ -20,12 +21,13 @@ def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered
     queues = () if report.exit_status is not None else report.queues  # a crashed process consumes nothing
 
     def read(raw: Sequence[Any]) -> Registered:
-        consumers = dict(zip(queues, raw[3:], strict=True))
-        return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]))
+        consumers = dict(zip(queues, raw[4:], strict=True))
+        job_ids = tuple(job_id.decode(errors="replace") for job_id in raw[3])
+        return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]), stack_requests=job_ids)
 
     return Call(
         ENGINE.load("register_worker"),
-        _worker_keys(report.id),
+        (*_worker_keys(report.id), ("stack_requests", stack_requests_key(report.id))),
         (("id", report.id), ("report", _pack(report)), ("ttl_ms", report.ttl_ms), ("heard", heard)),
         read,
         queues,

@@ -33,6 +33,7 @@ from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.validation import new_job
 from leaseforge.workers.registration import command_worker, register_worker
+from leaseforge.workers.stacks import read_stack_call, request_stack_call, save_stack_call
 from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.engine.store.any_store import AnyStore
 from tests.support.bulk_steps import order
@@ -125,6 +126,13 @@ async def command(door: AnyStore, line: LiveQueue) -> None:
     await door.run(register_worker(REPORT))
 
     assert await door.run(command_worker("w1", "quiet"))
+
+
+async def ask_for_stack(door: AnyStore, line: LiveQueue) -> None:
+    await door.run(request_stack_call("w1", "job"))
+    await door.run(save_stack_call("w1", "job", "stack"))
+
+    assert (await door.run(read_stack_call("w1", "job"))).text == "stack"
 
 
 async def bulk_operations(door: AnyStore, line: LiveQueue) -> None:
@@ -245,6 +253,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     open_and_close_incident: {"save_incident"},
     add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},
     command: {"command_worker"},
+    ask_for_stack: {"request_stack", "save_stack"},
     reindex: {"reindex_jobs", "prune_index"},
     change_waiting: {"reprioritise", "reschedule"},
     count_moved: {"bulk_count_moved"},

@@ -25,7 +25,7 @@ from leaseforge import (
     task,
 )
 from leaseforge.tasks import AnyTask
-from leaseforge.testing import TaskNotCompleted, TaskResult, run_task, run_task_async
+from leaseforge.testing import TaskNotCompleted, TaskResult, run_task, run_task_async, task_runner
 from leaseforge_worker.running import attempt
 from tests.support import eventually_sync
 
@@ -126,7 +126,8 @@ def test_a_plain_function_runs_in_a_thread_with_context_variables_of_its_own() -
 
 
 @pytest.mark.parametrize("kind", ["async def", "def"])
-def test_a_timeout_fails_the_attempt(kind: str) -> None:
+def test_a_timeout_fails_the_attempt(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(task_runner, "_STOP_TIMEOUT_S", 0.05)
     release = threading.Event()
 
     @task(timeout=0.05)

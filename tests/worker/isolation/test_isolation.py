@@ -19,7 +19,6 @@ from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, TaskError, task
 from leaseforge.transitions.worker import Outcome
 from leaseforge_worker.isolation import pool, process
-from leaseforge_worker.running import attempt
 from leaseforge_worker.running.job import ClaimedJob, Stop
 from tests.support.waiting import eventually
 from tests.worker import isolated_tasks as tasks
@@ -248,21 +247,33 @@ async def test_a_handler_that_listens_is_told_to_end_and_keeps_its_process(
     assert (await result(shared, "who"))["pid"] == pid
 
 
-@pytest.mark.parametrize("name", ["deaf", "holds_the_interpreter"])
-async def test_one_that_does_not_listen_is_killed_after_a_grace(running: Run, tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "title"),
+    [("deaf", "Child process (most"), ("holds_the_interpreter", "Child process, holding the GIL (most")],
+)
+async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_killed(
+    running: Run, tmp_path: Path, name: str, title: str
+) -> None:
     runner = running(tasks.deaf, tasks.holds_the_interpreter)
-    job = runner.start(name, quoted(tmp_path / "began"), options=Options(timeout_ms=50))
+    job = runner.start(name, quoted(tmp_path / "began"), options=Options(timeout_ms=60_000))
     [pid] = await noted(tmp_path / "began")
-
     await eventually(lambda: job.started_at > 0)
-    runner.clock.now += 0.05
-    await eventually(lambda: job.stop is Stop.TIMEOUT)
-    assert not job.ended
-    runner.clock.now += attempt.GRACE_S
+
+    async def shows_stack() -> bool:
+        stack = await asyncio.to_thread(runner.attempts.format_stack, job)
+        return stack.startswith(title) and f"in {name}" in stack and "child_main" not in stack
+
+    await eventually(shows_stack, within_s=60)
+    await runner.expire(job)
+    assert (job.stop, job.ended) == (Stop.TIMEOUT, False)
+    await runner.expire(job)
+    if name != "deaf":
+        await runner.expire(job)
     settlement = await runner.end(job)
 
     assert settlement is not None
     assert (settlement.error_kind, settlement.timed_out) == ("timeout", True)
+    assert ("Interrupted: the task ran longer than its timeout" in settlement.traceback) == (name == "deaf")
     await eventually(lambda: not is_alive(pid))
     assert (runner.attempts.abandoned, runner.slots_exhausted, runner.attempts.children) == (0, 0, 0)
 
@@ -292,7 +303,8 @@ async def test_what_a_handler_started_goes_with_its_process(running: Run, tmp_pa
 
     if how == "killed":
         runner.attempts.stop(job, Stop.CANCELLED)
-        runner.clock.now += attempt.GRACE_S
+        await runner.expire(job)
+        await runner.expire(job)
     else:
         os.kill(pids[0], signal.SIGSEGV)
     await runner.end(job)

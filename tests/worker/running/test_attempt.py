@@ -64,12 +64,13 @@ async def test_what_a_handler_returns_is_the_result(
     ],
     ids=["bytes", "text", "object", "nested"],
 )
-async def test_a_result_that_cannot_be_kept_is_a_failure(
+async def test_a_result_that_cannot_be_stored_makes_the_job_dead(
     running: Callable[..., Runner], kind: str, result: Any, error_kind: str
 ) -> None:
     settlement = await running(as_task(kind, lambda ctx, payload: result)).settlement("t")
 
     assert (settlement.outcome, settlement.error_kind, settlement.result) == (Outcome.FAIL, error_kind, b"")
+    assert settlement.permanent == error_kind
 
 
 async def test_a_plain_function_that_returns_a_coroutine_is_told_to_be_async(running: Callable[..., Runner]) -> None:

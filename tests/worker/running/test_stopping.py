@@ -1,12 +1,15 @@
 """Attempts that are ended before their handler is done: timeouts, cancellation, lost leases, drain."""
 
 import asyncio
+import contextlib
+import sys
 import threading
+import time
 from collections.abc import Callable
 
 import pytest
 
-from leaseforge.context import Context
+from leaseforge.context import Context, Interrupted
 from leaseforge.jobs import Options
 from leaseforge.tasks import task
 from leaseforge.transitions.worker import Outcome
@@ -65,11 +68,113 @@ async def test_a_handler_that_finishes_although_told_to_stop_has_finished(runnin
     assert (settlement.outcome, settlement.result) == (Outcome.COMPLETE, b'"saved what there was"')
 
 
-async def test_a_thread_over_its_time_fails_at_once_and_is_abandoned(running: Callable[..., Runner]) -> None:
+@pytest.mark.parametrize(
+    ("stop", "reason", "outcome"),
+    [
+        (Stop.TIMEOUT, "timeout", Outcome.FAIL),
+        (Stop.CANCELLED, "cancelled", Outcome.CANCELLED),
+        (Stop.RELEASED, "shutdown", Outcome.RELEASE),
+        (Stop.FENCED, "lease_lost", None),
+    ],
+)
+async def test_a_thread_that_goes_on_is_interrupted_and_settled_after_its_cleanup(running, stop, reason, outcome):
+    reasons, started, may_end = [], threading.Event(), threading.Event()
+
+    @task
+    def spins(ctx):
+        try:
+            started.set()
+            while True:
+                with contextlib.suppress(Exception):
+                    time.sleep(0.001)
+        except Interrupted as error:
+            reasons.append(error.reason)
+            may_end.wait(20)
+        return "swallowed it"
+
+    runner = running(spins)
+    job = runner.start("spins")
+    await eventually(started.is_set)
+    runner.attempts.stop(job, stop)
+    assert (job.cancelled, job.interrupted) == (True, False)
+    await runner.expire(job)
+    await eventually(lambda: reasons)
+    assert (reasons, job.ended) == ([reason], False)
+    may_end.set()
+    settlement = await runner.end(job)
+
+    assert (settlement and settlement.outcome) == outcome
+    assert not job.abandoned
+
+
+async def test_a_thread_that_returns_after_its_timeout_has_timed_out(running):
+    @task(timeout=60)
+    def polite(ctx):
+        while not ctx.cancelled:
+            time.sleep(0.001)
+        return "half done"
+
+    runner = running(polite)
+    job = runner.start("polite")
+    await runner.expire(job)
+
+    assert (await runner.end(job)).timed_out
+
+
+async def test_a_blocked_thread_is_abandoned_after_the_stop_timeout_and_interrupted_when_it_wakes(running):
+    release, steps = threading.Event(), []
+
+    @task(timeout=60)
+    def blocks(ctx):
+        steps.append("before")
+        release.wait(20)
+        steps.append("after")
+
+    runner = running(blocks)
+    job = runner.start("blocks")
+    await eventually(lambda: steps)
+    for _deadline in ("timeout", "interruption", "stop timeout"):
+        assert not job.ended
+        await runner.expire(job)
+    settlement = await runner.end(job)
+
+    assert (settlement.timed_out, settlement.abandoned, runner.clock.now - job.started_at) == (True, True, 90)
+    assert runner.attempts.abandoned_jobs == {job}
+    sys.setprofile(lambda *_: None)  # must not hang while the interruption waits
+    assert runner.attempts.abandoned == 1
+    sys.setprofile(None)
+    release.set()
+    await eventually(lambda: runner.attempts.abandoned == 0)
+    assert steps == ["before"]
+
+
+async def test_an_interruption_never_reaches_the_next_job_of_the_thread(running):
+    @task
+    def short(ctx, turns: int):
+        for _ in range(turns):
+            pass
+
+    runner = running(short, slots=1)
+    for turns in range(0, 60_000, 300):
+        stopped = runner.start("short", b"%d" % turns)
+        runner.attempts.stop(stopped, Stop.CANCELLED)
+        time.sleep(0)
+        runner.clock.now += attempt.GRACE_S
+        runner.attempts._deadlines._sweep()
+        while not stopped.ended:
+            await asyncio.sleep(0)
+        healthy = runner.start("short", b"0")
+        while not healthy.ended:
+            await asyncio.sleep(0)
+
+        assert healthy.settlement.outcome is Outcome.COMPLETE
+
+
+async def test_without_interrupt_a_thread_over_its_time_fails_at_once_and_goes_on(running):
     release, told = threading.Event(), threading.Event()
 
-    @task(timeout=0.01)
-    def blocks(ctx: Context) -> str:
+    @task(timeout=60, interrupt=False)
+    def blocks(ctx):
         release.wait(20)
         if ctx.cancelled:
             told.set()
@@ -77,11 +182,10 @@ async def test_a_thread_over_its_time_fails_at_once_and_is_abandoned(running: Ca
 
     runner = running(blocks, slots=2)
     job = runner.start("blocks")
-    runner.clock.now += 0.01
+    await runner.expire(job)
     settlement = await runner.end(job)
 
-    assert settlement is not None
-    assert settlement.timed_out
+    assert (settlement.timed_out, settlement.abandoned) == (True, True)
     assert (runner.attempts.abandoned, runner.slots_exhausted) == (1, 0)
     release.set()
     await eventually(lambda: runner.attempts.abandoned == 0)
@@ -102,7 +206,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
     def quick(ctx: Context) -> str:
         return "done"
 
-    runner = running(blocks, quick, slots=2)
+    runner = running(blocks, quick, slots=2, stop_timeout_s=0)
     for slots_exhausted in (0, 1):
         job = runner.start("blocks")
         runner.clock.now += 0.01
@@ -114,10 +218,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
     await eventually(lambda: runner.attempts.abandoned == 0)
 
 
-async def test_a_coroutine_that_will_not_end_is_given_up_after_a_grace(
-    running: Callable[..., Runner], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(attempt, "GRACE_S", 0.01)
+async def test_a_coroutine_that_will_not_end_is_abandoned_after_the_stop_timeout(running):
     release = asyncio.Event()
 
     @task(timeout=0.01)
@@ -130,9 +231,10 @@ async def test_a_coroutine_that_will_not_end_is_given_up_after_a_grace(
 
     runner = running(clings, slots=2)
     job = runner.start("clings")
-    runner.clock.now += 0.01
-    await eventually(lambda: job.stop is Stop.TIMEOUT)
-    runner.clock.now += 0.01
+    await eventually(lambda: job.entered)
+    for _deadline in ("timeout", "second cancellation", "stop timeout"):
+        assert not job.ended
+        await runner.expire(job)
     settlement = await runner.end(job)
 
     assert settlement is not None
@@ -234,7 +336,7 @@ async def test_a_cancelled_thread_may_end_by_itself_and_its_result_counts(runnin
     assert (settlement.outcome, runner.attempts.abandoned) == (Outcome.COMPLETE, 0)
 
 
-async def test_a_thread_is_given_up_at_once_when_the_worker_goes(running: Callable[..., Runner]) -> None:
+async def test_a_blocked_thread_is_abandoned_when_the_worker_goes(running: Callable[..., Runner]) -> None:
     release = threading.Event()
 
     @task
@@ -244,6 +346,8 @@ async def test_a_thread_is_given_up_at_once_when_the_worker_goes(running: Callab
     runner = running(blocks)
     job = runner.start("blocks")
     runner.attempts.stop(job, Stop.RELEASED)
+    await runner.expire(job)
+    await runner.expire(job)
     settlement = await runner.end(job)
 
     assert settlement is not None

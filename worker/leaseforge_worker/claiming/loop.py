@@ -21,6 +21,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -36,6 +37,7 @@ from leaseforge.transitions.worker import ExchangeResult, Settlement, SweepResul
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.running import outcomes
 from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock
 
 log = structlog.get_logger()
@@ -131,7 +133,12 @@ class ClaimLoop:
     @property
     def unsettled(self) -> int:
         """Ended attempts whose settlement Redis has not answered."""
-        return len(self._ended) + sum(len(exchange.ended) for exchange in self._unanswered.values())
+        return len(self.unsettled_jobs)
+
+    @property
+    def unsettled_jobs(self) -> list[ClaimedJob]:
+        """The attempts that `unsettled` counts."""
+        return [*self._ended, *(job for exchange in self._unanswered.values() for job in exchange.ended)]
 
     @property
     def has_token(self) -> bool:
@@ -239,15 +246,20 @@ class ClaimLoop:
             return None
         self._must_send = False
         self._number += 1
-        call = exchange_call(
+        build_call = partial(
+            exchange_call,
             self.queue,
             run_id=self._run_id,
             lane=lane,
             number=self._number,
             lease_ms=self._lease_ms,
             want=claim_limit,
-            settlements=settlements,
         )
+        try:
+            call = build_call(settlements=settlements)
+        except Exception:  # one job's data must not fail the others
+            settlements = [_packable(*pair, build_call) for pair in zip(ended, settlements, strict=True)]
+            call = build_call(settlements=settlements)
         return Exchange(lane, call, ended, settlements, claim_limit, reserved=claim_limit)
 
     async def _send(self, exchange: Exchange) -> ExchangeResult:
@@ -341,6 +353,15 @@ class ClaimLoop:
         else:
             self._ended.extendleft(reversed(exchange.ended))
             self._settle_singly += len(exchange.ended)
+
+
+def _packable(job: ClaimedJob, settlement: Settlement, build_call: Callable[..., object]) -> Settlement:
+    """Returns the settlement, or a failure of its job if it cannot be sent."""
+    try:
+        build_call(settlements=[settlement])
+    except Exception as error:
+        settlement = job.settlement = outcomes.unstorable(job, error)
+    return settlement
 
 
 def take_batch(ended: deque[ClaimedJob], limit: int) -> tuple[list[ClaimedJob], list[Settlement]]:

@@ -87,6 +87,8 @@ class JobRecorder:
             facts["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
             log.error(log_events.JOB_DEAD, **facts)
+        elif settlement.is_spared:  # Redis decides the delay
+            log.warning(log_events.JOB_FAILED, **facts)
         elif state is not JobState.CANCELLED:
             log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **facts)
 

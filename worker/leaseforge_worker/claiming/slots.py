@@ -202,6 +202,11 @@ class Slots:
         """Jobs claimed ahead that have not started."""
         return len(self._waiting) + len(self._to_renew)
 
+    @property
+    def buffered_jobs(self) -> list[ClaimedJob]:
+        """The jobs that `buffered` counts, in the order claimed."""
+        return [*self._to_renew, *self._waiting]
+
     def job_ended(self, job: ClaimedJob) -> None:
         """Frees the slot of a job and starts the next one."""
         self.running.discard(job)
@@ -234,7 +239,7 @@ class Slots:
 
     def give_back_waiting(self) -> None:
         """Gives back all jobs that have not started."""
-        jobs = [*self._to_renew, *self._waiting]
+        jobs = self.buffered_jobs
         self._to_renew.clear()
         self._waiting.clear()
         self._give_back(jobs)

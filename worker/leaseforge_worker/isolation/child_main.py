@@ -8,6 +8,8 @@ import asyncio
 import contextlib
 import contextvars
 import ctypes
+import faulthandler
+import io
 import os
 import select
 import signal
@@ -29,18 +31,25 @@ from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing.settings import TracingSettings
 from leaseforge.registry import Registry
 from leaseforge.tasks import AnyTask, BadPayload, Task, TaskError
+from leaseforge.validation import truncate
+from leaseforge_worker import forks
+from leaseforge_worker.event_loop import run_to_end
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth
 from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameWriter
+from leaseforge_worker.isolation.process import DUMP_SIGNAL
 from leaseforge_worker.isolation.protocol import (
     BadFrame,
     Begin,
     Exit,
     FrameReader,
+    InterruptRun,
     Raised,
     Ready,
     Renewed,
     Returned,
     Run,
+    ShowStack,
+    Stack,
     Started,
     StopRun,
     TaskUnavailable,
@@ -49,22 +58,28 @@ from leaseforge_worker.isolation.protocol import (
 )
 from leaseforge_worker.lifespan import run_lifespan
 from leaseforge_worker.running import outcomes
+from leaseforge_worker.running.interrupts import interruptible_main_thread
 from leaseforge_worker.running.outcomes import Failure
 
 _PR_SET_PDEATHSIG = 1
 _M_ARENA_MAX = -8
 _READ_BYTES = 256 * 1024
 _SPANS_EVERY_MS = 250
+_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-def main(fd: int, parent: int) -> None:
-    """Serves the worker `parent` over the socket `fd`."""
+def main(fd: int, dump_fd: int, parent: int) -> None:
+    """Serves the worker `parent` over the socket `fd`. Writes its stacks to `dump_fd` when it gets DUMP_SIGNAL."""
     _exit_with(parent)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        # Only the worker handles stop signals: it drains. Programs that handlers start would inherit SIG_IGN, but not
-        # this handler.
-        signal.signal(number, lambda _number, _frame: None)
-    Child(socket.socket(fileno=fd)).serve()
+    for descriptor in (fd, dump_fd):
+        os.set_inheritable(descriptor, False)
+    faulthandler.register(DUMP_SIGNAL, dump_fd)
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)  # this process may be killed
+    # Only the worker handles stop signals: it drains. Programs that handlers start would inherit SIG_IGN, but not
+    # this handler.
+    with forks.handling_signals(_SIGNALS, lambda _number, _frame: None), interruptible_main_thread():
+        Child(socket.socket(fileno=fd)).serve()
 
 
 def _exit_with(parent: int) -> None:
@@ -90,40 +105,47 @@ class Child:
         self._current: ChildRun | None = None
         self._registry = Registry()
         self._tasks: dict[str, AnyTask] = {}
-        self._runner = asyncio.Runner()
+        self._runner = asyncio.Runner()  # creates the event loop at its first use
         self._context = contextvars.copy_context()
         self._state: object = NO_STATE
         self._is_exiting = asyncio.Event()
 
     def serve(self) -> None:
-        """Runs jobs until the process ends. Returns only if it cannot start."""
+        """Runs jobs until the worker sends Exit. Returns at once if it cannot start."""
         try:
             begin = self._receive_begin()
-            if begin.log_level:
-                configure_logging(begin.log_level, format=begin.log_format)
             self._registry = _import_tasks(begin.tasks)
+            if begin.log_level:
+                configure_logging(begin.log_level, format=begin.log_format, keep_existing=True)
             self._tasks = {task.name: task for task in self._registry}
             if begin.records:
                 # Sends spans often, because a child process is killed without a chance to send the last ones.
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS
                 )
-            lifespan = self._runner.run(self._start_lifespan()) if self._registry.app.lifespan else None
+            lifespan = (
+                run_to_end(self._runner.get_loop(), self._start_lifespan()) if self._registry.app.lifespan else None
+            )
         except BaseException as error:  # a module of the author may raise anything, even SystemExit
             self._writer.send(TaskUnavailable(_describe(error)))
             return
         threading.Thread(target=self._listen, name="worker", daemon=True).start()
         growth = MemoryGrowth()
+        handlers = {number: signal.getsignal(number) for number in _SIGNALS}
         self._writer.send(Ready())
         while (run := self._runs.get()) is not None:
-            self._writer.send(self._run(run, growth))
-        try:
-            self._is_exiting.set()
-            if lifespan is not None:
-                self._runner.run(asyncio.wait([lifespan]))
-            sys.stdout.flush()
-        finally:
-            os._exit(0)  # threads of handlers would block a normal exit
+            end = self._run(run, growth)
+            for number, handler in handlers.items():
+                signal.signal(number, handler)  # one job's handlers must not reach the next job
+            try:
+                self._writer.send(end)
+            except (TypeError, ValueError, OverflowError) as error:
+                failure = outcomes.bad_result("the end of the attempt cannot be stored", error)
+                self._writer.send(Raised(failure.cut(), end.must_replace))
+        self._is_exiting.set()
+        if lifespan is not None:
+            run_to_end(self._runner.get_loop(), asyncio.wait([lifespan]))
+        # Python now exits as usual: it runs `atexit` and flushes files. The worker kills it if that takes too long.
 
     async def _start_lifespan(self) -> asyncio.Task[None]:
         """Enters the lifespan in an asyncio task that also leaves it, as task groups require. Returns that task."""
@@ -174,9 +196,10 @@ class Child:
         finally:
             limits.restore()
         if not self._writer.is_own_process:
-            os._exit(0 if error is None else 1)  # this is a fork of the process: the handler returned in both
+            forks.exit_fork(error)
+        forks.flush_output()
         run.close()
-        must_replace = isinstance(error, MemoryError) or growth.exceeds(run.isolation)
+        must_replace = run.interrupted or isinstance(error, MemoryError) or growth.exceeds(run.isolation)
         if error is not None:
             failure = outcomes.failure_from(error, self._tasks.get(run.job.type))
         body = failure or outcomes.encode_result(result)
@@ -191,8 +214,8 @@ class Child:
         variables.run(current_job.set, run.job)
         variables.run(tracing.enter_span, *run.trace)
         if task.is_async:
-            return self._runner.run(_call_async(run, handler, context, payload), context=variables)
-        return variables.run(_call_sync, handler, context, payload)
+            return run_to_end(self._runner.get_loop(), _call_async(run, handler, context, payload), variables)
+        return variables.run(_call_sync, run, handler, context, payload)
 
     def _listen(self) -> None:
         """Handles messages from the worker, and sends the progress of the handler while there are none."""
@@ -223,6 +246,10 @@ class Child:
                 self._current.lease_until = message.lease_until
             case StopRun() if self._current is not None:
                 self._current.stop()
+            case InterruptRun() if self._current is not None:
+                self._current.interrupt(message.reason)
+            case ShowStack() if self._current is not None:
+                self._writer.send(Stack(truncate(self._current.format_stack(), _READ_BYTES, keep_end=True)))
             case Exit():
                 self._runs.put(None)
 
@@ -237,18 +264,25 @@ async def _call_async(
     run: ChildRun, handler: Callable[..., Awaitable[Any]], context: Context, payload: Any
 ) -> tuple[Any, BaseException | None]:
     """Awaits a coroutine handler. Returns its error instead of raising it, because that would end the event loop."""
-    run.handler_started(asyncio.get_running_loop(), asyncio.current_task())
     try:
-        return await handler(context, payload), None
+        try:
+            run.handler_started(asyncio.current_task())
+            return await handler(context, payload), None
+        finally:
+            run.handler_ended()
     except BaseException as error:
         return None, error
-    finally:
-        run.handler_ended()
 
 
-def _call_sync(handler: Callable[..., Any], context: Context, payload: Any) -> tuple[Any, BaseException | None]:
+def _call_sync(
+    run: ChildRun, handler: Callable[..., Any], context: Context, payload: Any
+) -> tuple[Any, BaseException | None]:
     try:
-        return handler(context, payload), None
+        try:
+            run.handler_started()
+            return handler(context, payload), None
+        finally:
+            run.handler_ended()
     except BaseException as error:
         return None, error
 

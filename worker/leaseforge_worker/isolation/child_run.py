@@ -8,8 +8,11 @@ import time
 
 from leaseforge.errors import AttemptEnded
 from leaseforge.jobs import NewJob
+from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, encode_frame
-from leaseforge_worker.running.job import FollowUps, ProgressBuffer
+from leaseforge_worker.running import stacks
+from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
+from leaseforge_worker.running.job import FollowUps, ProgressBuffer, Stop
 
 SEND_EVERY_S = 0.1
 """Shortest time between two progress messages, so that a handler that reports often does not keep its worker busy."""
@@ -48,13 +51,15 @@ class ChildRun:
         self.trace = run.trace
         self.follow_ups = FollowUps()
         self.cancelled = False
+        self.interrupted = False
         self.ended = False
         self._progress = ProgressBuffer()
         self._writer = writer
         self._sent_at = 0.0
         self._send_lock = threading.Lock()
         self._task_lock = threading.Lock()
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread_id = 0
+        """The thread of the handler while it runs."""
         self._task: asyncio.Task[object] | None = None
 
     @property
@@ -87,24 +92,42 @@ class ChildRun:
                 self._writer.send(ProgressFrame(update.lines, update.progress))
                 self._progress.confirm_update()
 
-    def handler_started(self, loop: asyncio.AbstractEventLoop, task: asyncio.Task[object] | None) -> None:
-        """A coroutine handler starts. It is cancelled at once if the attempt was stopped before."""
+    def handler_started(self, task: asyncio.Task[object] | None = None) -> None:
+        """The handler starts, in `task` if it is a coroutine. That is cancelled if the attempt was stopped before."""
         with self._task_lock:
-            self._loop, self._task = loop, task
+            self._thread_id, self._task = threading.get_ident(), task
             if self.cancelled and task is not None:
                 task.cancel()
 
     def handler_ended(self) -> None:
-        """A coroutine handler has ended and cannot be cancelled any more."""
+        """The handler has ended and cannot be stopped any more. May raise an Interrupted that was on its way."""
         with self._task_lock:
-            self._task = None
+            self._thread_id, self._task = 0, None
+        deliver_pending()
 
     def stop(self) -> None:
         """Asks the handler to stop, and cancels a coroutine."""
         with self._task_lock:
             self.cancelled = True
-            if self._loop is not None and self._task is not None:
-                self._loop.call_soon_threadsafe(self._cancel, self._task)
+            if self._task is not None:
+                self._task.get_loop().call_soon_threadsafe(self._cancel, self._task)
+
+    def interrupt(self, reason: Stop) -> None:
+        """Raises Interrupted in the handler. A coroutine that waits is cancelled again."""
+        with self._task_lock:
+            self.interrupted, task = True, self._task
+            if task is not None and asyncio.current_task(task.get_loop()) is None:
+                task.get_loop().call_soon_threadsafe(self._cancel, task)
+            elif self._thread_id:
+                interrupt_thread(self._thread_id, reason)
+        forks.flush_output()  # the process may be killed next
+
+    def format_stack(self) -> str:
+        """Returns where the handler is, or '' if it does not run."""
+        thread_id, task = self._thread_id, self._task
+        if task is not None:
+            return stacks.format_coroutine(task, thread_id)
+        return stacks.format_thread(thread_id, "Child process")
 
     def close(self) -> None:
         """The handler has ended: sends its last progress and ignores later reports."""

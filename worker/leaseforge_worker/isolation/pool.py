@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from queue import Empty, SimpleQueue
 
 import msgspec
 import structlog
@@ -11,24 +12,28 @@ from leaseforge.isolation import Isolation
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
 from leaseforge.registry import Registry
+from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.isolation.process import NOT_STARTED, ChildProcess, Crashed, End, NotStarted, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,
     Exit,
     FromChild,
+    InterruptRun,
     ProgressFrame,
     Raised,
     Ready,
     Renewed,
     Returned,
     Run,
+    ShowStack,
+    Stack,
     Started,
     StopRun,
     TaskUnavailable,
     ToChild,
 )
 from leaseforge_worker.lifespan import SHUTDOWN_S
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.running.job import ClaimedJob, Stop
 from leaseforge_worker.running.outcomes import Failure
 
 log = structlog.get_logger()
@@ -40,6 +45,8 @@ START_S = 60.0
 START_AT_ONCE = 4
 """At most this many child processes start at the same time."""
 _END_S = 1.0
+_STACK_S = 1.0
+"""Time for a child process to send its stack."""
 _LONGEST_RENEWAL_PAUSE_S = 1.0
 
 
@@ -53,6 +60,7 @@ class _Child:
         self.ready = False
         self.lease_until = 0.0
         self.unfit = ""
+        self.stacks: SimpleQueue[str] = SimpleQueue()
         self.timer: asyncio.TimerHandle | None = None
 
     def set_timer(self, timer: asyncio.TimerHandle | None) -> None:
@@ -87,7 +95,8 @@ class ChildPool:
     ) -> None:
         """`records`: child processes record traces. Raises TaskError for a task that they cannot import."""
         self._begin = Begin(tasks.task_references(), *configured_logging(), records)
-        self._has_lifespan = tasks.app.lifespan is not None
+        self._exit_s = _END_S if tasks.app.lifespan is None else SHUTDOWN_S
+        self._send_soon = in_event_loop(_Child.send)
         self._loop = loop
         self._started = started
         self._ended = ended
@@ -117,6 +126,22 @@ class ChildPool:
         self._busy[job].send(StopRun())
         return True
 
+    def interrupt(self, job: ClaimedJob, reason: Stop) -> None:
+        """Raises Interrupted in the handler."""
+        self._busy[job].send(InterruptRun(reason))
+
+    def format_stack(self, job: ClaimedJob) -> str:
+        """Asks the child process of a job for its stack, and waits for it. Call it from another thread."""
+        child = self._busy.get(job)
+        if child is None or child.process is None:
+            return ""
+        child.stacks = SimpleQueue()
+        self._send_soon(child, ShowStack())
+        try:
+            return child.stacks.get(timeout=_STACK_S)
+        except Empty:
+            return child.process.dump_stack()
+
     def kill(self, job: ClaimedJob) -> None:
         """Kills the child process of a job and the programs it started."""
         self._waiting.pop(job, None)
@@ -134,7 +159,7 @@ class ChildPool:
         for child in list(self._idle):
             self._shut_down(child, "the worker ends")
         processes = [child.process for child in self._dying if child.process is not None]
-        deadline = time.monotonic() + (SHUTDOWN_S if self._has_lifespan else 0.0)
+        deadline = time.monotonic() + self._exit_s
         for process in processes:
             process.wait(max(0.0, deadline - time.monotonic()))
             process.kill("the worker ends")
@@ -202,12 +227,9 @@ class ChildPool:
         self._start_some()
 
     def _shut_down(self, child: _Child, why: str) -> None:
-        """Ends a child process that runs no handler. It gets time to leave the lifespan."""
-        if not self._has_lifespan:
-            self._discard(child, why)
-            return
+        """Ends a child process that runs no handler. It gets time to leave the lifespan and to exit normally."""
         self._detach(child)
-        child.set_timer(self._loop.call_later(SHUTDOWN_S, child.kill, why))
+        child.set_timer(self._loop.call_later(self._exit_s, child.kill, why))
         self._dying.add(child)
         child.send(Exit())
         self._start_some()
@@ -252,6 +274,8 @@ class ChildPool:
                 self._start_some()
             case TaskUnavailable():
                 self._give_up(child, message.message)
+            case Stack():
+                child.stacks.put(message.text)
             case _ if job is None:
                 pass
             case Started():
@@ -263,7 +287,7 @@ class ChildPool:
                     job.report_progress(*message.progress)
             case Returned() | Raised():
                 if message.must_replace:
-                    self._shut_down(child, "it uses too much memory")
+                    self._shut_down(child, "it cannot run another job")
                 else:
                     self._detach(child)
                     self._occupy(child)

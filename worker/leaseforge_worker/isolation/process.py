@@ -2,19 +2,23 @@
 
 import asyncio
 import contextlib
+import io
 import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import Final, cast
 
 import msgspec
 
 from leaseforge.isolation import Isolation
+from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import (
     BadFrame,
     Begin,
@@ -30,14 +34,18 @@ from leaseforge_worker.running.outcomes import Failure
 
 _PROGRAM: Final = """\
 import sys
-sys.path[:] = sys.argv[3:]
+sys.path[:] = sys.argv[4:]
 from leaseforge_worker.isolation.child_main import main
-fd, parent = int(sys.argv[1]), int(sys.argv[2])
+arguments = [int(argument) for argument in sys.argv[1:4]]
 del sys.argv[1:]
-main(fd, parent)
+main(*arguments)
 """
 _LAST_MESSAGES_S = 0.5
 """Time to read the last messages of a child process that has ended."""
+DUMP_SIGNAL: Final = signal.SIGWINCH
+"""Makes a child process write its stacks without the GIL. The process has no terminal that would send it."""
+_DUMP_S = 0.2
+_MAX_DUMP_BYTES = 256 * 1024
 
 
 class ChildProcess(asyncio.Protocol):
@@ -69,20 +77,24 @@ class ChildProcess(asyncio.Protocol):
         self._reaped = False
         self._has_reported_end = False
         self._signals = threading.Lock()
-        ours, theirs = socket.socketpair()
-        with theirs:
-            try:
-                self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
-                    [sys.executable, "-c", _PROGRAM, str(theirs.fileno()), str(os.getpid()), *map(str, sys.path)],
-                    stdin=subprocess.DEVNULL,
-                    stdout=2,  # keeps the output of handlers apart from the log of the worker
-                    stderr=2,
-                    pass_fds=(theirs.fileno(),),
-                    start_new_session=True,
-                )
-            except OSError:
-                ours.close()
-                raise
+        with forks.spawn_lock, contextlib.ExitStack() as always, contextlib.ExitStack() as on_error:
+            ours, theirs = socket.socketpair()
+            on_error.enter_context(ours)
+            always.enter_context(theirs)
+            our_dumps, their_dumps = os.pipe()
+            self._dumps = on_error.enter_context(io.FileIO(our_dumps))
+            always.callback(os.close, their_dumps)
+            os.set_blocking(our_dumps, False)
+            descriptors = (theirs.fileno(), their_dumps)
+            self._process = subprocess.Popen(  # noqa: S603 -- the same interpreter
+                [sys.executable, "-c", _PROGRAM, *map(str, (*descriptors, os.getpid(), *sys.path))],
+                stdin=subprocess.DEVNULL,
+                stdout=2,  # keeps the output of handlers apart from the log of the worker
+                stderr=2,
+                pass_fds=descriptors,
+                start_new_session=True,
+            )
+            on_error.pop_all()
         self.pid: Final = self._process.pid
         self._ours = ours
         self._connecting = loop.create_task(self._connect())
@@ -103,6 +115,22 @@ class ChildProcess(asyncio.Protocol):
         with self._signals:
             if not self._reaped:
                 self._kill_group()
+
+    def dump_stack(self) -> str:
+        """Returns the stack of the main thread even while it holds the GIL, or ''. Blocks: not for the event loop."""
+        with self._signals:
+            if self._reaped:
+                return ""
+            os.kill(self.pid, DUMP_SIGNAL)
+        time.sleep(_DUMP_S)
+        with self._signals:
+            if self._reaped:
+                return ""
+            dump = (self._dumps.read(_MAX_DUMP_BYTES) or b"").decode(errors="replace")
+        # The main thread comes last, with its innermost frame first.
+        frames = [line for line in dump.rpartition("(most recent call first):")[2].splitlines() if line]
+        own = list(takewhile(lambda line: "child_main.py" not in line, frames))
+        return "\n".join(["Child process, holding the GIL (most recent call last):", *reversed(own), ""])
 
     def wait(self, within_s: float) -> None:
         """Waits until the process has ended, and closes its socket."""
@@ -150,6 +178,7 @@ class ChildProcess(asyncio.Protocol):
             self._kill_group()
             returncode = self._process.wait()
             self._reaped = True
+            self._dumps.close()
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(self._died, returncode)
 

@@ -8,6 +8,7 @@ import msgspec
 from leaseforge.isolation import Isolation, TaskReference
 from leaseforge.jobs import NewJob
 from leaseforge.transitions.claim import Claim
+from leaseforge_worker.running.job import Stop
 from leaseforge_worker.running.outcomes import Failure
 
 MAX_FRAME_BYTES = 32 * 1024 * 1024
@@ -23,7 +24,7 @@ class BadFrame(Exception):
 class Begin(msgspec.Struct, tag=True):
     """To a child: the tasks to import. This is the first message.
 
-    `log_level` and `log_format` are those of the worker, or '' if the program configures logging itself. `records` is
+    `log_level` and `log_format` are those of the worker, or '' if the worker has not configured logging. `records` is
     true if the worker records traces.
     """
 
@@ -55,6 +56,16 @@ class StopRun(msgspec.Struct, tag=True):
     """To a child: stop the handler."""
 
 
+class InterruptRun(msgspec.Struct, tag=True):
+    """To a child: raise Interrupted in the handler."""
+
+    reason: Stop
+
+
+class ShowStack(msgspec.Struct, tag=True):
+    """To a child: send the stack of the handler."""
+
+
 class Exit(msgspec.Struct, tag=True):
     """To an idle child: leave the lifespan and exit."""
 
@@ -80,8 +91,14 @@ class ProgressFrame(msgspec.Struct, tag=True):
     progress: tuple[int, str] | None
 
 
+class Stack(msgspec.Struct, tag=True):
+    """From a child: the stack of the handler, or '' if none runs."""
+
+    text: str
+
+
 class Returned(msgspec.Struct, tag=True):
-    """From a child: the handler returned. `must_replace`: the process uses too much memory for another job."""
+    """From a child: the handler returned. `must_replace`: the process uses too much memory, or was interrupted."""
 
     result: bytes
     follow_ups: tuple[NewJob, ...]
@@ -95,8 +112,8 @@ class Raised(msgspec.Struct, tag=True):
     must_replace: bool
 
 
-ToChild = Begin | Run | Renewed | StopRun | Exit
-FromChild = Ready | TaskUnavailable | Started | ProgressFrame | Returned | Raised
+ToChild = Begin | Run | Renewed | StopRun | InterruptRun | ShowStack | Exit
+FromChild = Ready | TaskUnavailable | Started | ProgressFrame | Stack | Returned | Raised
 
 _encode = msgspec.msgpack.Encoder().encode
 decode_to_child = msgspec.msgpack.Decoder(ToChild).decode

@@ -1,6 +1,7 @@
 """Drains a worker that was asked to stop: finishes its running jobs and gives back the others."""
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
 
@@ -9,7 +10,7 @@ import structlog
 from leaseforge.observability import log_events
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.supervisor import end_tasks
-from leaseforge_worker.running.attempt import GRACE_S
+from leaseforge_worker.running.attempt import SHORT_GRACE_S
 from leaseforge_worker.running.job import Stop
 from leaseforge_worker.running.job_runner import JobRunner
 
@@ -53,12 +54,17 @@ async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None],
     log.info(log_events.WORKER_DRAINED, took_s=took_s, given_back=given_back, unsettled=jobs.unsettled)
 
 
+async def wait_for_jobs_with_timeout(jobs: JobRunner, *, unless: Callable[[], bool]) -> None:
+    """Lets the running jobs that have a timeout finish. Otherwise recycling could stop a long job again and again."""
+    await _wait_until(lambda: unless() or not any(job.deadline for job in jobs.slots.running), math.inf)
+
+
 async def _stop_running(jobs: JobRunner) -> int:
     """Stops all running jobs and gives them back. Returns their number."""
     running = list(jobs.slots.running)
     for job in running:
         jobs.attempts.stop(job, Stop.RELEASED)
-    if not await _wait_until(lambda: not jobs.slots.running, GRACE_S):
+    if not await _wait_until(lambda: not jobs.slots.running, SHORT_GRACE_S):
         for job in list(jobs.slots.running):
             jobs.attempts.abandon(job)
     return len(running)

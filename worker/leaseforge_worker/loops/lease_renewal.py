@@ -18,7 +18,7 @@ from leaseforge.store.call import Call
 from leaseforge.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss, renew_call
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock
+from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock, Stop
 from leaseforge_worker.running.outcomes import Failure
 
 log = structlog.get_logger()
@@ -205,8 +205,10 @@ class LeaseRenewer:
                 job.confirmed_at = sent_at
             elif answer is ResultCode.CANCELLED:
                 job.confirmed_at = sent_at
+                job.pending_stop = Stop.CANCELLED
                 self._stop_cancelled(job)
             elif answer is ResultCode.FENCED:
+                job.pending_stop = Stop.FENCED
                 self._stop_fenced(job)
 
     def _explain(self, queue: str, chunk: list[ClaimedJob], delay: Failure) -> None:

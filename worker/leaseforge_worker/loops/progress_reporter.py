@@ -71,6 +71,11 @@ class ProgressReporter:
         """Ended attempts whose last progress is not sent yet."""
         return len(self._ended)
 
+    @property
+    def unsettled_jobs(self) -> list[ClaimedJob]:
+        """The attempts that `unsettled` counts."""
+        return list(self._ended)
+
     def finish(self, job: ClaimedJob) -> None:
         """Sends the last progress of an ended attempt, then settles its job."""
         if job.progress is not None:

@@ -44,7 +44,8 @@ class WorkerRegistration:
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
     counts as alive. `payloads`, `defaults` and `search_fields` are published after the first report, and again
     after Redis has lost its data.
-    `command` is called with quiet, resume or stop when an operator sends this command.
+    `command` is called with quiet, resume or stop when an operator sends this command, `answer_stacks` with the
+    ids of the jobs whose stacks an operator wants.
     """
 
     def __init__(
@@ -66,6 +67,8 @@ class WorkerRegistration:
         defaults: Mapping[str, RetryPolicy] | None = None,
         release: str = "",
         search_fields: FieldsByType,
+        abandoned: Callable[[], Iterable[ClaimedJob]] = tuple,
+        answer_stacks: Callable[[Sequence[str]], None] = lambda _job_ids: None,
         clock: Clock = time.monotonic,
     ) -> None:
         self.consumers: dict[str, int] = {}
@@ -79,6 +82,8 @@ class WorkerRegistration:
         self._ttl_ms = round(max(3 * period_s, 3.0) * 1000)
         self._queues = queues
         self._running = running
+        self._abandoned = abandoned
+        self._answer_stacks = answer_stacks
         self._state = state
         self._command = command
         self._redis_status = redis_status
@@ -107,6 +112,8 @@ class WorkerRegistration:
             self._last_command_id = registered.command_id
             log.info(log_events.WORKER_COMMAND, command=registered.command)
             self._command(registered.command)
+        if registered.stack_requests:
+            self._answer_stacks(registered.stack_requests)
         if registered.is_new:
             self._unpublished = list(self._publications)
         self._publish()
@@ -126,8 +133,8 @@ class WorkerRegistration:
 
     def report(self) -> WorkerReport:
         """Describes the current state of this worker."""
-        running = list(self._running())
-        wall, now = time.time(), self._clock()
+        running = sorted(self._running(), key=lambda job: job.stop is None)  # those that must stop come first
+        abandoned = list(self._abandoned())
         return WorkerReport(
             id=self._run_id,
             host=self._host,
@@ -143,17 +150,25 @@ class WorkerRegistration:
             ttl_ms=self._ttl_ms,
             longest_renewal_gap_ms=round(self._meters.longest_gap_s * 1000),
             running_count=len(running),
-            running=tuple(
-                ReportedJob(
-                    id=job.claim.id,
-                    queue=job.claim.queue,
-                    type=job.claim.type,
-                    fence=job.claim.fence,
-                    started_ms=int((wall - (now - job.started_at)) * 1000),
-                )
-                for job in running[:_MAX_REPORTED_JOBS]
-            ),
+            running=self._describe(running),
             running_by_queue=Counter(job.claim.queue for job in running),
+            abandoned=self._describe(abandoned),
+            abandoned_count=len(abandoned),
+            can_inspect=True,
+        )
+
+    def _describe(self, jobs: Sequence[ClaimedJob]) -> tuple[ReportedJob, ...]:
+        wall, now = time.time(), self._clock()
+        return tuple(
+            ReportedJob(
+                id=job.claim.id,
+                queue=job.claim.queue,
+                type=job.claim.type,
+                fence=job.claim.fence,
+                started_ms=int((wall - (now - (job.started_at or now))) * 1000),
+                stop=job.stop or "",
+            )
+            for job in jobs[:_MAX_REPORTED_JOBS]
         )
 
 

@@ -9,12 +9,17 @@ from collections.abc import Callable
 
 from leaseforge.observability.logging import warning_listeners
 
+WORKING = b"\x01"
+BLOCKED = b"\x02"
+"""The heartbeats of a child: its event loop works, or is blocked. Log lines never contain these bytes."""
+
 
 class ParentChannel:
     """The child's end of a socket pair with its parent process.
 
-    The child sends one byte when it starts to claim jobs. The parent sends nothing. When the parent exits or is killed,
-    the socket closes: the worker then drains and exits. A process that still loads its tasks exits at once.
+    The child sends one byte when it starts to claim jobs, then a heartbeat each second. The parent sends nothing.
+    When the parent exits or is killed, the socket closes: the worker then drains and exits.
+    A process that still loads its tasks exits at once.
     """
 
     def __init__(self, descriptor: int) -> None:
@@ -45,9 +50,16 @@ class ParentChannel:
                 self._sends_stack = True
         warning_listeners.append(self._send_line)
 
+    def beat(self, is_working: bool) -> None:
+        """Tells the parent that this process is alive, and whether its event loop works."""
+        self._send(WORKING if is_working else BLOCKED)
+
     def _send_line(self, line: str) -> None:
+        self._send(f"{line}\n".encode(errors="replace"))
+
+    def _send(self, data: bytes) -> None:
         with contextlib.suppress(OSError):  # a parent that does not read must not block the worker
-            self._socket.send(f"{line}\n".encode(errors="replace"), socket.MSG_DONTWAIT)
+            self._socket.send(data, socket.MSG_DONTWAIT)
 
     def _wait_for_parent_exit(self) -> None:
         with contextlib.suppress(OSError):

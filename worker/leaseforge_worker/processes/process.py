@@ -11,6 +11,8 @@ from enum import StrEnum
 
 from leaseforge.retry_delays import RetryDelays
 from leaseforge.workers.crashes import MAX_LOG_BYTES
+from leaseforge_worker.loops.watchdog import BLOCKED_S
+from leaseforge_worker.processes.parent_link import BLOCKED, WORKING
 from leaseforge_worker.processes.signals import signal_child
 
 FIRST_RESTART_DELAY_S = 0.5
@@ -86,6 +88,9 @@ class ChildProcess:
         """True if the current process claims jobs."""
         self.is_stopped = False
         """True if the process will not be started again."""
+        self.silent_s = 0.0
+        """Time since its last heartbeat. The caller counts it up."""
+        self._is_blocked = False
         self._command = command
         self._environment = environment
         self._has_own_session = has_own_session
@@ -106,6 +111,11 @@ class ChildProcess:
         return self._last_signal is not None
 
     @property
+    def is_frozen(self) -> bool:
+        """True if its event loop is blocked, or if the whole process stands still. Callable from any thread."""
+        return self.state is ProcessState.RUNNING and (self._is_blocked or self.silent_s >= BLOCKED_S)
+
+    @property
     def state(self) -> ProcessState:
         """The current state. Callable from any thread."""
         if self.pid is None:
@@ -114,7 +124,8 @@ class ChildProcess:
 
     async def run_once(self) -> ProcessExit:
         """Starts the process and waits until it ends. Raises OSError if the system cannot start it."""
-        self.has_started = False
+        self.has_started = self._is_blocked = False
+        self.silent_s = 0.0
         started_at = time.monotonic()
         parent_socket, child_socket = socket.socketpair()
         with child_socket:
@@ -177,6 +188,11 @@ class ChildProcess:
             return False
         return True
 
+    def kill_current_run(self) -> None:
+        """Like `kill`, but the process may be started again."""
+        if self._process is not None:
+            signal_child(self._process, signal.SIGKILL)
+
     def kill(self) -> None:
         """Kills the process."""
         self._signal(signal.SIGKILL)
@@ -193,5 +209,8 @@ class ChildProcess:
                 self.has_started = True
                 self._on_started()
             while chunk := await reader.read(65_536):
-                tail += chunk
+                self.silent_s = 0.0
+                if WORKING in chunk or BLOCKED in chunk:
+                    self._is_blocked = chunk.rfind(BLOCKED) > chunk.rfind(WORKING)
+                tail += chunk.translate(None, WORKING + BLOCKED)
                 del tail[:-MAX_LOG_BYTES]

@@ -19,10 +19,11 @@ from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import process_metrics, render_metrics
 from leaseforge.store.async_store import connect
 from leaseforge.workers.crashes import record_crash
+from leaseforge_worker.loops.watchdog import BLOCKED_S, TICK_S
 from leaseforge_worker.main import SIGNALS, StopSignals
 from leaseforge_worker.processes.process import ChildProcess, ProcessExit, ProcessState
 from leaseforge_worker.settings import WorkerSettings
-from leaseforge_worker.worker import OK, SLOTS_EXHAUSTED
+from leaseforge_worker.worker import OK, RECYCLED, SLOTS_EXHAUSTED
 
 log = structlog.get_logger()
 
@@ -66,8 +67,8 @@ class ProcessSupervisor:
     """Starts, restarts and stops worker processes.
 
     The first process starts alone, so that an error in the settings is reported once. The others start when it claims
-    jobs. A process that crashes is restarted after a growing delay. A process whose slots are exhausted is restarted at
-    once. A process that exits with status 0 was stopped by an operator and is not restarted.
+    jobs. A process that crashes is restarted after a growing delay. A process that is recycled or whose slots are
+    exhausted is restarted at once. A process that exits with status 0 was stopped by an operator and is not restarted.
     """
 
     def __init__(self, settings: WorkerSettings, command: ProcessCommand, *, fatal_statuses: Collection[int]) -> None:
@@ -101,10 +102,12 @@ class ProcessSupervisor:
             metrics="{}:{}".format(*server.address) if server else "off",
         )
         killer = asyncio.create_task(self._kill_after_timeout())
+        monitor = asyncio.create_task(self._kill_silent_processes())
         try:
             await asyncio.gather(*map(self._keep_running, self._processes))
         finally:
             killer.cancel()
+            monitor.cancel()
             for number in SIGNALS:
                 loop.remove_signal_handler(number)
             for process in self._processes:
@@ -124,9 +127,10 @@ class ProcessSupervisor:
             process.drain()
 
     def health(self) -> Health:
-        """Ready while all processes run, except those an operator stopped. Callable from any thread."""
+        """Ready while all processes work, except those an operator stopped. Callable from any thread."""
         states = {process.state for process in self._processes} - {ProcessState.STOPPED}
-        return Health(redis_ok=None, accepts_work=states == {ProcessState.RUNNING} and not self._stop.is_set())
+        all_work = states == {ProcessState.RUNNING} and not any(process.is_frozen for process in self._processes)
+        return Health(redis_ok=None, accepts_work=all_work and not self._stop.is_set())
 
     def metrics(self) -> bytes:
         """The parent's own metrics page. Callable from any thread."""
@@ -164,6 +168,8 @@ class ProcessSupervisor:
             end = await self._run_once(process)
             if self._stop.is_set():
                 break
+            if end.status == RECYCLED and end.has_started:
+                continue
             if end.status == OK and end.has_started:
                 log.info(log_events.PROCESS_LEFT, process=process.number)
                 break
@@ -202,7 +208,7 @@ class ProcessSupervisor:
         if self._stop.is_set():
             # A process that has not installed its signal handlers yet dies of the signal that asks it to stop.
             is_stopped_early = not end.has_started and end.status in {128 + number for number in SIGNALS}
-            self._statuses.append(OK if is_stopped_early else end.status)
+            self._statuses.append(OK if is_stopped_early or end.status == RECYCLED else end.status)
         return end
 
     def _process_started(self) -> None:
@@ -235,6 +241,18 @@ class ProcessSupervisor:
             if process.pid is not None:
                 log.error(log_events.PROCESS_KILLED, process=process.number, after_s=timeout_s)
                 process.kill()
+
+    async def _kill_silent_processes(self) -> None:
+        """Kills processes that stand still for longer than their leases last, as when a task holds the GIL."""
+        timeout_s = max(self._settings.lease_s, BLOCKED_S) + self._settings.stop_timeout_s
+        while True:
+            await asyncio.sleep(TICK_S)  # counts ticks, because the parent may be suspended too
+            for process in self._processes:
+                if process.state is ProcessState.RUNNING and not process.is_stopping:
+                    process.silent_s += TICK_S
+                    if process.silent_s > timeout_s:
+                        log.error(log_events.PROCESS_KILLED, process=process.number, after_s=timeout_s)
+                        process.kill_current_run()
 
     async def _wait_for(self, event: asyncio.Event, *, timeout_s: float | None = None) -> None:
         """Waits for the event, the request to stop, or the timeout."""

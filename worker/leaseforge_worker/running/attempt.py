@@ -1,8 +1,9 @@
 """Runs the attempts of claimed jobs: finds the task, decodes the payload, calls the handler."""
 
 import asyncio
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextvars import copy_context
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
@@ -16,23 +17,28 @@ from leaseforge.observability.logging import current_job
 from leaseforge.registry import Registry
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.tasks import AnyTask, BadPayload
-from leaseforge.transitions.worker import Settlement
+from leaseforge_worker import forks
+from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
 from leaseforge_worker.isolation.protocol import Returned
 from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.running import outcomes
+from leaseforge_worker.running import outcomes, stacks
 from leaseforge_worker.running.deadlines import Deadlines
+from leaseforge_worker.running.interrupts import interrupt_thread
 from leaseforge_worker.running.job import ClaimedJob, Clock, Stop
-from leaseforge_worker.running.threads import HandlerThreads
+from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
+from leaseforge_worker.running.to_thread import running_job, spare_threads
 
 if TYPE_CHECKING:
     from leaseforge_worker.tracing import JobTraces
 
 log = structlog.get_logger()
 
-GRACE_S = 1.0
-"""After a stop request an attempt may clean up for this long. Then other jobs get its slot."""
+GRACE_S = 2.0
+"""After a stop request an attempt may end by itself for this long. Then it is interrupted."""
+SHORT_GRACE_S = 1.0
+"""The whole time to stop at the end of a drain, and for tasks with `interrupt=False`."""
 
 _with_options = lru_cache(256)(RetryPolicy.with_options)
 
@@ -42,6 +48,7 @@ class Attempts:
 
     The settlement is None if another worker has claimed the job. Then nothing is sent to Redis.
     `slots_exhausted` is called when as many abandoned attempts still run as there are slots.
+    `is_published` tells whether another worker has the task for a job type.
     """
 
     def __init__(
@@ -53,6 +60,8 @@ class Attempts:
         ended: Callable[[ClaimedJob], None],
         slots_exhausted: Callable[[], None],
         meters: WorkerMetrics,
+        stop_timeout_s: float,
+        is_published: Callable[[str], Awaitable[bool]] | None = None,
         state: object = NO_STATE,
         clock: Clock = time.monotonic,
         release: str = "",
@@ -69,23 +78,31 @@ class Attempts:
         self._ended = ended
         self._slots_exhausted = slots_exhausted
         self._meters = meters
+        self._stop_timeout_s = stop_timeout_s
+        self._is_published = is_published
         self._clock = clock
         self._release = release
         self._verbose = verbose
         self._traces = traces
         self._loop = loop
+        self._loop_thread_id = threading.get_ident()
+        self._fork_depth = forks.depth
         self._context = copy_context()
         self._threads = HandlerThreads(size=slots, loop=loop, deliver=self._from_thread)
         self._deadlines = Deadlines(loop=loop, expired=self._expired)
         self._children = ChildPool(
             tasks, loop=loop, started=self._in_child, ended=self._from_child, records=traces is not None
         )
-        self._abandoned: set[ClaimedJob] = set()
+        self._end_soon = in_event_loop(self._end)
+        self._wait_soon = in_event_loop(self._wait_for_end)
+        self._with_thread_calls: set[ClaimedJob] = set()
+        self.abandoned_jobs: set[ClaimedJob] = set()
+        """The attempts that were settled although their code still runs in this process."""
 
     @property
     def abandoned(self) -> int:
         """Number of abandoned attempts that still run in this process."""
-        return len(self._abandoned)
+        return len(self.abandoned_jobs)
 
     @property
     def children(self) -> int:
@@ -93,64 +110,59 @@ class Attempts:
         return len(self._children)
 
     def start(self, job: ClaimedJob) -> None:
-        """Starts the attempt. It may end before this returns, for example if the type of the job is unknown."""
+        """Starts the attempt. It may end before this returns, for example if its payload is invalid."""
         task = self._tasks.get(job.claim.type)
         if task is None:
-            message = f"no task of this worker is named {job.claim.type!r}"
-            self._fail(job, outcomes.Failure(outcomes.UNKNOWN_TYPE, message))
-            return
-        if self._traces is not None:
-            self._traces.started(job)
-        if task.isolation is not None:
-            self._children.submit(job, task.isolation)
+            job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
             return
         try:
-            payload = task.decode(job.claim.payload)
-        except BadPayload as error:
-            self._fail(job, outcomes.bad_payload(error))
-            return
-        except Exception as error:  # the constructor of a payload type may raise anything
-            self._fail(job, outcomes.failure_from(error, task))
-            return
-        self._begin(job, task)
-        context = Context(job.claim, job, self._state)
-        if task.is_async:
-            # Its own copy of the worker's context: this code may run at the end of another job's handler.
-            run = self._on_loop(job, task, context, payload)
-            around = self._context.copy()
             if self._traces is not None:
-                around.run(self._traces.enter, job)
-            job.task = self._loop.create_task(run, context=around)
-        else:
-            call = partial(self._tasks.handler(task.name), context, payload)
-            self._threads.submit(job, call if self._traces is None else partial(self._traces.call, job, call))
+                self._traces.started(job)
+            if task.isolation is not None:
+                self._children.submit(job, task.isolation)
+                return
+            payload = task.decode(job.claim.payload)
+            self._begin(job)
+            context = Context(job.claim, job, self._state)
+            if task.is_async:
+                # Its own copy of the worker's context: this code may run at the end of another job's handler.
+                around = self._context.copy()
+                if self._traces is not None:
+                    around.run(self._traces.enter, job)
+                job.task = self._loop.create_task(self._call_coroutine(job, task, context, payload), context=around)
+            else:
+                call = partial(self._tasks.handler(task.name), context, payload)
+                self._threads.submit(job, call if self._traces is None else partial(self._traces.call, job, call))
+        except BadPayload as error:
+            self._end(job, outcomes.bad_payload(error))
+        except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
+            self._end(job, outcomes.failure_from(error))
 
     def stop(self, job: ClaimedJob, reason: Stop) -> None:
         """Stops a running attempt. The first reason counts, but FENCED replaces every other one.
 
-        A coroutine is cancelled, also in a child process. A thread cannot be stopped: it is abandoned, at once after a
-        timeout or when the worker stops, otherwise after GRACE_S. A child process is killed after GRACE_S.
+        The handler sees `ctx.cancelled`, and a coroutine is cancelled. If it goes on, it is interrupted, and later
+        abandoned: see `_stop_times`. The attempt keeps its slot and its lease until then.
         """
-        if job.ended or (job.stop is not None and reason is not Stop.FENCED):
+        if job.ended or ((job.stop is not None or job.thread_done) and reason is not Stop.FENCED):
             return
         is_stopping = job.stop is not None
         job.stop = reason
         if is_stopping:
             return
+        has_started = True
         if job.isolated:
-            if not self._children.stop(job):  # no child has it yet
-                self._fail(job, outcomes.STOPPED)
-                return
+            has_started = self._children.stop(job)
         elif job.task is not None:
             job.task.cancel()
-            if not job.entered:  # the coroutine never runs, so nothing else would report its end
-                self._fail(job, outcomes.STOPPED)
-                return
-        elif reason in (Stop.TIMEOUT, Stop.RELEASED):
+            has_started = job.entered
+        interrupt_s, abandon_s = self._stop_times(job)
+        if not has_started:  # it never starts, so nothing else would report its end
+            self._end(job, outcomes.STOPPED)
+        elif abandon_s:
+            self._wait_for_end(job, abandon_s if interrupt_s is None else interrupt_s)
+        else:
             self.abandon(job)
-            return
-        job.deadline = self._clock() + GRACE_S
-        self._deadlines.watch(job)
 
     def abandon(self, job: ClaimedJob) -> None:
         """Abandons an attempt that does not stop: settles the job, frees the slot and ignores the result."""
@@ -159,19 +171,49 @@ class Attempts:
         if job.isolated:
             self._children.kill(job)
             log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.facts)
-            self._fail(job, outcomes.STOPPED)
+            self._finish(job, outcomes.STOPPED)
             return
-        if job.task is None:
-            if not self._threads.abandon(job):
-                return
-        else:
+        if self._may_interrupt(job) and not job.interrupted:
+            self._interrupt(job)
+        if job.entered:
             job.abandoned = True
-            job.task.cancel()
-        self._abandoned.add(job)
+            if job.task is not None:
+                job.task.cancel()
+        elif not self._threads.abandon(job):
+            return
+        self.abandoned_jobs.add(job)
         log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.facts)
-        self._fail(job, outcomes.STOPPED)
-        if len(self._abandoned) >= self._slots:
+        self._finish(job, outcomes.STOPPED)
+        if len(self.abandoned_jobs) >= self._slots:
             self._slots_exhausted()
+
+    def check(self, running: Iterable[ClaimedJob]) -> None:
+        """Looks for losses that no event reports. Call it every few seconds."""
+        for job in list(running):
+            if job.task is not None and job.task.done():
+                self._end(job, outcomes.Failure("CancelledError", "other code cancelled the task before it started"))
+        self._with_thread_calls = {job for job in self._with_thread_calls if job.thread_calls}
+        long_ago = self._clock() - self._stop_timeout_s
+        stuck = [job for job in self._with_thread_calls if job.abandoned or job.ended_at <= long_ago]
+        if sum(call.running() for job in stuck for call in list(job.thread_calls or ())) > spare_threads(self._slots):
+            self._slots_exhausted()
+
+    def reason_to_interrupt(self, job: ClaimedJob) -> Stop | None:
+        """Returns why an attempt must stop, even if the event loop has not noticed it. Callable from any thread."""
+        if not self._may_interrupt(job):
+            return None
+        return job.stop or job.pending_stop or (Stop.TIMEOUT if 0 < job.deadline <= self._clock() else None)
+
+    def interrupt_event_loop(self, job: ClaimedJob, reason: Stop) -> None:
+        """Raises Interrupted in a coroutine handler that blocks the event loop. Call it from another thread."""
+        if self._may_interrupt(job) and not job.interrupted and asyncio.current_task(self._loop) is job.task:
+            job.stop, job.interrupted, job.deadline = reason, True, self._clock() + self._stop_timeout_s
+            interrupt_thread(self._loop_thread_id, reason)
+            self._wait_soon(job, self._stop_timeout_s)
+
+    def format_stack(self, job: ClaimedJob) -> str:
+        """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""
+        return self._children.format_stack(job) if job.isolated else stacks.format_job(job, self._loop_thread_id)
 
     def close(self) -> None:
         """Ends the timer, the idle threads and the child processes."""
@@ -187,7 +229,7 @@ class Attempts:
             job.policy = policy if options is NO_OPTIONS else _with_options(policy, options)
         return job.policy
 
-    def _begin(self, job: ClaimedJob, task: AnyTask) -> None:
+    def _begin(self, job: ClaimedJob) -> None:
         """Records the start time and watches the deadline."""
         job.started_at = self._clock()
         self._meters.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
@@ -198,77 +240,125 @@ class Attempts:
         if self._verbose:
             log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.facts)
 
-    async def _on_loop(self, job: ClaimedJob, task: AnyTask, context: Context, payload: Any) -> None:
+    async def _fail_unknown_type(self, job: ClaimedJob) -> None:
+        is_published = self._is_published is not None and await self._is_published(job.claim.type)
+        self._end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
+
+    async def _call_coroutine(self, job: ClaimedJob, task: AnyTask, context: Context, payload: Any) -> None:
         """Awaits a coroutine handler and reports its end."""
         job.entered = True
         current_job.set(job.claim)
+        running_job.set(job)
         try:
-            result = await self._tasks.handler(task.name)(context, payload)
-        except GeneratorExit:  # the event loop is closed, and Python deletes the coroutine
-            raise
+            end = outcomes.encode_result(await self._tasks.handler(task.name)(context, payload))
         except BaseException as error:  # a handler may raise anything, even SystemExit
-            self._fail(job, outcomes.failure_from(error, task))
-        else:
-            self._complete(job, result)
+            if forks.depth != self._fork_depth:
+                forks.exit_fork(error)
+            if isinstance(error, GeneratorExit) and asyncio.current_task(self._loop) is not job.task:
+                raise  # the event loop is closed, and Python deletes the coroutine
+            end = outcomes.failure_from(error, task)
+        if forks.depth != self._fork_depth:
+            forks.exit_fork(None)
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
+        current_job.set(None)  # the worker's code goes on with the same context variables
+        self._end(job, end)
 
-    def _from_thread(self, job: ClaimedJob, result: Any, error: BaseException | None) -> None:
+    def _from_thread(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """A `def` handler has ended. Runs on the event loop."""
-        if error is None:
-            self._complete(job, result)
-        else:
-            self._fail(job, outcomes.failure_from(error, self._tasks.get(job.claim.type)))
+        if isinstance(end, BaseException):
+            end = outcomes.failure_from(end, self._tasks.get(job.claim.type))
+        self._end(job, end)
 
     def _in_child(self, job: ClaimedJob) -> None:
         """An isolated handler starts. Its timeout begins now, not while the child process was starting."""
-        task = self._tasks.get(job.claim.type)
-        if task is not None and job.stop is None:
-            self._begin(job, task)
+        if job.stop is None:
+            self._begin(job)
 
     def _from_child(self, job: ClaimedJob, end: End) -> None:
         """An isolated attempt has ended."""
         if isinstance(end, Returned):
             for follow_up in end.follow_ups:
                 job.follow_up(follow_up)
-            self._complete(job, end.result)
+            self._finish(job, end.result)
             return
         has_crashed = isinstance(end, Crashed)
         if has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.facts)
-        self._fail(job, end.failure, has_crashed=has_crashed)
+        self._finish(job, end.failure, has_crashed=has_crashed)
 
-    def _complete(self, job: ClaimedJob, result: Any) -> None:
-        settlement = outcomes.settlement_for(
-            job, self._policy(job), result=result, release=self._release, search_fields=self._search_fields
-        )
-        self._finish(job, settlement)
+    def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
+        """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
+        if job.stop is not None and (calls := list(job.thread_calls or ())):
+            calls[0].add_done_callback(lambda _call: self._end_soon(job, end))
+        elif job.ended:
+            self.abandoned_jobs.discard(job)
+        else:
+            self._finish(job, end)
 
-    def _fail(self, job: ClaimedJob, failure: outcomes.Failure, *, has_crashed: bool = False) -> None:
-        policy = self._policy(job)
-        self._finish(
-            job, outcomes.settlement_for(job, policy, failure=failure, has_crashed=has_crashed, release=self._release)
-        )
-
-    def _finish(self, job: ClaimedJob, settlement: Settlement | None) -> None:
-        """Reports the end of an attempt, once. The end of an abandoned attempt changes only their number."""
-        current_job.set(None)  # after a coroutine handler, the worker's code runs with the same context variables
-        if job.ended:
-            self._abandoned.discard(job)
-            return
+    def _finish(self, job: ClaimedJob, end: bytes | outcomes.Failure, *, has_crashed: bool = False) -> None:
+        """Decides the settlement and reports the end of the attempt."""
         job.ended = True
-        job.settlement = settlement
+        try:
+            job.settlement = outcomes.settlement_for(
+                job,
+                self._policy(job),
+                end,
+                has_crashed=has_crashed,
+                release=self._release,
+                search_fields=self._search_fields,
+            )
+        except Exception as error:
+            job.settlement = outcomes.unstorable(job, error)
         if self._traces is not None:
             self._traces.ended(job)
         if job.deadline:
             self._deadlines.forget(job)
+        if job.thread_calls:
+            self._with_thread_calls.add(job)
         if job.started_at:
             job.ended_at = self._clock()
             self._meters.ran(job.claim.type, job.ended_at - job.started_at)
         self._ended(job)
 
+    def _may_interrupt(self, job: ClaimedJob) -> bool:
+        task = self._tasks.get(job.claim.type)
+        return task is not None and task.interrupt
+
+    def _stop_times(self, job: ClaimedJob) -> tuple[float | None, float]:
+        """Seconds from the stop request until the attempt is interrupted (None: never), and until it is abandoned."""
+        is_thread = not job.isolated and not job.entered
+        if not self._may_interrupt(job):
+            return None, 0.0 if is_thread and job.stop in (Stop.TIMEOUT, Stop.RELEASED) else SHORT_GRACE_S
+        if job.stop is Stop.RELEASED:
+            if job.entered:
+                return None, SHORT_GRACE_S
+            return (SHORT_GRACE_S / 10, SHORT_GRACE_S / 2) if is_thread else (SHORT_GRACE_S / 2, SHORT_GRACE_S)
+        return min(GRACE_S, self._stop_timeout_s), 2 * GRACE_S if job.isolated else self._stop_timeout_s
+
+    def _wait_for_end(self, job: ClaimedJob, seconds: float) -> None:
+        if not job.ended:
+            job.deadline = self._clock() + seconds
+            self._deadlines.watch(job)
+
+    def _interrupt(self, job: ClaimedJob) -> None:
+        """Raises Interrupted in a thread or a child process. A coroutine is cancelled again."""
+        job.interrupted = True
+        reason = job.stop or Stop.RELEASED
+        if job.isolated:
+            self._children.interrupt(job, reason)
+        elif job.task is not None:
+            job.task.cancel()
+        elif not job.entered:
+            job.interrupted = self._threads.interrupt(job, reason)
+
     def _expired(self, job: ClaimedJob) -> None:
-        """A deadline passed: the job's timeout, or the time to clean up after a stop request."""
+        """A deadline passed: the job's timeout, or one of its stop times."""
         if job.stop is None:
             self.stop(job, Stop.TIMEOUT)
-        else:
+            return
+        interrupt_s, abandon_s = self._stop_times(job)
+        if interrupt_s is None or job.interrupted:
             self.abandon(job)
+        else:
+            self._interrupt(job)
+            self._wait_for_end(job, abandon_s - interrupt_s)

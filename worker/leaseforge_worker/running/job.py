@@ -5,9 +5,10 @@ import threading
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -155,7 +156,7 @@ class Stop(StrEnum):
 
 
 class ClaimedJob(msgspec.Struct, eq=False):
-    """One claimed job. Written by the event loop, and `confirmed_at` by the renewal thread too.
+    """One claimed job. Written by the event loop, and a few fields by other threads.
 
     `confirmed_at` is the local monotonic time just before the claim or the last successful renewal was sent. The lease
     lasts at least `lease_s` from there.
@@ -175,8 +176,16 @@ class ClaimedJob(msgspec.Struct, eq=False):
     """True if it runs in a child process."""
     ended: bool = False
     abandoned: bool = False
+    interrupted: bool = False
+    """True if the handler did not stop when asked, and was interrupted. Its result does not count."""
+    thread_id: int = 0
+    """The thread of a `def` handler."""
     thread_done: bool = False
+    thread_calls: dict[Future[Any], list[int]] | None = None
+    """The unfinished `to_thread` calls of a coroutine handler, each with its thread once it has started."""
     stop: Stop | None = None
+    pending_stop: Stop | None = None
+    """Set by the renewal thread, before the event loop sets `stop`."""
     task: asyncio.Task[None] | None = None
     policy: RetryPolicy | None = None
     settlement: Settlement | None = None

@@ -6,17 +6,20 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from leaseforge.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.registry import Registry
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.worker import Outcome, Settlement, sweep_call
+from leaseforge.workers.task_info import task_defaults_call
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.progress_reporter import ProgressReporter
 from leaseforge_worker.metrics import WorkerMetrics
+from leaseforge_worker.recycling import RecyclingLimits
 from leaseforge_worker.redis_status import RedisStatus
 from leaseforge_worker.running import outcomes
 from leaseforge_worker.running.attempt import Attempts
@@ -33,7 +36,8 @@ class JobRunner:
     """Runs the jobs of one worker, from the claim to the settlement. All methods belong to the event loop.
 
     `renew_soon` asks for an early renewal of leases. `slots_exhausted` is called when abandoned handlers hold all
-    slots. Raises TaskError if a child process could not import an isolated task.
+    slots, `recycle` with the reason when the process has reached a limit.
+    Raises TaskError if a child process could not import an isolated task.
     """
 
     def __init__(
@@ -47,6 +51,7 @@ class JobRunner:
         forwarder: FollowUpForwarder,
         renew_soon: Callable[[], None],
         slots_exhausted: Callable[[], None],
+        recycle: Callable[[str], None],
         redis_status: RedisStatus,
         meters: WorkerMetrics,
         heartbeats: LoopHeartbeats,
@@ -63,6 +68,8 @@ class JobRunner:
             ended=self._attempt_ended,
             slots_exhausted=slots_exhausted,
             meters=meters,
+            stop_timeout_s=settings.stop_timeout_s,
+            is_published=self._is_published,
             verbose=verbose,
             traces=traces,
         )
@@ -87,6 +94,10 @@ class JobRunner:
         )
         self.claim_loops: dict[str, ClaimLoop] = {}
         self._settings = settings
+        self._recycle = recycle
+        self._limits = None
+        if settings.is_recycled:
+            self._limits = RecyclingLimits(max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb)
         self._run_id = run_id
         self._store = store
         self._forwarder = forwarder
@@ -141,13 +152,40 @@ class JobRunner:
         else:
             self.attempts.stop(job, Stop.FENCED)
 
+    def leases_renewed(self) -> None:
+        """Starts the jobs that waited for the renewal, and stops renewing jobs that no code works on.
+
+        Only an error in the worker itself leaves such a job. It is recovered when its lease ends.
+        """
+        self.slots.leases_renewed()
+        self.attempts.check(self.slots.running)
+        for job in [job for job in self.slots.running if job.ended]:
+            self.slots.job_ended(job)
+        orphans = set(self.claimed_jobs).difference(
+            self.slots.running,
+            self.slots.buffered_jobs,
+            self.progress.unsettled_jobs,
+            *(claim_loop.unsettled_jobs for claim_loop in self.claim_loops.values()),
+        )
+        for job in orphans:
+            self.claimed_jobs.discard(job)
+            log.error(log_events.JOB_ORPHANED, **job.facts)
+
     def close(self) -> None:
         """Ends timers, idle threads and child processes."""
         self.attempts.close()
         self.slots.close()
 
+    async def _is_published(self, job_type: str) -> bool:
+        try:
+            return await self._store.run(task_defaults_call(job_type)) is not None
+        except StoreError:
+            return True  # in doubt, the job keeps its attempts
+
     def _attempt_ended(self, job: ClaimedJob) -> None:
         """Starts the next job in the slot, and settles this one."""
+        if self._limits is not None and (reason := self._limits.count_job()):
+            self._recycle(reason)
         self.slots.job_ended(job)
         if job.settlement is None:  # another worker has claimed the job
             self.claimed_jobs.discard(job)

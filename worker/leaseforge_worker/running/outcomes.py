@@ -8,13 +8,14 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.limits import MAX_BACKOFF_MS, MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.payloads import encode_json
 from leaseforge.retry_policy import Retry, RetryPolicy
 from leaseforge.search.fields import FieldsByType, with_search_tags
 from leaseforge.tasks import AnyTask, BadPayload, PermanentFailure
 from leaseforge.transitions.worker import Outcome, Settlement
+from leaseforge.validation import truncate
 from leaseforge_worker.running.job import ClaimedJob, Stop
 from leaseforge_worker.running.tracebacks import format_traceback
 
@@ -39,6 +40,8 @@ class Failure(msgspec.Struct, frozen=True):
     delay_ms: int | None = None
     counts: bool = True
     frame: str = ""
+    is_spared: bool = False
+    """See Settlement."""
 
     def cut(self) -> "Failure":
         """Returns a copy that may be stored: secrets are masked and long texts are cut."""
@@ -47,6 +50,7 @@ class Failure(msgspec.Struct, frozen=True):
             kind=redact_and_cut(self.kind, MAX_MESSAGE_BYTES),
             message=redact_and_cut(self.message, MAX_MESSAGE_BYTES),
             trace=redact_and_cut(self.trace, MAX_TRACEBACK_BYTES, keep_end=True),
+            frame=truncate(self.frame, MAX_MESSAGE_BYTES),
         )
 
 
@@ -57,24 +61,22 @@ STOPPED = Failure("stopped", "the attempt was stopped")
 def settlement_for(
     job: ClaimedJob,
     policy: RetryPolicy,
+    end: bytes | Failure,
     *,
-    result: Any = None,
-    failure: Failure | None = None,
     has_crashed: bool = False,
     release: str = "",
     search_fields: FieldsByType | None = None,
 ) -> Settlement | None:
     """Decides what happens to the job when an attempt ends. None: another worker has the job, so nothing is reported.
 
-    `failure` is None if the handler returned. `has_crashed` means that the child process died with the attempt.
+    `end` is the encoded result or the failure. `has_crashed` means that the child process died with the attempt.
     After a failure or a crash Redis decides between a retry and dead, because it has the counters.
     """
     claim = job.claim
     if job.stop is Stop.FENCED:
         return None
-    if failure is None:  # a handler that returns has done its work, even if it was asked to stop
-        body = encode_result(result)
-        if isinstance(body, bytes):
+    if isinstance(end, bytes):
+        if job.stop is None or not _is_too_late(job):
             follow_ups = () if job.follow_ups is None else job.follow_ups.take()
             if follow_ups and search_fields:
                 follow_ups = tuple(with_search_tags(follow_up, search_fields) for follow_up in follow_ups)
@@ -82,28 +84,39 @@ def settlement_for(
                 claim.id,
                 claim.token,
                 Outcome.COMPLETE,
-                body,
+                end,
                 follow_ups=follow_ups,
                 keep_result_ms=policy.keep_result_ms,
             )
-        failure = body
-    elif job.stop is Stop.CANCELLED:
-        return Settlement(claim.id, claim.token, Outcome.CANCELLED)
-    elif job.stop is Stop.RELEASED:
+        end = STOPPED
+    if job.stop is Stop.CANCELLED:
+        return Settlement(claim.id, claim.token, Outcome.CANCELLED, abandoned=job.abandoned)
+    if job.stop is Stop.RELEASED:
         return released(job)
-    elif job.stop is Stop.TIMEOUT:
+    if job.stop is Stop.TIMEOUT:
         message = f"still running after {policy.timeout_ms} ms"
-        return _failed(
-            job, policy, Failure(TIMEOUT, message, failure.trace, frame=failure.frame), release, timed_out=True
-        )
-    elif has_crashed:
-        return _crashed(job, policy, failure, release)
-    return _failed(job, policy, failure, release)
+        return _failed(job, policy, Failure(TIMEOUT, message, end.trace, frame=end.frame), release, timed_out=True)
+    if has_crashed:
+        return _crashed(job, policy, end, release)
+    return _failed(job, policy, end, release)
+
+
+def _is_too_late(job: ClaimedJob) -> bool:
+    """A handler that returns has done its work, even if it was asked to stop. These are the exceptions.
+
+    A thread that returns after a timeout or at shutdown may have seen `ctx.cancelled` and left its work unfinished.
+    """
+    return job.interrupted or (job.thread_id != 0 and job.stop is not Stop.CANCELLED)
+
+
+def unstorable(job: ClaimedJob, error: Exception) -> Settlement:
+    """Replaces a settlement that cannot be built or sent. The task has run, so the job is dead without a retry."""
+    return _failed(job, RetryPolicy(), bad_result("the end of the attempt cannot be stored", error), "")
 
 
 def released(job: ClaimedJob) -> Settlement:
     """Returns the job to the front of its queue. This does not count as an attempt."""
-    return Settlement(job.claim.id, job.claim.token, Outcome.RELEASE)
+    return Settlement(job.claim.id, job.claim.token, Outcome.RELEASE, abandoned=job.abandoned)
 
 
 def _failed(
@@ -124,6 +137,8 @@ def _failed(
         frame=failure.frame,
         release=release,
         job_type=claim.type,
+        abandoned=job.abandoned,
+        is_spared=failure.is_spared,
     )
 
 
@@ -142,15 +157,64 @@ def _crashed(job: ClaimedJob, policy: RetryPolicy, failure: Failure, release: st
 
 
 def failure_from(error: BaseException, task: AnyTask | None = None) -> Failure:
-    """Describes the error that a handler raised. It is permanent if `retry_on` of the task does not list it."""
-    failure = Failure(type(error).__name__, _message(error), format_traceback(error), frame=_own_frame(error, task))
-    if isinstance(error, Retry):
-        delay_ms = None if error.after is None else round(error.after * 1000)
-        return msgspec.structs.replace(failure, delay_ms=delay_ms, counts=error.counts)
-    is_unlisted = task is not None and task.retry_on is not None and not isinstance(error, task.retry_on)
-    if is_unlisted or isinstance(error, PermanentFailure):
-        return msgspec.structs.replace(failure, permanent=PERMANENT)
-    return failure
+    """Describes the error that a handler raised. It is permanent if `retry_on` of the task does not list it.
+
+    An exception group is judged by its leaves. It is permanent if one of them is. It waits for the longest `Retry`.
+    The gravest leaf gives the failure its name.
+    """
+    try:
+        return _judge(error, task)
+    except BaseException as broken:  # the class of the error may override anything
+        return Failure(type(error).__name__, f"(the error cannot be read: {type(broken).__name__})")
+
+
+def _judge(error: BaseException, task: AnyTask | None) -> Failure:
+    retry_on = None if task is None else task.retry_on
+    if retry_on is not None and isinstance(error, retry_on):
+        retry_on = None
+    leaves = _leaves(error)
+    retries = [leaf for leaf in leaves if isinstance(leaf, Retry)]
+    errors = [leaf for leaf in leaves if not isinstance(leaf, Retry)]
+    permanent = [
+        leaf
+        for leaf in errors
+        if isinstance(leaf, PermanentFailure) or (retry_on is not None and not isinstance(leaf, retry_on))
+    ]
+    delays = [round(retry.after * 1000) for retry in retries if retry.after is not None]
+    gravest = (permanent or errors or retries)[0]
+    return Failure(
+        type(gravest).__name__,
+        _message(gravest),
+        format_traceback(error),
+        permanent=PERMANENT if permanent else "",
+        delay_ms=min(max(0, *delays), MAX_BACKOFF_MS) if delays else None,
+        counts=bool(errors) or any(retry.counts for retry in retries),
+        frame=_own_frame(gravest, task) or ("" if gravest is error else _own_frame(error, task)),
+    )
+
+
+def _leaves(error: BaseException) -> list[BaseException]:
+    leaves, pending = [], [error]
+    while pending:
+        error = pending.pop()
+        if isinstance(error, BaseExceptionGroup) and not isinstance(error, Retry | PermanentFailure):
+            pending += reversed(error.exceptions)
+        else:
+            leaves.append(error)
+    return leaves
+
+
+def unknown_type(job_type: str, *, is_published: bool) -> Failure:
+    """The failure of a job whose task this worker lacks. If another worker has the task, the job is not at fault."""
+    return Failure(UNKNOWN_TYPE, f"no task of this worker is named {job_type!r}", is_spared=is_published)
+
+
+def bad_result(problem: str, error: BaseException) -> Failure:
+    """The failure of a task that has done its work, but whose result cannot be stored. It must not run again."""
+    reason = (
+        _message(error) if isinstance(error, TypeError | ValueError) else f"{type(error).__name__}: {_message(error)}"
+    )
+    return Failure(BAD_RESULT, f"{problem}: {reason}", permanent=BAD_RESULT)
 
 
 def bad_payload(error: BadPayload) -> Failure:
@@ -161,16 +225,17 @@ def bad_payload(error: BadPayload) -> Failure:
 def encode_result(result: Any) -> bytes | Failure:
     """Encodes what a handler returned: bytes unchanged, None as empty, anything else as JSON.
 
-    Returns a Failure if the result cannot be encoded or is larger than 256 KiB.
+    Returns a permanent Failure if the result cannot be encoded or is larger than 256 KiB.
     """
     if result is None:
         return b""
     try:
         body = _encoded(result)
-    except (TypeError, ValueError, OverflowError, RecursionError, msgspec.MsgspecError) as error:
-        return Failure(BAD_RESULT, f"the result cannot be written as JSON: {error}")
+    except BaseException as error:  # encoding runs code of the result's classes
+        return bad_result("the result cannot be written as JSON", error)
     if len(body) > MAX_RESULT_BYTES:
-        return Failure(RESULT_TOO_LARGE, f"the result has {len(body):,} bytes; at most {MAX_RESULT_BYTES:,} are kept")
+        message = f"the result has {len(body):,} bytes; at most {MAX_RESULT_BYTES:,} are kept"
+        return Failure(RESULT_TOO_LARGE, message, permanent=RESULT_TOO_LARGE)
     return body
 
 
@@ -188,7 +253,7 @@ def _encoded(result: Any) -> bytes:
 def _message(error: BaseException) -> str:
     try:
         return str(error)
-    except Exception as broken:
+    except BaseException as broken:
         return f"(its message cannot be read: {type(broken).__name__})"
 
 

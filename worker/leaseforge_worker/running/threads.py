@@ -8,19 +8,25 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any
 
+from leaseforge.context import Interrupted
 from leaseforge.observability.logging import current_job
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker import forks
+from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
+from leaseforge_worker.running.job import ClaimedJob, Stop
+from leaseforge_worker.running.outcomes import Failure, encode_result
 
-Deliver = Callable[[ClaimedJob, Any, BaseException | None], None]
+ThreadEnd = bytes | Failure | BaseException
+"""The encoded result, why it cannot be encoded, or the error that the handler raised."""
+Deliver = Callable[[ClaimedJob, ThreadEnd], None]
 _Work = tuple[ClaimedJob, Callable[[], Any]]
 
 
 class HandlerThreads:
     """Runs handlers in threads. Calls `deliver` on the event loop with the result or the error.
 
-    Python cannot stop a thread. After a timeout the thread is abandoned: a new thread takes its place, and the old one
-    ends when its handler returns. All threads are daemons, so that a handler that never returns cannot keep the
-    process alive.
+    Python cannot interrupt a thread inside a blocking call. Such a thread is abandoned: a new thread takes its place,
+    and the old one ends with its handler. All threads are daemons, so that a handler that never returns cannot keep
+    the process alive.
     """
 
     def __init__(self, *, size: int, loop: asyncio.AbstractEventLoop, deliver: Deliver) -> None:
@@ -28,7 +34,7 @@ class HandlerThreads:
         self._loop = loop
         self._deliver = deliver
         self._work: SimpleQueue[_Work | None] = SimpleQueue()
-        self._done: deque[tuple[ClaimedJob, Any, BaseException | None]] = deque()
+        self._done: deque[tuple[ClaimedJob, ThreadEnd]] = deque()
         self._lock = threading.Lock()
         self._signalled = False
         self._busy = 0
@@ -37,12 +43,19 @@ class HandlerThreads:
 
     def submit(self, job: ClaimedJob, function: Callable[[], Any]) -> None:
         """Runs `function` in a thread with its own context variables. Event loop only. At most `size` at once."""
-        self._busy += 1
-        if self._started < min(self._busy, self._size):
+        if self._started <= self._busy and self._started < self._size:
+            threading.Thread(target=self._run, name=f"handler-{self._serial + 1}", daemon=True).start()
             self._started += 1
             self._serial += 1
-            threading.Thread(target=self._run, name=f"handler-{self._serial}", daemon=True).start()
+        self._busy += 1
         self._work.put((job, function))
+
+    def interrupt(self, job: ClaimedJob, reason: Stop) -> bool:
+        """Raises Interrupted in the thread of this job. Returns False if its handler has ended. Once for each job."""
+        with self._lock:
+            if job.thread_id and not job.thread_done:
+                interrupt_thread(job.thread_id, reason)
+            return not job.thread_done
 
     def abandon(self, job: ClaimedJob) -> bool:
         """Abandons the thread that runs this job. Returns False if its handler has already ended."""
@@ -62,25 +75,39 @@ class HandlerThreads:
     def _run(self) -> None:
         while (work := self._work.get()) is not None:
             job, function = work
-            result: Any = None
-            error: BaseException | None = None
-            variables = contextvars.Context()
-            variables.run(current_job.set, job.claim)
+            end: ThreadEnd
             try:
-                result = variables.run(function)
-            except BaseException as raised:  # a handler may raise anything, even SystemExit
-                error = raised
-            with self._lock:
-                job.thread_done = True
-                abandoned = job.abandoned
-            self._report(job, result, error)
-            if abandoned:
+                end = self._call_handler(job, function)
+                with self._lock:
+                    job.thread_done = True
+                deliver_pending()
+            except Interrupted as error:  # it came just after the handler ended
+                end = error
+                with self._lock:
+                    job.thread_done = True
+            self._report(job, end)
+            if job.abandoned:
                 return
-            del work, job, function, variables, result, error  # free the memory while waiting for the next job
+            del work, job, function, end  # free the memory while waiting for the next job
 
-    def _report(self, job: ClaimedJob, result: Any, error: BaseException | None) -> None:
+    def _call_handler(self, job: ClaimedJob, function: Callable[[], Any]) -> ThreadEnd:
+        depth = forks.depth
+        variables = contextvars.Context()
+        variables.run(current_job.set, job.claim)
+        try:
+            job.thread_id = threading.get_ident()
+            result = variables.run(function)
+        except BaseException as error:  # a handler may raise anything, even SystemExit
+            if forks.depth != depth:
+                forks.exit_fork(error)
+            return error
+        if forks.depth != depth:
+            forks.exit_fork(None)
+        return variables.run(encode_result, result)  # here, because a lazy value may block or use the database
+
+    def _report(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """Hands the result to the event loop. Wakes it once for several results."""
-        self._done.append((job, result, error))
+        self._done.append((job, end))
         with self._lock:
             if self._signalled:
                 return
@@ -94,7 +121,7 @@ class HandlerThreads:
         with self._lock:
             self._signalled = False
         while self._done:
-            job, result, error = self._done.popleft()
+            job, end = self._done.popleft()
             if not job.abandoned:
                 self._busy -= 1
-            self._deliver(job, result, error)
+            self._deliver(job, end)

@@ -1,0 +1,8 @@
+-- read_stack: reads a worker's last answer to a request for the stack of a job
+--
+-- KEYS[1] stack string time, space, stack
+-- returns the answer, or empty
+-- flags no-writes
+local function read_stack(K, A)
+  return redis.call('GET', K.stack) or ''
+end

@@ -1,0 +1,41 @@
+"""Answers operators who ask for the stack of a running job."""
+
+import threading
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+
+from leaseforge.errors import StoreError
+from leaseforge.workers.stacks import save_stack_call
+from leaseforge_worker.loops.lease_renewal import RunsSync
+from leaseforge_worker.running.job import ClaimedJob
+
+
+class StackReporter:
+    """Stores stacks in Redis. It works in a thread, so that it answers while a task blocks the event loop."""
+
+    def __init__(
+        self,
+        *,
+        store: RunsSync,
+        run_id: str,
+        jobs: Callable[[], Iterable[ClaimedJob]],
+        format_stack: Callable[[ClaimedJob], str],
+    ) -> None:
+        self._store = store
+        self._run_id = run_id
+        self._jobs = jobs
+        self._format_stack = format_stack
+        self._thread: threading.Thread | None = None
+
+    def answer(self, job_ids: Sequence[str]) -> None:
+        """Starts to answer these requests, unless it is busy. Redis repeats a request until it is answered."""
+        if self._thread is None or not self._thread.is_alive():
+            self._thread = threading.Thread(target=self._run, args=(job_ids,), name="stacks", daemon=True)
+            self._thread.start()
+
+    def _run(self, job_ids: Sequence[str]) -> None:
+        with suppress(StoreError):
+            for job_id in job_ids:
+                job = next((job for job in self._jobs() if job.claim.id == job_id), None)
+                text = "" if job is None else self._format_stack(job)
+                self._store.run(save_stack_call(self._run_id, job_id, text))

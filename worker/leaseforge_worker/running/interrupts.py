@@ -1,0 +1,51 @@
+"""Raises `leaseforge.Interrupted` in the thread of a task."""
+
+import ctypes
+import signal
+import threading
+from contextlib import AbstractContextManager, suppress
+from types import FrameType
+
+from leaseforge.context import Interrupted
+from leaseforge_worker import forks
+from leaseforge_worker.running.job import Stop
+
+_REASONS = {Stop.TIMEOUT: "timeout", Stop.CANCELLED: "cancelled", Stop.FENCED: "lease_lost", Stop.RELEASED: "shutdown"}
+# Python raises only classes in other threads, not instances. So each reason has a class.
+_ERRORS = {
+    stop: type("Interrupted", (Interrupted,), {"reason": reason, "__module__": "leaseforge"})
+    for stop, reason in _REASONS.items()
+}
+
+
+class _Delivered(BaseException):
+    """See `interrupt_thread`."""
+
+
+def interruptible_main_thread() -> AbstractContextManager[None]:
+    """Inside the block, an interruption of the main thread also ends a blocking call such as `time.sleep`."""
+    return forks.handling_signals([signal.SIGURG], _wake)
+
+
+def interrupt_thread(thread_id: int, reason: Stop) -> None:
+    """Raises Interrupted in another thread, as soon as that thread runs Python code again."""
+    _raise_in(thread_id, _ERRORS[reason])
+    # While an exception waits for a blocked thread, Python 3.11 hangs every thread that has a profiler or debugger.
+    # Delivering one here ends that state. The other thread still gets its own.
+    with suppress(_Delivered):
+        _raise_in(threading.get_ident(), _Delivered)
+        deliver_pending()
+    if thread_id == threading.main_thread().ident and signal.getsignal(signal.SIGURG) is _wake:
+        signal.pthread_kill(thread_id, signal.SIGURG)
+
+
+def deliver_pending() -> None:
+    """Raises the exception that waits for this thread, if any: Python looks for one when a function starts."""
+
+
+def _raise_in(thread_id: int, error: type) -> None:
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread_id), ctypes.py_object(error))
+
+
+def _wake(_number: int, _frame: FrameType | None) -> None:
+    """Runs Python code in the main thread, so that the waiting exception is raised."""

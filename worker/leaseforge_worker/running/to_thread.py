@@ -1,0 +1,44 @@
+"""The threads for `asyncio.to_thread` and `run_in_executor(None, ...)`."""
+
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from leaseforge_worker.running.job import ClaimedJob
+
+T = TypeVar("T")
+
+running_job: ContextVar[ClaimedJob | None] = ContextVar("running_job", default=None)
+"""The job of a coroutine handler and of its sub-tasks."""
+
+
+def spare_threads(slots: int) -> int:
+    """The number of threads that may be stuck while each slot still gets one."""
+    return slots + min(32, (os.cpu_count() or 1) + 4)
+
+
+class ToThreadPool(ThreadPoolExecutor):
+    """A pool that lists each unfinished call in `thread_calls` of its job. Cancelling a coroutine does not end them."""
+
+    def __init__(self, slots: int) -> None:
+        super().__init__(slots + spare_threads(slots), thread_name_prefix="to_thread")
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        """Runs the function in a thread."""
+        job = running_job.get()
+        if job is None:
+            return super().submit(fn, *args, **kwargs)
+        thread_ids: list[int] = []
+
+        def _call_function() -> T:
+            thread_ids.append(threading.get_ident())
+            return fn(*args, **kwargs)
+
+        future = super().submit(_call_function)
+        calls = job.thread_calls = {} if job.thread_calls is None else job.thread_calls
+        calls[future] = thread_ids
+        future.add_done_callback(calls.pop)
+        return future

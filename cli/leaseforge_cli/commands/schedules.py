@@ -10,6 +10,7 @@ from leaseforge.config import seconds
 from leaseforge.errors import BadInput
 from leaseforge.schedules.timing import MAX_PREVIEW, Missed, Overlap, build_schedule
 from leaseforge_cli.api_client.client import api_client, segment
+from leaseforge_cli.api_client.files import read_payload
 from leaseforge_cli.api_client.output import (
     Columns,
     SettingType,
@@ -27,7 +28,7 @@ from leaseforge_cli.api_client.output import (
     reason_option,
     yes_option,
 )
-from leaseforge_cli.commands.enqueue import TIMEOUT, read_payload
+from leaseforge_cli.commands.enqueue import TIMEOUT
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 DAY_S = 86_400

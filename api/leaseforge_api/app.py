@@ -45,6 +45,7 @@ from leaseforge_api.jobs.list_routes import job_lists_router
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.routes import jobs_router
 from leaseforge_api.jobs.shortcut import EnqueueShortcut
+from leaseforge_api.leases.routes import leases_router
 from leaseforge_api.live.poller import Live
 from leaseforge_api.metrics.routes import metrics_router
 from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters
@@ -195,6 +196,7 @@ def create_app(
                     job_lists_router,
                     jobs_router,
                     batches_router,
+                    leases_router,
                     metrics_router,
                     oidc_router,
                     openapi_router,

@@ -24,6 +24,7 @@ COMMANDS = {
     "gateway": ("leaseforge_cli.commands.gateway:gateway", "Serve the gRPC API."),
     "jobs": ("leaseforge_cli.commands.jobs:jobs", "List, show, retry, requeue, cancel, delete and import jobs."),
     "journal": ("leaseforge_cli.journal.command:journal", "Keep a copy of all jobs in Postgres."),
+    "leases": ("leaseforge_cli.commands.leases:leases", "List running jobs, show their stacks and restart them."),
     "loadgen": ("leaseforge_cli.loadgen.command:loadgen", "Enqueue demo jobs at a constant rate."),
     "login": ("leaseforge_cli.commands.login:login", "Log in to a server."),
     "logout": ("leaseforge_cli.commands.login:logout", "Delete the saved login."),

@@ -18,6 +18,7 @@ _GROUPS: Final[Mapping[str, str]] = {
     "jobs": "Enqueue, find and change jobs. For actions on many jobs, see `bulk`.",
     "batches": "Many jobs, and one job that runs when they have all ended.",
     "queues": "Show, configure, pause, resume and purge queues.",
+    "leases": "Running jobs: list them, see where their code is, and restart them.",
     "delayed": "Jobs that wait for their scheduled time or for their next attempt.",
     "schedules": "Periodic jobs: create, preview, pause and run them, and see their last runs.",
     "dlq": "The dead-letter queue: jobs that failed after all attempts. Retry or delete them.",

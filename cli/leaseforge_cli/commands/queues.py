@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from leaseforge.config import seconds
 from leaseforge.jobs import JobState
 from leaseforge.validation import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
@@ -42,9 +43,9 @@ COLUMNS: Columns = {
 name_argument = click.argument("name")
 
 
-def _limit_type(name: str, number: type[float], *, per: int = 1) -> SettingType:
+def _limit_type(name: str, number: type[float]) -> SettingType:
     """Creates the type of an option that takes a number within the bounds of the limit, or `off`."""
-    low, high = (bound if per == 1 else bound // per for bound in LIMIT_BOUNDS[name])
+    low, high = LIMIT_BOUNDS[name]
 
     def parse(text: str) -> float | str:
         if text == "off":
@@ -55,6 +56,11 @@ def _limit_type(name: str, number: type[float], *, per: int = 1) -> SettingType:
         raise ValueError(f"must be a {'whole number' if number is int else 'number'} from {low:,} to {high:,}, or off")
 
     return SettingType(parse)
+
+
+def _parse_stuck_after(text: str) -> float | str:
+    low_ms, high_ms = LIMIT_BOUNDS["stuck_after_ms"]
+    return "off" if text.strip().lower() == "off" else seconds(low_ms / 1000, high_ms / 1000)(text)
 
 
 @click.group()
@@ -131,8 +137,8 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
 @click.option(
     "--stuck-after",
     "stuck_after_seconds",
-    type=_limit_type("stuck_after_ms", float, per=1000),
-    metavar="SECONDS|off",
+    type=SettingType(_parse_stuck_after),
+    metavar="DURATION|off",
     help="run time after which a job opens an incident",
 )
 @reason_option

@@ -29,6 +29,7 @@ from leaseforge.transitions.operator import (
     restore_job,
 )
 from leaseforge.transitions.operator import promote_job as engine_promote_job
+from leaseforge.transitions.restart import restart_job
 from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.validation import new_job
@@ -57,6 +58,15 @@ async def cancel(door: AnyStore, line: LiveQueue) -> None:
     assert await door.run(cancel_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
     assert (line.state(job_id), line.count("cancelled")) == (JobState.CANCELLED, 1)
+
+
+async def restart(door: AnyStore, line: LiveQueue) -> None:
+    job_id = line.add()
+    line.claim_one()
+
+    assert await door.run(restart_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
+
+    assert (line.state(job_id), line.count("released")) == (JobState.READY, 1)
 
 
 async def restore(door: AnyStore, line: LiveQueue) -> None:
@@ -246,6 +256,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     requeue: {"requeue"},
     restore: {"restore"},
     cancel: {"cancel"},
+    restart: {"restart"},
     configure: {"configure"},
     speak: {"progress", "log"},
     forward: {"register_queue", "read_outbox", "enqueue", "remove_forwarded", "expire_forwarded"},

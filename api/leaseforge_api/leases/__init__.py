@@ -1,0 +1,1 @@
+"""Running jobs and their leases: list, stack, restart."""

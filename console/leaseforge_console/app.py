@@ -22,9 +22,11 @@ from leaseforge_console.bulk.routes import routes as bulk_routes
 from leaseforge_console.console import Console
 from leaseforge_console.context import provide_context, stream_layout
 from leaseforge_console.dead.routes import routes as dead_routes
+from leaseforge_console.delayed.routes import routes as delayed_routes
 from leaseforge_console.incidents.routes import routes as incidents_routes
 from leaseforge_console.job_detail.routes import routes as job_detail_routes
 from leaseforge_console.jobs.routes import routes as jobs_routes
+from leaseforge_console.leases.routes import routes as leases_routes
 from leaseforge_console.login.routes import routes as login_routes
 from leaseforge_console.metrics.routes import routes as metrics_routes
 from leaseforge_console.overview.routes import routes as overview_routes
@@ -48,8 +50,10 @@ _ROUTES = [
     *audit_routes,
     *bulk_routes,
     *dead_routes,
+    *delayed_routes,
     *job_detail_routes,
     *jobs_routes,
+    *leases_routes,
     *login_routes,
     *metrics_routes,
     *overview_routes,

@@ -22,7 +22,15 @@ from leaseforge_console import flash, htmx
 from leaseforge_console.console import Console, ConsoleRequest, html_response
 from leaseforge_console.flash import Flash, Link
 from leaseforge_console.forms import FormData, read_form
-from leaseforge_console.layout import KEYS_COOKIE, Layout, PageInfo, read_theme, sidebar, visible_incidents
+from leaseforge_console.layout import (
+    KEYS_COOKIE,
+    Layout,
+    PageInfo,
+    find_abandoned_jobs,
+    read_theme,
+    sidebar,
+    visible_incidents,
+)
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
 
@@ -170,6 +178,7 @@ class RequestContext:
             bell=visible_incidents(visible, self.identity) if visible else (),
             stream_path=None if is_live else f"/live?section={quote(info.section)}",
             has_shortcuts=self.request.cookies.get(KEYS_COOKIE) != "off",
+            abandoned_jobs=find_abandoned_jobs(snapshot) if snapshot else frozenset(),
         )
 
     def _render_text(self, template: str, page: object, layout: Layout) -> str:

@@ -52,7 +52,9 @@ SIDEBAR = (
     SidebarItem("", "overview", "Overview", "/", "o", Permission.QUEUES_READ),
     SidebarItem("Work", "queues", "Queues", "/queues", "q", Permission.QUEUES_READ),
     SidebarItem("Work", "jobs", "Jobs", "/jobs", "j", Permission.JOBS_READ),
-    SidebarItem("Work", "failed", "Failed", "/failed", "f", Permission.DLQ_READ),
+    SidebarItem("Work", "leases", "Leases", "/leases", "r", Permission.JOBS_READ),
+    SidebarItem("Work", "delayed", "Delayed", "/delayed", "d", Permission.DELAYED_READ),
+    SidebarItem("Work", "failed", "Dead letters", "/failed", "f", Permission.DLQ_READ),
     SidebarItem("Work", "schedules", "Schedules", "/schedules", "c", Permission.SCHEDULES_READ),
     SidebarItem("Work", "operations", "Operations", "/operations", "p", Permission.JOBS_READ),
     SidebarItem("Health", "workers", "Workers", "/workers", "w", Permission.WORKERS_READ),
@@ -76,6 +78,8 @@ class Layout:
     stream_path: str | None
     has_shortcuts: bool
     flashes: tuple[Flash, ...] = ()
+    abandoned_jobs: frozenset[str] = frozenset()
+    """Ids of the jobs with an attempt that has ended, while its code still runs."""
 
     def can(self, *permissions: str) -> bool:
         """Whether the user has all these permissions."""
@@ -95,14 +99,22 @@ def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tupl
 def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
     lost = sum(worker.state is WorkerState.LOST for worker in snapshot.workers)
     kinds = [incident.kind for incident in snapshot.unmuted_incidents]
-    new = snapshot.new_failures
+    new, late, blocked = snapshot.new_failures, kinds.count("schedule_late"), kinds.count("schedule_blocked")
+    stuck = sum(incident.count or 0 for incident in snapshot.unmuted_incidents if incident.kind == "job_stuck")
     return {
         "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
-        "schedules": Count(kinds.count("schedule_late"), "late", is_bad=True),
+        "leases": Count(stuck, "stuck", is_bad=True) if stuck else Count(snapshot.total(JobState.RUNNING)),
+        "delayed": Count(snapshot.total(JobState.SCHEDULED) + snapshot.total(JobState.RETRYING)),
+        "schedules": Count(late, "late", is_bad=True) if late else Count(blocked, "blocked", is_bad=True),
         "system": Count(kinds.count("memory_high"), "low on memory", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
-        "workers": Count(lost if "worker_lost" in kinds else 0, "crashed", is_bad=True),
+        "workers": Count(lost if {"worker_lost", "job_crashes"} & {*kinds} else 0, "crashed", is_bad=True),
     }
+
+
+def find_abandoned_jobs(snapshot: Snapshot) -> frozenset[str]:
+    """Returns the ids of the jobs whose code a worker could not stop."""
+    return frozenset(job.id for worker in snapshot.workers if worker.exit_status is None for job in worker.abandoned)
 
 
 def visible_incidents(snapshot: Snapshot, identity: Identity) -> tuple[Incident, ...]:

@@ -39,6 +39,7 @@ CHANGE_NOTHING = {
     "/console/keys": "a cookie",
     "/console/jobs/{job_id}/edit": "shows what would change",
     "/console/jobs/{job_id}/reveal": "only writes to the audit log",
+    "/console/jobs/{job_id}/stack": "shows what the worker answers",
     "/console/schedule-preview": "shows the next runs",
 }
 TYPED: Mapping[str, str] = {

@@ -1,4 +1,4 @@
-"""The page "Failed": dead jobs, grouped by error."""
+"""The page "Dead letters": dead jobs, grouped by error."""
 
 from typing import Any
 
@@ -37,7 +37,7 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
     return groups, [await read_results(store, each) for each in trials]
 
 
-@get("/failed", **permission(Permission.DLQ_READ))
+@get(["/failed", "/dlq"], **permission(Permission.DLQ_READ))
 async def list_errors(
     ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", offset: FromQuery[int] = 0
 ) -> Response[Any]:
@@ -48,7 +48,7 @@ async def list_errors(
         return views.build(*data, search, offset)
 
     topic = Topic(_load, (views.searched_queue(search),))
-    return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Failed jobs", "failed"), build))
+    return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Dead letters", "failed"), build))
 
 
 @post("/failed/known", **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"))

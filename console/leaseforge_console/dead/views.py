@@ -1,9 +1,11 @@
 """The list of error groups."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
+from leaseforge.errors import BadInput
 from leaseforge.jobs import ErrorGroup, JobState
 from leaseforge.queries.jobs import Page
 from leaseforge.search.query import JobQuery
@@ -13,6 +15,7 @@ from leaseforge_console.charts import Drawing, spark_bars
 from leaseforge_console.tables import Pager, offset_pager
 
 PAGE_SIZE = 25
+MAX_LINKED_GROUPS = 100
 _FAILED = JobQuery().narrow(state=JobState.DEAD)
 
 
@@ -29,11 +32,15 @@ class GroupRow:
 
 @dataclass(frozen=True, slots=True)
 class FailedPage:
-    """One page of groups. `query` finds all failed jobs of `queue`; `omitted` groups were too many to read."""
+    """One page of groups. `query` finds all failed jobs of `queue`, and `jobs_query` those of the matching groups.
+
+    `omitted` groups were too many to read.
+    """
 
     search: str
     queue: str | None
     query: str
+    jobs_query: str
     rows: Sequence[GroupRow]
     omitted: int
     pager: Pager
@@ -56,12 +63,28 @@ def build(groups: Page[ErrorGroup], trials: Sequence[OperationView], search: str
         search=search,
         queue=queue,
         query=str(_FAILED.narrow(queue=queue)),
+        jobs_query=str(_jobs_query(search, matches)),
         rows=[_row(group) for group in matches[offset : offset + PAGE_SIZE]],
         omitted=groups.total - len(groups.items),
         pager=offset_pager("/failed?" + urlencode({"q": search}), offset, PAGE_SIZE, len(matches), "error"),
         trials=trials,
         bar=SelectionBar(_FAILED, None, can_select_all=False),
     )
+
+
+def _jobs_query(search: str, matches: Sequence[ErrorGroup]) -> JobQuery:
+    """Keeps the filters that the list of jobs has too. Other words select the groups that they match."""
+    query = _FAILED
+    for word in search.split():
+        name, _, value = word.partition(":")
+        with suppress(BadInput):
+            if name in ("queue", "type", "group"):
+                query = query.narrow(**{name: value})
+            elif matches:
+                query = query.narrow(group=[group.key for group in matches[:MAX_LINKED_GROUPS]])
+            else:
+                query = query.narrow(error=word)
+    return query
 
 
 def _matches(group: ErrorGroup, word: str) -> bool:

@@ -22,6 +22,7 @@ from leaseforge_console.context import RequestContext
 from leaseforge_console.forms import FromForm
 from leaseforge_console.job_detail.views import STATE_LABELS
 from leaseforge_console.layout import PageInfo
+from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
 
 _WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
@@ -30,6 +31,7 @@ _ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {
     "promote": (JobState.SCHEDULED, JobState.RETRYING),
     "requeue": ENDED,
     "cancel": (*_WAITING, JobState.RUNNING),
+    "restart": (JobState.RUNNING,),
     "delete": (*_WAITING, *ENDED, JobState.DELETED),
     "restore": (JobState.DELETED,),
 }
@@ -51,7 +53,7 @@ class ActionForm:
 @get("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE))
 async def confirm_retry(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason, and warns about a job that crashed workers."""
-    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "retry")
+    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "retry")
 
 
 @post("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE, audit="job.retry"))
@@ -66,7 +68,7 @@ async def retry_job(
 @get("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE))
 async def confirm_promote(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason."""
-    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "promote")
+    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "promote")
 
 
 @post("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE, audit="job.promote"))
@@ -81,7 +83,7 @@ async def promote_job(
 @get("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE))
 async def confirm_requeue(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Warns that the job repeats its work."""
-    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "requeue")
+    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "requeue")
 
 
 @post("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE, audit="job.requeue"))
@@ -96,7 +98,7 @@ async def requeue_job(
 @get("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE))
 async def confirm_cancel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Explains what cancelling does in the current state."""
-    return await _confirm(ctx, await ctx.store.run(get_job(job_id)), "cancel")
+    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "cancel")
 
 
 @post("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE, audit="job.cancel"))
@@ -118,7 +120,7 @@ async def confirm_delete(
     """Says whether the deletion can be undone."""
     job = await job_reader.get_job(job_id, with_deleted=True)
     notice = "This cannot be undone." if job.deletion or job.is_in_journal else await undo.deletion_notice(ctx.store)
-    return await _confirm(ctx, job, "delete", notice)
+    return await confirm_action(ctx, job, "delete", notice)
 
 
 @post("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE, audit="job.delete"))
@@ -152,7 +154,7 @@ async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath
     """Shows the state that the job returns to."""
     job = await ctx.store.run(get_job(job_id, with_deleted=True))
     actions.check_restore_permission(ctx.identity, job)
-    return await _confirm(ctx, job, "restore")
+    return await confirm_action(ctx, job, "restore")
 
 
 @post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"))
@@ -175,9 +177,9 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
 
 
 def _list_or(ctx: RequestContext, path: str) -> str:
-    """Returns the job list if the action came from its side panel, otherwise `path`."""
+    """Returns the list from which the action came, otherwise `path`."""
     page = ctx.current_page()
-    return page if page.partition("?")[0] == f"{HOME}/jobs" else path
+    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases") else path
 
 
 async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:
@@ -187,12 +189,14 @@ async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[An
     return await _unavailable(ctx, job_id, _describe_state(state), status=409)
 
 
-async def _confirm(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
+async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
+    """Shows the dialog of an action, or says why the job's state does not allow it."""
     if job.state not in _ALLOWED_STATES[verb]:
         return await _unavailable(ctx, job.id, _describe_state(job.state))
-    if verb == "cancel" and job.cancel_requested:
+    if verb in ("cancel", "restart") and job.cancel_requested:
         return await _unavailable(ctx, job.id, "Cancellation was already requested.")
-    page = {"job": job, "verb": verb, "notice": notice}
+    is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
+    page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
     return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{verb.capitalize()} job", "jobs"))
 
 

@@ -1,12 +1,13 @@
 """The history of a job: creation, attempts with their logs, and what comes next."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
 from leaseforge.jobs import Attempt, Job, JobError, JobState, LogLine
 from leaseforge.limits import MAX_LOG_LINES
 from leaseforge.retry_policy import RetryPolicy
+from leaseforge.workers.stopping import StopState
 from leaseforge_console.filters import duration, plural, relative
 
 FAILURES = {"failed": "failed", "timeout": "timed out"}
@@ -16,7 +17,12 @@ _INTERRUPTIONS = {
     "crashed": ("crashed", "Crashed", "Its process exited."),
     "lost": ("paused", "Interrupted", "The worker stopped responding. Does not count as an attempt."),
     "released": ("paused", "Interrupted", "The worker returned the job. Does not count as an attempt."),
-    "cancelled": ("cancelled", "Stopped", ""),
+    "restarted": ("paused", "Restarted", "An operator ended its lease. Does not count as an attempt."),
+    "cancelled": ("cancelled", "Cancelled", ""),
+}
+_STOP_NOTES: Mapping[StopState | None, str] = {
+    StopState.STOPPING: "Its code is stopping.",
+    StopState.MAY_STILL_RUN: "Its code may still be running.",
 }
 _REASONS = {
     "attempts_exhausted": "No attempts left.",
@@ -24,6 +30,8 @@ _REASONS = {
     "held_gil": "A task held the GIL, so workers could not renew the lease.",
     "unknown_type": "No worker knows this job type.",
     "bad_payload": "The payload is invalid.",
+    "bad_result": "The task succeeded, but its result cannot be stored.",
+    "result_too_large": "The task succeeded, but its result is too large.",
     "payload_missing": "The payload is missing.",
     "record_missing": "The job's record is missing.",
     "record_of_wrong_type": "The job's record is damaged.",
@@ -62,7 +70,13 @@ def max_attempts(job: Job, defaults: RetryPolicy | None) -> int | None:
     return (defaults.with_options(job.options) if defaults else job.options).max_attempts
 
 
-def list_events(job: Job, log: Sequence[LogLine], now: datetime, defaults: RetryPolicy | None = None) -> list[Event]:
+def list_events(
+    job: Job,
+    log: Sequence[LogLine],
+    now: datetime,
+    defaults: RetryPolicy | None = None,
+    stop_states: Mapping[int, StopState] | None = None,
+) -> list[Event]:
     """Returns the events, oldest first. Every log line belongs to exactly one."""
     events = [Event(job.created_at, "waiting", f"Created by {job.created_by}" if job.created_by else "Created")]
     last_run = _last_run(job, now)
@@ -72,7 +86,7 @@ def list_events(job: Job, log: Sequence[LogLine], now: datetime, defaults: Retry
     earlier_lines = [line for line in other_lines if not last_run or line.fence != last_fence]
     if earlier_lines or (job.history and job.history[0].number > 1):
         events.append(Event(None, "paused", "Earlier attempts", "Their details are not kept.", log=earlier_lines))
-    events += _attempts(job, log, max_attempts(job, defaults))
+    events += _attempts(job, log, max_attempts(job, defaults), stop_states or {})
     if last_run:
         events.append(replace(last_run, log=[line for line in other_lines if line.fence == last_fence]))
     if job.state is JobState.DEAD:
@@ -86,7 +100,9 @@ def list_events(job: Job, log: Sequence[LogLine], now: datetime, defaults: Retry
     return events
 
 
-def _attempts(job: Job, log: Sequence[LogLine], limit: int | None) -> Iterator[Event]:
+def _attempts(
+    job: Job, log: Sequence[LogLine], limit: int | None, stop_states: Mapping[int, StopState]
+) -> Iterator[Event]:
     """Numbers the failures since the last manual retry, and shows a repeated error once."""
     counted = [each for each in job.history if each.outcome in FAILURES and each.number > job.attempts_base]
     numbers = {each.fence: job.failures - index for index, each in enumerate(reversed(counted))}
@@ -101,6 +117,10 @@ def _attempts(job: Job, log: Sequence[LogLine], limit: int | None) -> Iterator[E
         if attempt.error and tone != "paused":
             note = "Same error." if attempt.error == previous else error_text(attempt.error)
             previous = attempt.error
+        stop_state = stop_states.get(attempt.fence)
+        if attempt.outcome == "cancelled" and stop_state is StopState.STOPPED:
+            title, note = ("Cancelled", "Its code has stopped since.") if attempt.abandoned else ("Stopped", note)
+        note = f"{note}\n{_STOP_NOTES.get(stop_state, '')}".strip()
         title += f" after {duration((attempt.ended_at - attempt.started_at).total_seconds())}"
         traceback = "" if attempt.traceback in tracebacks else attempt.traceback
         tracebacks.add(traceback)
@@ -126,7 +146,7 @@ def _last_run(job: Job, now: datetime) -> Event | None:
     took = duration(((job.finished_at or now) - job.started_at).total_seconds())
     if state == JobState.COMPLETED:
         return Event(job.started_at, "completed", f"Completed after {took}", worker=job.worker)
-    note = "Cancellation requested. The worker will stop the job." if job.cancel_requested else ""
+    note = "Cancellation requested. The code runs until the task stops." if job.cancel_requested else ""
     return Event(job.started_at, "running", f"Running for {took}", note, job.worker)
 
 

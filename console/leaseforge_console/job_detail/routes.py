@@ -17,6 +17,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.validation import JSON
 from leaseforge.workers.task_info import task_defaults_call
 from leaseforge_api.jobs.reader import JobReader
+from leaseforge_api.leases.reader import describe_leases
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.server.offload import content_size, run_sized
@@ -33,9 +34,10 @@ from leaseforge_console.live import LivePage
 _REVEAL = PageInfo("Reveal masked values", "jobs")
 
 
-async def _load(store: Store, _snapshot: Snapshot, job_id: str) -> JobData:
+async def _load(store: Store, snapshot: Snapshot, job_id: str) -> JobData:
     job = await store.run(get_job(job_id, with_deleted=True))
     group = job.group if job.state is JobState.DEAD else None
+    leases = await store.run(describe_leases([job], snapshot)) if job.state is JobState.RUNNING else []
     return JobData(
         job,
         contents=await run_sized(content_size(job), format_contents, job),
@@ -43,6 +45,7 @@ async def _load(store: Store, _snapshot: Snapshot, job_id: str) -> JobData:
         family=await store.run(get_family(job)) if job.root or job.follow_ups or job.batch or job.members else None,
         group=await store.run(get_error_group(job.queue, group)) if group else None,
         defaults=await store.run(task_defaults_call(job.type)),
+        lease=leases[0] if leases else None,
     )
 
 

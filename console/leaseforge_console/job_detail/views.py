@@ -5,16 +5,19 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from leaseforge.jobs import ErrorGroup, Job, JobState, LogLine
+from leaseforge.jobs import ENDED, ErrorGroup, Job, JobState, LogLine
 from leaseforge.observability.trace_context import TraceContext, is_traceparent
 from leaseforge.retry_policy import RetryPolicy
 from leaseforge.search.family import Family, FamilyMember
 from leaseforge.search.query import JobQuery
 from leaseforge.validation import JSON
+from leaseforge.workers.stopping import StopState
+from leaseforge_api.leases.reader import LeaseInfo
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console import payloads
 from leaseforge_console.filters import clock, day, duration, exact, plural, relative
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
+from leaseforge_console.leases.views import find_stop_states, find_unstopped
 from leaseforge_console.workers.views import Worker
 
 MAX_RELATED = 40
@@ -36,6 +39,7 @@ class JobData:
     family: Family | None = None
     group: ErrorGroup | None = None
     defaults: RetryPolicy | None = None
+    lease: LeaseInfo | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +72,8 @@ class JobPage:
     workers: set[str]
     crashes: dict[str, str]
     trace_id: str | None
+    unstopped: StopState | None
+    """The state of an ended attempt whose code is not known to have stopped."""
 
     @property
     def report(self) -> str:
@@ -99,13 +105,14 @@ def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
         frame=find_own_frame(traceback, data.group.frame if data.group else ""),
         release_note=describe_releases(data.group.releases, releases) if data.group else "",
         warning=find_blocker(snapshot, job.queue, job.type) if job.state is JobState.READY else "",
-        events=list_events(job, data.log, now, data.defaults),
+        events=list_events(job, data.log, now, data.defaults, find_stop_states(job, snapshot)),
         related=place_related(job, data.family, now) if data.family else None,
         details=list_details(job, now, data.defaults),
         tags={tag: str(JobQuery().narrow(tag=tag)) for tag in job.search + job.tags},
         workers={worker.id for worker in snapshot.workers},
         crashes={worker.id: Worker(worker).cause for worker in snapshot.workers if worker.exit_status is not None},
         trace_id=TraceContext(job.traceparent).trace_id if is_traceparent(job.traceparent) else None,
+        unstopped=find_unstopped(job, snapshot),
     )
 
 
@@ -141,18 +148,22 @@ def describe_releases(failing: Sequence[str], running: set[str]) -> str:
 
 
 def place_related(job: Job, family: Family, now: datetime) -> RelatedJobs:
-    """Places a family on one time axis. Of a large one it keeps the top, this job, its parent and failed jobs."""
-    members = family.members
+    """Places a family on one time axis. Of a large one it keeps the top, this job, its parent, open and failed jobs."""
+    members = _open_members_first(job, family.members)
     failed = {member.id for member in members if member.job and member.job.state is JobState.DEAD}
     closest = {job.id, members[0].id, job.parent.id if job.parent else None}
-    ranked = sorted(enumerate(members), key=lambda pair: (pair[1].id not in closest, pair[1].id not in failed))
+    ranked = sorted(
+        enumerate(members),
+        key=lambda pair: (pair[1].id not in closest, not _is_open(pair[1], job), pair[1].id not in failed),
+    )
     shown = [member for _, member in sorted(ranked[:MAX_RELATED])]
     spans = [list(_spans(job if member.id == job.id else member.job, now)) for member in shown]
     times = [time for row in spans for span in row for time in span[1:]] or [0.0]
     start, length = min(times), max(max(times) - min(times), 0.004)
     rows = []
     for member, row in zip(shown, spans, strict=True):
-        took = duration(row[0][2] - row[0][1]) if row and member.job and member.job.finished_at else ""
+        began, ended = (member.job.started_at, member.job.finished_at) if member.job else (None, None)
+        took = duration((ended - began).total_seconds()) if began and ended else ""
         bars = [(style, (left - start) / length, (right - start) / length) for style, left, right in row]
         rows.append((member, took, bars))
     summary = f"{len(failed):,} of {len(members):,} failed" if failed else plural(len(members), "job")
@@ -161,6 +172,22 @@ def place_related(job: Job, family: Family, now: datetime) -> RelatedJobs:
     if len(shown) < len(members):
         summary += f", {len(shown)} shown"
     return RelatedJobs(summary, ["0 s", *(duration(length * step / 4) for step in range(1, 5))], rows)
+
+
+def _is_open(member: FamilyMember, then: Job) -> bool:
+    """Whether the batch of `then` still waits for this job."""
+    return bool(member.job and member.job.batch == then.id and member.job.state not in (*ENDED, JobState.DELETED))
+
+
+def _open_members_first(then: Job, members: Sequence[FamilyMember]) -> list[FamilyMember]:
+    """Reorders the members of a batch, each with the jobs below it."""
+    branches: list[list[FamilyMember]] = [[]]
+    for member in members:
+        if member.job and member.job.batch == then.id:
+            branches.append([])
+        branches[-1].append(member)
+    branches[1:] = sorted(branches[1:], key=lambda branch: not _is_open(branch[0], then))
+    return [member for branch in branches for member in branch]
 
 
 def _spans(job: Job | None, now: datetime) -> Iterator[Span]:

@@ -48,7 +48,7 @@ async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: s
         later = await store.run(find_jobs(query, cursor=found.next, limit=PAGE_SIZE))
         found = replace(later, searched=found.searched + later.searched)
     claimed_ahead = 0
-    if query.states == (JobState.RUNNING,) and not _is_search(query):
+    if query.states == (JobState.RUNNING,) and not is_search(query):
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
     return JobList(query, cursor, found, counts, total, claimed_ahead)
 
@@ -63,22 +63,27 @@ async def list_jobs(
         query = await ctx.store.run(resolve_query(parse_query(f"{q} {add}")))
         if add:
             return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
-        if _is_search(query):
+        if is_search(query):
             snapshot = await ctx.snapshot()
             page = JobsPage(query, saved, await load_jobs(ctx.store, snapshot, query, cursor))
             return await ctx.render("jobs/index.html", page, INFO, snapshot)
         live_page = LivePage(Topic(load_jobs, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
         return await ctx.render_live("jobs/index.html", live_page)
-    except BadInput as error:
-        problem = error.problems[0]
-        status, text = 400, problem.message if problem.field == "q" else f"{problem.field} {problem.message}"
-    except QueueNotFound as error:
-        status, text = 404, str(error)
+    except (BadInput, QueueNotFound) as error:
+        status, text = describe_search_error(error)
     page = JobsPage(JobQuery(), saved, typed=f"{q} {add}".strip(), error=text)
     return await ctx.render("jobs/index.html", page, INFO, status=status)
 
 
-def _is_search(query: JobQuery) -> bool:
+def describe_search_error(error: BadInput | QueueNotFound) -> tuple[int, str]:
+    """Returns the HTTP status and the text for the search field."""
+    if isinstance(error, QueueNotFound):
+        return 404, str(error)
+    problem = error.problems[0]
+    return 400, problem.message if problem.field == "q" else f"{problem.field} {problem.message}"
+
+
+def is_search(query: JobQuery) -> bool:
     """Returns whether the query may read thousands of jobs, which is too costly for live updates."""
     return bool(query.without("queue", "state").terms)
 

@@ -7,6 +7,9 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
+from leaseforge.jobs import JobState
+from leaseforge.queries.queues import read_each
+from leaseforge.search.composition import composition_call
 from leaseforge.statistics.history import (
     DAY_S,
     WEEK_S,
@@ -38,6 +41,11 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
     age_s = await store.run(find_data_age())
     length, step = fit_period(seconds, age_s)
     has_last_week = (age_s or 0) >= WEEK_S
+    read = partial(composition_call, state=JobState.READY)
+    compositions = await cache.get(
+        ("overview waiting", *names), lambda: store.run(read_each(names, read, lambda *_: None)), ttl_s=10
+    )
+    stuck = [(queue, views.name_flood(why, each)) for (queue, why), each in zip(stuck, compositions, strict=True)]
     return views.OverviewData(
         seconds=seconds,
         queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),

@@ -7,6 +7,7 @@ from urllib.parse import quote
 
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import QueueInfo
+from leaseforge.search.composition import Composition
 from leaseforge.search.query import JobQuery
 from leaseforge.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
 from leaseforge.statistics.releases import Release
@@ -17,8 +18,9 @@ from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console import charts
-from leaseforge_console.filters import number
+from leaseforge_console.filters import number, percent
 from leaseforge_console.layout import visible_incidents
+from leaseforge_console.payloads import visible
 from leaseforge_console.tables import Pager, offset_pager
 
 DEFAULT_RANGE_S = 3 * 3600
@@ -27,6 +29,8 @@ INCIDENTS_PER_PAGE = 10
 MAX_QUEUES = 8
 MAX_TYPES = 5
 MAX_RETRY_GROUPS = 100
+FLOOD_JOBS = 100
+FLOOD_SHARE = 0.8
 _STATES = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING, JobState.COMPLETED, JobState.DEAD)
 _TONES = {WaitCause.DAMAGED: "failed", WaitCause.NO_WORKER: "failed", WaitCause.PAUSED: "paused"}
 
@@ -118,6 +122,14 @@ def find_stuck_queues(snapshot: Snapshot) -> list[tuple[QueueInfo, Diagnosis]]:
     stuck = [(queue, why) for queue in snapshot.queues if (why := diagnose(queue, snapshot.workers_of(queue.name)))]
     stuck.sort(key=lambda pair: (_TONES.get(pair[1].cause) != "failed", -(pair[0].oldest_ready_s or 0)))
     return stuck[:MAX_QUEUES]
+
+
+def name_flood(why: Diagnosis, waiting: Composition | None) -> Diagnosis:
+    """Adds the tag, such as a customer, that most of a large backlog has."""
+    if not waiting or waiting.total < FLOOD_JOBS or not waiting.tags or waiting.tags[0].fraction < FLOOD_SHARE:
+        return why
+    largest = waiting.tags[0]
+    return replace(why, text=f"{why.text}, {percent(largest.fraction)} have {visible(largest.value)}")
 
 
 def queue_rows(

@@ -71,6 +71,12 @@ GROUPS = {
         ),
         Setting("rate", "Rate", "Jobs that may start per second, on all workers together."),
         Setting("burst", "Burst", "Jobs that may start at once after a quiet period. Needs a rate.", "10% of the rate"),
+        Setting(
+            "stuck_after_ms",
+            "Stuck after",
+            "A job that runs longer opens an incident. It is not stopped. Such as 90 s or 2 h.",
+            "10 times the p95, at least 10 min",
+        ),
     ),
     "Retention": (
         Setting(

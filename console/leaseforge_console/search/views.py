@@ -36,10 +36,15 @@ _PAGES = (
     Result("API reference", "Page", "/api", "open"),
     Result("Account", "Page", "/account", "user"),
 )
+_OTHER_NAMES = {
+    "/failed": ("failed", "dlq", "dead", "dead-letter queue"),
+    "/leases": ("lease", "running jobs", "stuck jobs", "hung jobs"),
+    "/delayed": ("scheduled jobs", "retrying jobs"),
+}
+"""Further names of pages, by path."""
 _SHORTCUTS = (
     Result("New job", "Action", "/jobs/new", "jobs", Permission.JOBS_ENQUEUE),
     Result("Saved views", "Page", "/views", "save", Permission.JOBS_READ),
-    Result("Scheduled jobs", "Jobs", "/jobs?q=state:scheduled", "jobs", Permission.JOBS_READ),
     Result("Deleted jobs", "Jobs", "/jobs?q=state:deleted", "jobs", Permission.JOBS_READ),
     Result(
         "Delete failed jobs…", "Action", "/operations/new?action=delete&q=state:dead", "failed", Permission.DLQ_WRITE
@@ -58,7 +63,7 @@ def rank(text: str, identity: Identity, snapshot: Snapshot | None, jobs: Sequenc
     results = list(_PAGES)
     if words := text.lower().split():
         candidates = [*_PAGES, *_SHORTCUTS, *(_queues_and_workers(snapshot) if snapshot else ())]
-        scores = {result: score for result in candidates if (score := _score(result.label, words))}
+        scores = {result: score for result in candidates if (score := _score_result(result, words))}
         ranked = sorted(scores, key=lambda result: (-scores[result], len(result.label)))
         # A page or queue with exactly this name comes before jobs that have the name as a tag.
         exact = [result for result in ranked if scores[result] == _EXACT]
@@ -105,6 +110,10 @@ def _retry_command(text: str) -> Iterator[Result]:
 def _retry(scope: str, query: str) -> Result:
     path = f"/operations/new?{urlencode({'action': 'retry', 'q': query})}"
     return Result(f"Retry failed jobs {scope}…", "Action", path, "retrying", Permission.DLQ_WRITE, opens_dialog=True)
+
+
+def _score_result(result: Result, words: list[str]) -> int:
+    return max(_score(name, words) for name in (result.label, *_OTHER_NAMES.get(result.path, ())))
 
 
 def _score(label: str, words: list[str]) -> int:

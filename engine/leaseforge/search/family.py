@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from leaseforge import limits
-from leaseforge.jobs import Job, Parent
+from leaseforge.jobs import Job, JobState, Parent
 from leaseforge.queries.jobs import job_call
 from leaseforge.queries.queues import list_queue_names
 from leaseforge.search.find import find_jobs
@@ -14,6 +14,7 @@ from leaseforge.store.call import Batch, Plan
 MAX_PAGES = 2
 """Pages of 100 jobs that are read from a family, and from a batch."""
 
+_OPEN = (JobState.RUNNING, JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
 _Key = tuple[str, str]
 """Queue and id. An id that a producer chose can exist in several queues."""
 
@@ -46,12 +47,14 @@ class Family:
 
 
 def get_family(job: Job) -> Plan[Family]:
-    """The family of a job, without payloads. A truncated tree still has this job, its parent and the root."""
+    """The family of a job, without payloads. A truncated tree keeps this job, its parent, the root, open members."""
     job = replace(job, payload=None, result=None, history=())
     root = job.root or job.id
     follow_ups, has_more_follow_ups = yield from _find(JobQuery().narrow(family=root))
     # A batch has the id of the job that waits for it.
     members, has_more_members = yield from _find(JobQuery().narrow(batch=job.batch or job.id))
+    if has_more_members and job.members and job.members.open:
+        members += (yield from find_jobs(JobQuery().narrow(batch=job.id, state=_OPEN), limit=limits.MAX_PAGE)).items
     jobs = {(found.queue, found.id): found for found in (*follow_ups, *members, job)}
 
     parents = {(found.parent.queue, found.parent.id): found.parent for found in jobs.values() if found.parent}

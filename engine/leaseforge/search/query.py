@@ -26,7 +26,8 @@ _MAX_LISTED = {"id": limits.MAX_OPERATION_IDS, "group": limits.MAX_OPERATION_GRO
 MAX_QUERY_LENGTH = 65_536
 _MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "operation": limits.MAX_OPERATION_BYTES}
 
-_STATE_LABELS = {"failed": "dead", "waiting": "ready"}
+_STATE_LABELS = {"failed": "dead", "dlq": "dead", "waiting": "ready", "lease": "running", "leased": "running"}
+_DELAYED = ("scheduled", "retrying")
 _NAME = r"[^\W\d][\w.-]{0,63}"
 _TERM = re.compile(rf'([-+]?)(?:({_NAME}):)?(?:"((?:[^"\\]|\\.)*)"|([^\s"]*))(?:\s+|\Z)', re.DOTALL)
 _TERM_START = re.compile(rf"([-+\u2010-\u2014\u2212]?)(?:({_NAME}):)?")
@@ -201,11 +202,13 @@ def _read_terms(text: str, *, is_stored: bool) -> Iterator[Term]:
         if not is_stored and word in _OPERATORS and end < len(text) and (start or word == "NOT"):
             advice = f'{_OPERATORS[word]}. To find the word, write "{term.value}"'
             raise BadInput([FieldProblem("q", f"{word} is not supported: {advice}")])
-        term = Term(term.name, _canonical(term.name, term.value), term.sign)
+        term, start = Term(term.name, _canonical(term.name, term.value), term.sign), end
+        if term.name in ("state", "was") and term.value == "delayed" and term.sign != "+":
+            yield from (Term(term.name, state, term.sign) for state in _DELAYED)
+            continue
         if problem := _term_problem(term):
             raise BadInput([FieldProblem("q", f"the value in '{truncate(str(term), 80)}' {problem}")])
         yield term
-        start = end
 
 
 def _read_term(text: str, start: int) -> tuple[Term, int]:

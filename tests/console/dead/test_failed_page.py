@@ -64,3 +64,22 @@ def test_pages_keep_the_search_and_mixed_groups_are_labelled() -> None:
     assert (page.pager.previous, page.pager.next) == ("/failed?q=billing", "/failed?q=billing&offset=50")
     assert page.omitted == 10
     assert page.rows[0].title.startswith("Various errors")
+
+
+@pytest.mark.parametrize(
+    ("search", "query"),
+    [
+        ("", "state:dead"),
+        ("queue:mail type:ship", "state:dead queue:mail type:ship"),
+        ("release:4f2a keyerror", "state:dead group:b"),
+        ("nothing", "state:dead error:nothing"),
+    ],
+)
+def test_switch_to_jobs_keeps_the_search(search, query):
+    second = sample.error_group(key="b", queue="mail", type="ship", kind="KeyError", releases=("4f2a",))
+
+    assert views.build(Page((sample.error_group(key="a"), second), 2, 0, 2), [], search, 0).jobs_query == query
+
+
+async def test_dead_letters_have_their_usual_address(viewer):
+    assert "Dead letters Jobs that failed" in await viewer.text("/console/dlq")

@@ -112,9 +112,9 @@ async def test_a_running_job_is_asked_to_stop_and_says_so(operator: Visitor, sto
     page = words((await operator.get(f"/console/jobs/{claimed.id}")).text)
     twice = words((await operator.get(f"/console/jobs/{claimed.id}/cancel")).text)
 
-    assert "Its worker stops it" in asks
+    assert "Its worker asks the task to stop" in asks
     assert "Work already done is not undone." in asks
-    assert "The worker will stop the job." in page
+    assert "The code runs until the task stops." in page
     assert "Cancel…" not in page
     assert "already requested" in twice
 

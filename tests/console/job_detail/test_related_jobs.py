@@ -4,9 +4,11 @@ import html
 import re
 from dataclasses import replace
 
+from leaseforge.batches.producer import add_to_batch, create_batch
 from leaseforge.jobs import Parent
 from leaseforge.store.async_store import Store
 from leaseforge.transitions.enqueue import enqueue_jobs
+from leaseforge.transitions.operator import cancel_call
 from leaseforge.validation import new_job
 from tests.console.browsing import Visitor, words
 
@@ -34,3 +36,17 @@ async def test_a_tag_on_the_queue_page_leads_to_its_jobs(operator: Visitor, stor
     assert '<rect width="50.0%"' in page
     assert tagged.id in listed
     assert other.id not in listed
+
+
+async def test_large_batch_shows_its_open_member_first(operator, store):
+    oldest, then = new_job("slow", delay_ms=60_000), new_job("report")
+    await store.run(create_batch([oldest], then))
+    others = [new_job("quick") for _ in range(210)]
+    await store.run(add_to_batch("default", then.id, others))
+    await store.run_many([cancel_call("default", job.id, action_id="one") for job in others])
+
+    page = (await operator.get(f"/console/jobs/{then.id}")).text
+
+    assert re.findall(r'<tr id="related-default-([^"]+)"', page)[:2] == [then.id, oldest.id]
+    [link] = re.findall(r'href="([^"]+)">1 left<', page)
+    assert re.findall(r'<tr id="job-([^"]+)"', (await operator.get(html.unescape(link))).text) == [oldest.id]

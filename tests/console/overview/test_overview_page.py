@@ -39,7 +39,7 @@ async def test_new_error_is_shown_everywhere_and_only_operators_can_retry(
 
     assert "New error in billing. ValueError: no such address 1 job failed" in words(regions["incidents"])
     assert " failed" in words(regions["bell"])
-    assert "Failed 1 new" in words(regions["sidebar"])
+    assert "Dead letters 1 new" in words(regions["sidebar"])
     assert "Failed 1 Workers 1 4 slots" in words(regions["totals"])
     assert f"queue:billing state:dead group:{group.key}" in html
     assert "Retry…" not in read_only

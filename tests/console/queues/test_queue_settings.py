@@ -51,6 +51,7 @@ def test_what_is_typed_becomes_the_engines_values() -> None:
         "keep": None,
         "dead_keep_ms": 30 * 86_400_000,
         "dead_keep": None,
+        "stuck_after_ms": None,
     }
 
 

@@ -21,6 +21,9 @@ AWKWARD = st.text(" \n\"\\:-+aä1<.'\u201c\u201d\u2013OR", min_size=1, max_size=
     ("text", "conditions"),
     [
         ("  ", []),
+        ("state:DLQ state:lease", [Condition("state", ("dead", "running"))]),
+        ("state:Delayed", [Condition("state", ("scheduled", "retrying"))]),
+        ("-state:delayed", [Condition("state", ("scheduled", "retrying"), is_negated=True)]),
         ("state:failed state:waiting", [Condition("state", ("dead", "ready"))]),
         ("order:1 customer:a order:2", [Condition("tag", ("order:1", "order:2")), Condition("tag", ("customer:a",))]),
         ("tag:a +tag:b:c", [Condition("tag", ("a",)), Condition("tag", ("b:c",))]),

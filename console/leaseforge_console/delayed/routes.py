@@ -1,0 +1,71 @@
+"""The page "Delayed": scheduled and retrying jobs by due time."""
+
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from litestar import Response, get
+from litestar.di import NamedDependency
+from litestar.params import FromQuery
+
+from leaseforge.errors import BadInput, QueueNotFound
+from leaseforge.queries.due_times import count_due
+from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.search.spelling import resolve_query
+from leaseforge.store.async_store import Store
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.delayed.views import DELAYED, RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
+from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
+from leaseforge_console.jobs.views import JobList
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.live import LivePage
+
+INFO = PageInfo("Delayed", "delayed")
+_Data = tuple[JobList, DueTimes]
+
+
+async def _load(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str, seconds: int) -> _Data:
+    jobs = await load_jobs(store, snapshot, query, cursor)
+    sizes = {queue.name: sum(queue.counts[state] for state in DELAYED) for queue in snapshot.queues}
+    queues = [name for name, size in sizes.items() if size and query.allows("queue", name)]
+    total = sum(sizes[name] for name in queues)
+    if not seconds:
+        within = await store.run(count_due(queues, [snapshot.now + timedelta(seconds=each) for each in RANGES]))
+        seconds = choose_range(within, total)
+    step_s = STEPS_S[seconds]
+    start = datetime.fromtimestamp(snapshot.now.timestamp() // step_s * step_s, UTC)
+    ends = [start + timedelta(seconds=end_s) for end_s in range(step_s, seconds + 2 * step_s, step_s)]
+    return jobs, DueTimes(seconds, start, await store.run(count_due(queues, ends)), total)
+
+
+@get("/delayed", **permission(Permission.DELAYED_READ))
+async def list_delayed(
+    ctx: NamedDependency[RequestContext],
+    q: FromQuery[str] = "",
+    cursor: FromQuery[str] = "",
+    seconds: FromQuery[int] = 0,
+) -> Response[Any]:
+    """Lists the delayed jobs that match `q`. `seconds` is the range of the chart."""
+    search, seconds = q.strip(), seconds if seconds in RANGES else 0
+
+    def build(_snapshot: Snapshot, data: _Data) -> DelayedPage:
+        return DelayedPage(search, seconds, *data)
+
+    try:
+        query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)
+        if is_search(query):
+            snapshot = await ctx.snapshot()
+            page = build(snapshot, await _load(ctx.store, snapshot, query, cursor, seconds))
+            return await ctx.render("delayed/index.html", page, INFO, snapshot)
+        return await ctx.render_live(
+            "delayed/index.html", LivePage(Topic(_load, (query, cursor, seconds)), INFO, build)
+        )
+    except (BadInput, QueueNotFound) as error:
+        status, text = describe_search_error(error)
+    return await ctx.render("delayed/index.html", DelayedPage(search, error=text), INFO, status=status)
+
+
+routes = [list_delayed]

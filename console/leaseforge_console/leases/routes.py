@@ -1,0 +1,81 @@
+"""The page "Leases": running jobs, their stacks, and restarts."""
+
+import uuid
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery, QueryParameter
+
+from leaseforge.leases.running import list_running
+from leaseforge.queries.jobs import get_job_summary
+from leaseforge.store.async_store import Store
+from leaseforge_api.actions import leases as actions
+from leaseforge_api.leases.reader import LeaseFilter, read_leases
+from leaseforge_api.live.poller import Topic
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import MAX_TEXT, FromForm
+from leaseforge_console.job_detail.action_routes import confirm_action, run_action
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.leases import views
+from leaseforge_console.live import LivePage
+
+
+@dataclass(frozen=True, slots=True)
+class RestartForm:
+    """The attempt that the user saw. The audit log reads `reason` itself."""
+
+    attempt: int = 0
+    reason: str = ""
+
+
+async def _load(store: Store, snapshot: Snapshot, chosen: LeaseFilter, offset: int) -> views.LeaseList:
+    running = await store.run(list_running(snapshot.queues))
+    matches = chosen.apply(running, snapshot.workers)
+    offset = offset if 0 <= offset < len(matches) else 0
+    leases = await store.run(read_leases(matches[offset : offset + views.PAGE_SIZE], snapshot))
+    return views.LeaseList(chosen, running, leases, offset, len(matches))
+
+
+@get("/leases", **permission(Permission.JOBS_READ))
+async def list_leases(
+    ctx: NamedDependency[RequestContext],
+    queue: FromQuery[str] = "",
+    job_type: Annotated[str, QueryParameter(name="type")] = "",
+    worker: FromQuery[str] = "",
+    offset: FromQuery[int] = 0,
+) -> Response[Any]:
+    """Lists the running jobs, the longest running first."""
+    chosen = LeaseFilter(*(text.strip()[:MAX_TEXT] for text in (queue, job_type, worker)))
+    live_page = LivePage(Topic(_load, (chosen, offset)), PageInfo("Leases", "leases"), views.build)
+    return await ctx.render_live("leases/index.html", live_page)
+
+
+@post("/jobs/{job_id:str}/stack", **permission(Permission.JOBS_WRITE, audit="job.inspect"))
+async def show_stack(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Shows where the job's code is right now."""
+    job, stack = await actions.inspect_job(ctx.action, job_id)
+    return await ctx.render_dialog("leases/stack.html", {"job": job, "stack": stack}, PageInfo("Stack", "leases"))
+
+
+@get("/jobs/{job_id:str}/restart", **permission(Permission.JOBS_WRITE))
+async def confirm_restart(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+    """Warns that the old attempt may run on."""
+    return await confirm_action(ctx, await ctx.store.run(get_job_summary(job_id)), "restart")
+
+
+@post("/jobs/{job_id:str}/restart", **permission(Permission.JOBS_WRITE, audit="job.restart"))
+async def restart_job(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[RestartForm]
+) -> Response[Any]:
+    """Ends the attempt that the user saw, and queues the job again."""
+    action_id = f"restart-{data.attempt or uuid.uuid4().hex}"
+    action = actions.restart_job(ctx.action, job_id, action_id=action_id, attempt=data.attempt)
+    return await run_action(ctx, job_id, action, "Job restarted.")
+
+
+routes = [list_leases, show_stack, confirm_restart, restart_job]

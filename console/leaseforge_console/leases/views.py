@@ -1,0 +1,103 @@
+"""The list of leases, and what is known about code that must stop."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import asdict, dataclass
+from urllib.parse import urlencode
+
+from leaseforge.workers.stopping import StopState, ended_stop_state
+
+from leaseforge.jobs import Job
+from leaseforge.leases.running import MAX_RUNNING, RunningJob
+from leaseforge.workers.model import ReportedJob, WorkerInfo
+from leaseforge_api.leases.reader import LeaseFilter, LeaseInfo
+from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_console.tables import Pager, offset_pager
+
+PAGE_SIZE = 25
+MAX_OPTIONS = 500
+MAX_ABANDONED = 10
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseList:
+    """The page of `leases` that starts at `offset`. `total` of all `running` jobs match the filter."""
+
+    filter: LeaseFilter
+    running: Sequence[RunningJob]
+    leases: Sequence[LeaseInfo]
+    offset: int
+    total: int
+
+
+@dataclass(frozen=True, slots=True)
+class Select:
+    """A filter. Its options are pairs of value and label."""
+
+    name: str
+    label: str
+    value: str
+    options: Sequence[tuple[str, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class LeasesPage:
+    """The page. `abandoned` are attempts without a lease whose code has not stopped."""
+
+    leases: Sequence[LeaseInfo]
+    selects: Sequence[Select]
+    is_filtered: bool
+    pager: Pager
+    abandoned: Sequence[tuple[ReportedJob, WorkerInfo]]
+    abandoned_count: int
+    scan_limit: int | None
+
+
+def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
+    """Builds the page."""
+    chosen, running = found.filter, found.running
+    names = {worker.id: f"{worker.host}:{worker.pid}" for worker in snapshot.workers}
+    parameters = urlencode({name: value for name, value in asdict(chosen).items() if value})
+    path = f"/leases?{parameters}" if parameters else "/leases"
+    abandoned = {
+        RunningJob(job.id, job.type, worker.id, job.started_ms, job.queue): (job, worker)
+        for worker in snapshot.workers
+        if worker.exit_status is None
+        for job in worker.abandoned
+    }
+    matches = sorted(chosen.apply(list(abandoned), snapshot.workers), key=lambda job: job.started_ms)
+    return LeasesPage(
+        leases=found.leases,
+        selects=[
+            _select("queue", chosen.queue, (job.queue for job in running)),
+            _select("type", chosen.type, (job.type for job in running)),
+            _select("worker", chosen.worker, (job.worker for job in running), lambda name: names.get(name, name)),
+        ],
+        is_filtered=bool(parameters),
+        pager=offset_pager(path, found.offset, PAGE_SIZE, found.total, "running job"),
+        abandoned=[abandoned[job] for job in matches[:MAX_ABANDONED]],
+        abandoned_count=len(matches),
+        scan_limit=MAX_RUNNING if len(running) >= MAX_RUNNING else None,
+    )
+
+
+def _select(name: str, value: str, values: Iterable[str], label: Callable[[str], str] = str) -> Select:
+    offered = {each for each, _ in Counter(values).most_common(MAX_OPTIONS)} | {value}
+    options = sorted(((each, label(each)) for each in offered if each), key=lambda option: option[1])
+    return Select(name, name.capitalize(), value, [("", f"All {name}s"), *options])
+
+
+def find_stop_states(job: Job, snapshot: Snapshot) -> dict[int, StopState]:
+    """Returns the state of each attempt that was stopped from outside, by its fencing number."""
+    workers = {worker.id: worker for worker in snapshot.workers} if job.history else {}
+    return {
+        attempt.fence: state
+        for attempt in job.history
+        if (state := ended_stop_state(workers.get(attempt.worker), job.id, attempt))
+    }
+
+
+def find_unstopped(job: Job, snapshot: Snapshot) -> StopState | None:
+    """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
+    states = find_stop_states(job, snapshot).values()
+    return next((state for state in (StopState.MAY_STILL_RUN, StopState.STOPPING) if state in states), None)

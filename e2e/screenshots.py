@@ -1,6 +1,7 @@
 """Takes the pictures that README.md and docs/console.md show: `make screenshots`.
 
-Starts an installation with sample data. Compresses the pictures if pngquant is installed.
+The overview, Leases and Delayed show the demo of `make run`. The others need a week of sample data.
+Compresses the pictures if pngquant is installed.
 """
 
 import shutil
@@ -8,10 +9,11 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Browser, Page, sync_playwright
 
 from e2e.conftest import FLAGS
 from e2e.console import Console
+from e2e.demo import running_demo
 from e2e.furnishing import furnish
 from e2e.product import ADMIN, running
 from e2e.watching import Watch
@@ -21,17 +23,39 @@ FOLDER = Path(__file__).resolve().parents[1] / "docs" / "screenshots"
 
 def main() -> None:
     """Takes all pictures."""
-    with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as product, sync_playwright() as playwright:
-        jobs = furnish(product)
+    with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
-        page = browser.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
-        page.set_default_timeout(120_000)
-        console = Console(page, Watch(page, scripted=True), product.url)
-        console.log_in(*ADMIN)
-        console.heading().get_by_text("Overview").wait_for()
-        take_tour(console, jobs["job-dead"])
+        with tempfile.TemporaryDirectory() as folder, running(Path(folder)) as product:
+            jobs = furnish(product)
+            take_tour(sign_in(browser, product.url), jobs["job-dead"])
+        with tempfile.TemporaryDirectory() as folder, running_demo(Path(folder)) as demo:
+            take_demo_tour(sign_in(browser, demo.url))
         browser.close()
     print(f"The pictures are in {FOLDER}")
+
+
+def sign_in(browser: Browser, url: str) -> Console:
+    """Opens the overview in a new window."""
+    page = browser.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
+    page.set_default_timeout(120_000)
+    console = Console(page, Watch(page, scripted=True), url)
+    console.log_in(*ADMIN)
+    console.heading().get_by_text("Overview").wait_for()
+    return console
+
+
+def take_demo_tour(console: Console) -> None:
+    """Waits for the end of the demo's first minute, then saves its pictures."""
+    page = console.page
+    page.locator(".incident").filter(has_text="is stuck").filter(has_text="1 min").locator(".menu").wait_for()
+    save(page, "overview", height=872)
+
+    console.open("/leases")
+    page.locator("#leases tbody tr").nth(2).wait_for()
+    save(page, "leases", height=540)
+
+    console.open("/delayed")
+    save(page, "delayed", height=740)
 
 
 def take_tour(console: Console, failed_job: str) -> None:
@@ -51,10 +75,6 @@ def take_tour(console: Console, failed_job: str) -> None:
 
     console.open("/schedules")
     save(page, "schedules", height=640)
-
-    console.open()
-    page.locator(".incident").filter(has_text="invoices").locator(".menu").wait_for()
-    save(page, "overview", height=872)
 
     console.open("/queues")
     save(page, "queues", height=540)

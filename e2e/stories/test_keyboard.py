@@ -74,7 +74,7 @@ def test_failed_jobs_are_opened_and_retried_with_single_keys(
     keys.press("Escape")
     keys.press("g")
     keys.press("f")
-    expect(console.heading()).to_contain_text("Failed jobs")
+    expect(console.heading()).to_contain_text("Dead letters")
 
     console.open(f"/jobs?q=state:dead+queue:{served_queue}")
     keys.press("j")

@@ -18,7 +18,7 @@ def test_a_failed_job_is_found_retried_deleted_and_restored(
     page = console.page
 
     page.get_by_role("button", name="Menu").click()
-    console.go_to("Failed")
+    console.go_to("Dead letters")
     page.locator("#errors tr").filter(has_text=served_queue).get_by_role("link", name="DemoFailure").click()
     page.locator(f"#job-{job_id} a.row").click()
     page.get_by_role("button", name="Retry").click()

@@ -84,7 +84,8 @@ class LeaseRenewer:
         self._looked = clock(), 0
         self._failed: set[str] = set()
         self._thread: threading.Thread | None = None
-        self._pauses = RetryDelays(first_s=min(0.02, self._period_s), longest_s=lease_ms / 10_000)
+        # After an outage, recovery waits for about 3 s at most, also for long leases.
+        self._pauses = RetryDelays(first_s=min(0.02, self._period_s), longest_s=min(1.0, lease_ms / 10_000))
 
     def start(self) -> None:
         """Starts the thread."""

@@ -54,9 +54,11 @@ async def connect(dsn: str) -> AsyncIterator[Connection]:
             connection.terminate()
 
 
-async def _open(dsn: str, **defaults: Any) -> Connection:
+async def _open(dsn: str | None = None, **defaults: Any) -> Connection:
     try:
-        connection: Connection = await asyncpg.connect(statement_cache_size=0, **defaults | connect_arguments(dsn))
+        connection: Connection = await asyncpg.connect(
+            statement_cache_size=0, **defaults | connect_arguments(dsn or "")
+        )
     except _ERRORS:
         raise
     except (ValueError, OverflowError):

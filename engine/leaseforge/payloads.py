@@ -65,7 +65,7 @@ def sort_keys(body: bytes) -> bytes:
 
 def sort_sets(value: Any, body: bytes) -> bytes | None:
     """Returns `body`, the JSON of `value`, with the items of its sets sorted. Returns None if it has no set."""
-    if b"[" not in body:
+    if b"[" not in body or _has_json_types_only(value):
         return None
     data = _decode_exactly(body)
     sets = [items for part, items in _parts(value, data) if isinstance(part, set | frozenset)]
@@ -73,6 +73,18 @@ def sort_sets(value: Any, body: bytes) -> bytes | None:
         if isinstance(items, list):
             items.sort(key=_encode_sorted)
     return _encode_exactly(data) if sets else None
+
+
+def _has_json_types_only(value: Any) -> bool:
+    pending = [value]
+    for item in pending:
+        if type(item) is dict:
+            pending += item.values()
+        elif type(item) is list:
+            pending += item
+        elif type(item) not in _PLAIN_TYPES:
+            return False
+    return True
 
 
 def drop_unset_fields(value: Any, body: bytes) -> bytes:

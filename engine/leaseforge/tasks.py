@@ -6,8 +6,12 @@ import inspect
 import math
 import re
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
+from enum import Enum
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, cast, overload
+
+import msgspec
 
 from leaseforge import compat, payloads
 from leaseforge.errors import BadInput, FieldProblem, LeaseforgeError
@@ -16,6 +20,7 @@ from leaseforge.job_options import job_from_options, named_job
 from leaseforge.jobs import JobOptions, NewJob, Options, Out, Seconds, to_ms
 from leaseforge.limits import MAX_TYPE_BYTES
 from leaseforge.middleware import Middleware
+from leaseforge.payloads import to_plain
 from leaseforge.schedules.timing import Schedule
 from leaseforge.search.fields import check_search_fields, search_tags
 from leaseforge.signatures import payload_parameter, resolve_annotation
@@ -64,10 +69,10 @@ class Task(Generic[In, Out]):
         interrupt: bool = True,
     ) -> None:
         self.function: Final = function
-        self.name: Final = name
+        self.name: Final[str] = to_plain(name)
         self.options: Final = options
-        self.queue: Final = queue
-        self.priority: Final = priority
+        self.queue: Final[str] = to_plain(queue)
+        self.priority: Final[int] = to_plain(priority)
         self.key: Final = key
         self.key_limit: Final = key_limit
         self.retry_on: Final = retry_on
@@ -94,6 +99,7 @@ class Task(Generic[In, Out]):
         self.__module__ = function.__module__
         self._decode: Callable[[bytes], Any] = _discard_payload
         self._payload_schema = b""
+        self._has_models = False
         self._is_prepared = False
 
     def _check_schedule(self, schedule: object) -> None:
@@ -134,6 +140,11 @@ class Task(Generic[In, Out]):
         key, key_limit = options.pop("key", None), options.pop("key_limit", None)
         job = job_from_options(self.name, payload, options, self.queue, self.priority)
         self.prepare()
+        whole = job.payload
+        if self._has_models:
+            job.payload = self.without_unset_fields(payload, whole)
+            if job.idempotency_key is not None and job.payload != whole:
+                job.full_payload = whole
         try:
             decoded = self.decode(job.payload)
         except BadPayload as error:
@@ -145,8 +156,22 @@ class Task(Generic[In, Out]):
         if key is not None or key_limit is not None:
             job.key, job.key_limit = key, key_limit
             check_job(job)
-        job.task, job.search = self, search_tags(job.payload, self.search)
+        job.task, job.search = self, search_tags(whole, self.search)
         return job
+
+    def without_unset_fields(self, payload: object, whole: bytes) -> bytes:
+        """Leaves the unset fields of models out of `whole`, the encoded payload, if the task gets the same values."""
+        self.prepare()
+        if not self._has_models or isinstance(payload, bytes | bytearray | memoryview | msgspec.Raw):
+            return whole
+        shorter = payloads.drop_unset_fields(payload, whole)
+        if shorter != whole:
+            # The values differ where the annotation is not the model: Any, a dict or a base class.
+            with suppress(BadPayload, TypeError, ValueError):
+                received = payloads.encode_json(self.decode(shorter))
+                if received == whole or received == payloads.encode_json(self.decode(whole)):
+                    return shorter
+        return whole
 
     def prepare(self) -> None:
         """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.
@@ -167,6 +192,7 @@ class Task(Generic[In, Out]):
         except (TypeError, NameError) as error:
             raise TaskError(f"task '{self.name}': cannot decode JSON to its payload annotation: {error}") from error
         self._payload_schema = payloads.json_schema(annotation)
+        self._has_models = annotation is not bytes and payloads.has_models(annotation)
         known = payloads.field_names(annotation) if self.search else None
         if known is not None and (unknown := [field for field in self.search if field not in known]):
             raise TaskError(
@@ -224,6 +250,8 @@ def build_job(
         return job_from_options(target, payload, options, default_queue)
     if isinstance(target, Task):
         return target.job(payload, **options)
+    if isinstance(target, Enum):
+        return job_from_options(target.value, payload, options, default_queue)
     if not isinstance(target, NewJob):
         raise BadInput(
             [FieldProblem("task", f"must be a function with @task or its name, not {type(target).__name__}")]
@@ -332,7 +360,7 @@ def task(
     """
 
     def register(function: Callable[..., Any]) -> AnyTask:
-        task_name = name if name is not None else getattr(function, "__name__", "")
+        task_name = to_plain(name) if name is not None else getattr(function, "__name__", "")
         if not inspect.isroutine(function) and not isinstance(function, partial):
             raise TaskError(f"@task must decorate a function, not {function!r}")
         if not _TASK_NAME.fullmatch(task_name) or len(task_name) > MAX_TYPE_BYTES:
@@ -398,7 +426,7 @@ def _parse_isolation(name: str, *, isolate: object, memory_mb: int | None, cpu_s
         if memory_mb is not None or cpu_s is not None:
             raise TaskError(f"task '{name}': memory_mb and cpu_time need isolate=True")
         return None
-    isolation = Isolation(memory_mb=memory_mb, cpu_s=cpu_s)
+    isolation = Isolation(memory_mb=to_plain(memory_mb), cpu_s=cpu_s)
     if problems := isolation.problems():
         raise TaskError(f"task '{name}': {'; '.join(problems)}")
     return isolation

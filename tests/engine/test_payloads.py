@@ -4,7 +4,8 @@ import pickle
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from typing import Any, Literal, TypedDict
+from typing import Annotated, Any, Literal, TypedDict
+from uuid import UUID, uuid4
 
 import msgspec
 import pytest
@@ -16,6 +17,7 @@ from leaseforge import BadInput, Context, Task, TaskError, named_job, task
 from leaseforge.errors import FieldProblem, IdempotencyConflict, PayloadTooLarge, UniqueKeyTaken
 from leaseforge.registry import Registry
 from leaseforge.testing import run_task
+from leaseforge.transitions.idempotency import idempotency_fields
 
 
 class Line(BaseModel, strict=True):
@@ -101,6 +103,90 @@ def test_a_value_arrives_unchanged_as_payload_and_as_result(annotation: Any, val
 @pytest.mark.parametrize("annotation", [Any, bytes, bytes | None])
 def test_a_binary_result_stays_bytes(annotation: Any) -> None:
     assert echo_task(annotation).decode_result(b"\x89PNG") == b"\x89PNG"
+
+
+class Address(BaseModel):
+    city: str | None = None
+    street: str | None = None
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"] = "cat"
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"] = "dog"
+
+
+class Change(BaseModel):
+    name: str | None = None
+    email: str | None = None
+    plan: str = "free"
+    labels: list[str] = Field(default_factory=list)
+    address: Address = Field(default_factory=Address)
+    pet: Annotated[Cat | Dog, Field(discriminator="kind")] | None = None
+
+
+class Event(Change):
+    id: UUID = Field(default_factory=uuid4)
+    weight: int = Field(default=1, exclude=True)
+
+
+@dataclass
+class Changes:
+    by_user: dict[str, list[Change]]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        Change(),
+        Change(name="Ada"),
+        Change(email=None),
+        Change(address=Address(city="Oslo")),
+        Change(pet=Dog(kind="dog")),
+    ],
+)
+def test_unset_fields_stay_unset(change: Change) -> None:
+    alone = run_task(echo_task(Change), change).raise_if_failed()
+    nested = echo_task(Changes)
+    [inner] = nested.decode(nested.job(Changes({"ada": [change]})).payload).by_user["ada"]
+
+    assert alone.result.model_dump(exclude_unset=True) == change.model_dump(exclude_unset=True)
+    assert inner.model_dump(exclude_unset=True) == change.model_dump(exclude_unset=True)
+    assert msgspec.json.decode(alone.stored) == change.model_dump()
+
+
+def test_unset_fields_that_a_default_would_not_restore_are_sent() -> None:
+    event = Event(pet=Dog())
+    event.labels.append("new")
+    event.address.city = "Oslo"
+
+    received = run_task(echo_task(Event), event).raise_if_failed().result
+
+    assert received.model_dump() == event.model_dump()
+    assert received.model_fields_set == {"id", "pet", "labels", "address"}
+
+
+@pytest.mark.parametrize("annotation", [Any, list[dict[str, Any]], tuple[Change, Any]])
+def test_a_task_without_the_model_gets_all_fields(annotation: Any) -> None:
+    payload = [Change(), Change()]
+
+    assert echo_task(annotation).job(payload).payload == named_job("echo", payload).payload
+
+
+def test_search_fields_and_idempotency_keys_see_the_whole_model() -> None:
+    def update(ctx: Context, change: Change) -> None: ...
+
+    job = task(search=["plan"])(update).job(Change(name="Ada"), idempotency_key="k")
+
+    assert (job.payload, job.search) == (b'{"name":"Ada"}', ("plan:free",))
+    assert idempotency_fields(job) == idempotency_fields(named_job("update", Change(name="Ada"), idempotency_key="k"))
+
+
+def test_the_sender_is_told_about_an_excluded_field() -> None:
+    with pytest.warns(UserWarning, match=r"Event\.weight has exclude=True"):
+        echo_task(Event).job(Event(weight=9))
 
 
 class Pixels(int):

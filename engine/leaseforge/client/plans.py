@@ -180,6 +180,9 @@ def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
 def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[bool]:
     """Retries a dead job. `...` keeps its payload, because None is a payload too."""
     body = None if payload is ... else encode_payload(payload)
+    # Redis would get the search tags from the shorter payload.
+    if body and isinstance(job, JobRef) and job.task and not job.task.search:
+        body = job.task.without_unset_fields(payload, body)
     return _try_action(job, partial(operator.retry_job, payload=body, action_id=_or_random(action_id)))
 
 

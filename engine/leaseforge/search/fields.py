@@ -15,6 +15,7 @@ import msgspec
 from leaseforge import limits
 from leaseforge.jobs import NewJob
 from leaseforge.observability.redaction import is_secret
+from leaseforge.payloads import to_plain
 from leaseforge.search.query import RESERVED_NAMES, WORD, JobQuery
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.keys import system_key
@@ -42,6 +43,7 @@ def check_search_fields(names: object) -> tuple[str, ...]:
     """Returns the option `search` of a task as a tuple. The text of a ValueError continues "task 'name' ..."."""
     if not isinstance(names, list | tuple) or len(names) > limits.MAX_SEARCH_TAGS:
         raise ValueError(f'needs a list of up to {limits.MAX_SEARCH_TAGS} search fields, such as search=["order"]')
+    names = [to_plain(name) for name in names]
     for name in names:
         if not isinstance(name, str) or not _NAME.fullmatch(name):
             raise ValueError(f"cannot search by {name!r}: name a top-level field, with up to 24 of A-Z a-z 0-9 _ -")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from django.utils.safestring import SafeString
 
-from leaseforge import Schedule, named_job
+from leaseforge import Client, Schedule, Worker, named_job, task
 from tests.support.live_queue import LiveQueue
 
 
@@ -36,6 +36,24 @@ def test_every_option_of_a_job_becomes_plain(of: Any) -> None:
         job = named_job(of("work"), **{"key": "k", name: of(value)}, tags=[of("a")], id=of(expected.id))
         assert repr(job) == repr(expected)
         assert type(job.queue) is type(job.type) is type(job.tags[0]) is str
+
+
+@kinds
+def test_worker_runs_a_task_that_is_declared_with_them(line: LiveQueue, of: Any) -> None:
+    declare = task(name=of("add"), queue=of(line.name), priority=of(1), max_attempts=of(2), timeout=of(30), key=of("k"))
+    add = declare(lambda _ctx, number: number + 1)
+
+    with Client(line.url) as client, Worker([add], redis_url=line.url):
+        jobs = [client.enqueue(add, of(1)), client.enqueue(of("add"), 2, queue=of(line.name))]
+
+        assert [client.result(job, timeout=30) for job in jobs] == [2, 3]
+
+
+@kinds
+def test_search_field_is_named_by_the_value(of: Any) -> None:
+    ship = task(name="ship", search=[of("order")])(lambda _ctx, _payload: None)
+
+    assert ship.job({"order": 7}).search == ("order:7",)
 
 
 @kinds

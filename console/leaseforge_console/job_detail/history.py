@@ -30,6 +30,8 @@ _REASONS = {
     "held_gil": "A task held the GIL, so workers could not renew the lease.",
     "unknown_type": "No worker knows this job type.",
     "bad_payload": "The payload is invalid.",
+    "bad_result": "The task ran, but its result cannot be stored.",
+    "result_too_large": "The task ran, but its result is too large.",
     "bad_result": "The task succeeded, but its result cannot be stored.",
     "result_too_large": "The task succeeded, but its result is too large.",
     "payload_missing": "The payload is missing.",

@@ -21,6 +21,7 @@ from leaseforge_api.background import alert_dispatcher, incident_evaluator
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account
 from leaseforge_console.queues.settings import SETTINGS
+from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.api.test_routes import ROUTES, Route
 from tests.console.browsing import Visitor, words
 from tests.console.conftest import PASSWORD, PASSWORD_HASH
@@ -71,7 +72,7 @@ SETUP_FORMS: Sequence[tuple[str, str, dict[str, str]]] = (
     ("/console/account/tokens/new", "/console/account/tokens/new", {"name": "there-already"}),
     ("/console/views/new?q=type:send_email", "/console/views", {"name": "there already"}),
     ("/console/operations/new?action=cancel&q=queue:held", "/console/operations", {}),
-    ("/console/schedules/reports%2Fweekly/pause", "/console/schedules/{schedule}/pause", {}),
+    ("/console/schedules/reports%2Fweekly/pause", "/console/schedules/{schedule}/pause", {"until": "2099-01-01T00:00"}),
 )
 """Submitted before the walk, so that it finds the resulting pages: page, route, fields."""
 UNLINKED = (

@@ -51,7 +51,8 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
     comparisons = query.comparisons(age_s)
     before = await read(views.COMPARISONS[query.compare][1]) if query.compare in comparisons else None
     first_at = None if age_s is None else datetime.fromtimestamp(await store.run(redis_time_s()) - age_s, UTC)
-    return MetricsData(await read(0), before, await store.run(list_releases()), comparisons, first_at)
+    releases = await store.run(list_releases())
+    return MetricsData(await read(0), before, releases, comparisons, first_at)
 
 
 _DEPENDENCIES = {"metrics_query": Provide(_read_query)}

@@ -43,11 +43,12 @@ class IncidentRow:
     spark: charts.Drawing
     retry_query: str
     record: IncidentRecord | None
+    has_workers: bool
 
     @property
     def run_path(self) -> str:
-        """The path that runs a late schedule now. Empty for other incidents."""
-        if self.incident.kind != "schedule_late":
+        """The path that runs a late schedule now. Empty for other incidents, and if workers ignore the schedule."""
+        if self.incident.kind != "schedule_late" or self.has_workers:
             return ""
         return f"/schedules/{quote(self.incident.subject, safe='')}/run?queue={self.incident.queue}"
 
@@ -100,8 +101,7 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
     workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
     return OverviewPage(
         incidents=[
-            _incident_row(each, snapshot.incident_records.get(each.key), data.queues)
-            for each in incidents[offset : offset + INCIDENTS_PER_PAGE]
+            _incident_row(each, snapshot, data.queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]
         ],
         muted=sum(record.is_muted for record in snapshot.incident_records.values()),
         pager=offset_pager(f"/?seconds={data.seconds}", offset, INCIDENTS_PER_PAGE, len(incidents), "incident"),
@@ -163,11 +163,12 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
     return charts.chart("Finished jobs", points[0].at, step_s, series, marks=marks)
 
 
-def _incident_row(incident: Incident, record: IncidentRecord | None, queues: Sequence[QueueRow]) -> IncidentRow:
+def _incident_row(incident: Incident, snapshot: Snapshot, queues: Sequence[QueueRow]) -> IncidentRow:
+    record, has_workers = snapshot.incident_records.get(incident.key), bool(snapshot.workers_of(incident.queue))
     spark = charts.spark_bars(incident.trend) if incident.trend else charts.Drawing(width=1, paths=())
     if not incident.subject:
         spark = next((row.spark for row in queues if row.queue.name == incident.queue), spark)
     if not 0 < len(incident.groups) <= MAX_RETRY_GROUPS:
-        return IncidentRow(incident, spark, "", record)
+        return IncidentRow(incident, spark, "", record, has_workers)
     query = JobQuery().narrow(queue=incident.queue, state=JobState.DEAD, group=incident.groups)
-    return IncidentRow(incident, spark, str(query), record)
+    return IncidentRow(incident, spark, str(query), record, has_workers)

@@ -46,7 +46,7 @@ async def test_slowdown_names_a_release_only_if_exactly_one_fits(
 async def test_links_and_export_keep_the_queue(viewer: Visitor, store: Store, raw: redis.Redis) -> None:
     await kill_job(store, "mail")
     for name in ("=<i>", *(f"type{n}" for n in range(20))):
-        plant_runs(raw, name, 100, queue="mail")
+        plant_runs(raw, name, 100, queue="mail", steps=BucketSize)
 
     page = (await viewer.get("/console/metrics?queue=mail&range=7d")).text
     export = (await viewer.get("/console/metrics/types.csv?queue=mail")).text

@@ -2,8 +2,12 @@
 
 from typing import Any
 
+import pytest
+
 from leaseforge.queries.jobs import get_job
 from leaseforge.store.async_store import Store
+from leaseforge.store.keys import queue_key
+from leaseforge.transitions.idempotency import key_digest
 from tests.api.conftest import Client
 
 BULK = "/api/jobs/bulk"
@@ -67,3 +71,41 @@ async def test_a_bulk_request_may_be_far_larger_than_one_job(client: Client, adm
 
     assert answer.status_code == 200
     assert len(answer.json()["ids"]) == 15
+
+
+async def test_the_longest_idempotency_key_covers_a_list(client, admin):
+    headers = admin | {"Idempotency-Key": "k" * 256}
+
+    first, again = [(await client.post(BULK, json=jobs(2), headers=headers)).json()["ids"] for _ in range(2)]
+
+    assert first == again
+    assert len(set(first)) == 2
+
+
+@pytest.mark.parametrize("order", [("list", "single"), ("single", "list")])
+async def test_the_key_of_a_list_does_not_collide_with_that_of_a_single_job(client, admin, redis_client, order):
+    async def send(kind):
+        if kind == "list":
+            return (await client.post(BULK, json=jobs(1), headers=admin | {"Idempotency-Key": "order"})).json()["ids"][
+                0
+            ]
+        headers = admin | {"Idempotency-Key": "order#0"}
+        return (await client.post("/api/jobs", json=jobs(1)["jobs"][0], headers=headers)).json()["id"]
+
+    first, second = [await send(kind) for kind in order]
+
+    assert first != second
+    assert [await send(kind) for kind in order] == [first, second]
+    assert redis_client.delete(queue_key("default", f"idem:{key_digest('admin', 'order#0')}"))  # the first expires
+    assert await send(order[1]) == second
+
+
+async def test_the_key_of_a_list_is_shared_with_earlier_releases(client, admin, redis_client):
+    headers = admin | {"Idempotency-Key": "order"}
+    [job_id] = (await client.post(BULK, json=jobs(1), headers=headers)).json()["ids"]
+    key = queue_key("default", f"idem:{key_digest('admin', 'order#0')}")
+    assert redis_client.getrange(key, 65, -1) in (job_id, job_id.encode())  # where they read the id
+
+    redis_client.setrange(key, 64, " ")  # as they write it
+
+    assert (await client.post(BULK, json=jobs(1), headers=headers)).json()["ids"] == [job_id]

@@ -171,10 +171,9 @@ def check_readable(identity: Identity, job: Job) -> Job:
 
 def _checked(data: EnqueueManyRequest, identity: Identity, key: str | None, trace: TraceContext | None) -> list[NewJob]:
     def convert(index: int, item: JobRequest) -> NewJob:
-        item_key = f"{key}#{index}" if key else None
-        return job_from(
-            item, created_by=identity.username, idempotency_key=item_key, trace=trace, prefix=f"jobs[{index}]."
-        )
+        job = job_from(item, created_by=identity.username, idempotency_key=key, trace=trace, prefix=f"jobs[{index}].")
+        job.bulk_position = index
+        return job
 
     return convert_jobs(data.jobs, convert)
 

@@ -66,7 +66,7 @@ local function store_extra(id, payload, priority, extra, due)
     set('size', text(#payload))
   end
   if extra.idem then
-    redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. ' ' .. id, 'PX', '86400000')
+    redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. (extra.idem_mark or ' ') .. id, 'PX', '86400000')
     if extra.body_sorted then
       -- A second key, because other processes of this layout allow nothing else in the first.
       redis.call('SET', PREFIX .. 'idem:' .. extra.idem .. ':sorted', extra.body_sorted, 'PX', '86400000')
@@ -108,6 +108,15 @@ local function is_repeat(extra, first_hash, taken)
     or (taken[name] or redis.pcall('GET', PREFIX .. name)) == sorted
 end
 
+-- Keeps the keys of lists and of single jobs apart. The first to use a digest leaves its mark between hash and id, and
+-- the other kind gets a second name. Earlier releases skip that character and write a space, which fits both kinds.
+local function choose_idem(extra)
+  local second = extra.idem .. extra.idem_mark
+  local mark = string.sub(redis.call('GET', PREFIX .. 'idem:' .. extra.idem) or '', 65, 65)
+  local is_of_other_kind = mark ~= '' and mark ~= ' ' and mark ~= extra.idem_mark
+  return (is_of_other_kind or redis.call('EXISTS', PREFIX .. 'idem:' .. second) == 1) and second or extra.idem
+end
+
 -- Returns the answer for a job and the id that it names. `taken` holds the ids, idempotency keys and unique keys of the
 -- jobs that this call creates.
 local function decide(id, extra, taken)
@@ -122,6 +131,9 @@ local function decide(id, extra, taken)
   end
   if taken[id] or (exists and redis.pcall('HGET', record_key(id), 'state') ~= 'deleted') then
     return 'duplicate', id
+  end
+  if extra.idem_mark then
+    extra.idem = choose_idem(extra)
   end
   local used = extra.idem and (taken['idem:' .. extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem))
   if used then

@@ -13,7 +13,11 @@ _pack = msgspec.msgpack.Encoder().encode
 
 def idempotency_fields(job: NewJob) -> dict[str, str]:
     """Returns the fields for `decide` in enqueue.lua. A repeat may match any of the hashes."""
-    fields = {"idem": key_digest(job.created_by, job.idempotency_key), "body": body_hash(job)}
+    key = job.idempotency_key if job.bulk_position is None else f"{job.idempotency_key}#{job.bulk_position}"
+    fields = {"idem": key_digest(job.created_by, key), "body": body_hash(job)}
+    if key and "#" in key:
+        # The first job of the list `order` and the single job `order#0` have the same digest. See `choose_idem`.
+        fields["idem_mark"] = "=" if job.bulk_position is None else "#"
     if job.parent and job.idempotency_key == job.id:
         return fields  # the key of a follow-up, which is only repeated byte for byte
     payload = job.full_payload or job.payload

@@ -134,3 +134,11 @@ def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
     assert mapped <= set(declarations())
     for name in ("PORT_PRODUCER", "PORT_WORKER", "WORKER_COUNT", "TASK_VISIBILITY_TIMEOUT", "TASK_RETRY_BASE_DELAY"):
         assert f"`{name}`" in text
+
+
+def test_the_worker_processes_of_the_example_leave_the_ports_of_gateway_and_journal_free() -> None:
+    page = DOCUMENT.with_name("one-machine.md").read_text("utf-8")
+    first = int(re.findall(r"LEASEFORGE_METRICS_ADDR=[\d.]+:(\d+)", page)[0])
+    processes = int(re.findall(r"--processes (\d+)", page)[0])
+
+    assert {8080, 8083, 8084}.isdisjoint(range(first, first + processes + 1))

@@ -95,7 +95,7 @@ async def wait_for_gate(ctx: Context, payload: Any) -> int:
     return ctx.fence
 
 
-@task
+@task(interrupt=False)
 def thread_until_gate(ctx: Context, payload: Any) -> int:
     """The same in a thread that does not listen."""
     note(ctx, "start")

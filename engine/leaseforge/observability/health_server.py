@@ -2,6 +2,8 @@
 
 import errno
 import json
+import os
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -9,6 +11,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
+from weakref import WeakSet
 
 from leaseforge.config import host_and_port, setting
 from leaseforge.errors import LeaseforgeError
@@ -40,6 +43,18 @@ def metrics_address_setting(port: int) -> Any:
         parse=optional_address,
         help="host:port of /livez, /health, /ready and /metrics; off for none. Unless set, a taken port is replaced",
     )
+
+
+_listeners: WeakSet[socket.socket] = WeakSet()
+
+
+def _close_listeners() -> None:
+    """A fork that outlives this process would keep the port from its successor."""
+    for listener in _listeners:
+        listener.close()
+
+
+os.register_at_fork(after_in_child=_close_listeners)
 
 
 class AddressInUse(LeaseforgeError):
@@ -99,6 +114,7 @@ class HealthServer:
                 f"{format_address(address)} {why}: choose another address for probes and metrics "
                 "(LEASEFORGE_METRICS_ADDR=127.0.0.1:0 for any free port, off for none)"
             ) from error
+        _listeners.add(self._server.socket)
         self._thread = threading.Thread(
             target=self._server.serve_forever, kwargs={"poll_interval": 0.1}, name="health", daemon=True
         )

@@ -11,7 +11,7 @@ from leaseforge.limits import MAX_LEASE_MS
 from leaseforge.observability.redaction import redact_and_cut
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, read_result_code
-from leaseforge.store.decoding import datetime_or_epoch
+from leaseforge.store.decoding import datetime_or_epoch, datetime_or_none
 from leaseforge.store.keys import system_key
 from leaseforge.store.scripts import ENGINE
 from leaseforge.validation import is_job_id
@@ -110,6 +110,6 @@ def read_stack_call(worker_id: str, job_id: str) -> Call[JobStack]:
         if not raw:
             return JobStack(StackStatus.NO_ANSWER)
         at, _, text = raw.decode(errors="replace").partition(" ")
-        return JobStack(StackStatus.OK if text else StackStatus.NOT_RUNNING, text, datetime_or_epoch(at))
+        return JobStack(StackStatus.OK if text else StackStatus.NOT_RUNNING, text, datetime_or_none(at))
 
     return Call(ENGINE.load("read_stack"), (("stack", _stack_key(worker_id, job_id)),), (), read)

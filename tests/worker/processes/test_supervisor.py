@@ -8,12 +8,14 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
 
 from leaseforge_worker.processes import process, supervisor
+from leaseforge_worker.processes.parent_link import BLOCKED, WORKING
 from leaseforge_worker.processes.process import ProcessState
 from leaseforge_worker.processes.supervisor import ProcessesFailed, ProcessSupervisor
 from leaseforge_worker.settings import WorkerSettings
@@ -229,3 +231,25 @@ async def test_the_parent_is_ready_while_every_process_runs(parent: Callable[...
     workers.ask_to_stop()
     assert not workers.health().accepts_work
     assert await running == 0
+
+
+async def test_a_frozen_process_is_not_ready_and_a_silent_one_is_replaced(parent, logs, tmp_path, monkeypatch):
+    monkeypatch.setattr(supervisor, "TICK_S", 0.01)
+    monkeypatch.setattr(supervisor, "BLOCKED_S", 0.0)
+    one = parent(f"""
+import time
+began()
+while life > 1 or not os.path.exists("silent"):
+    parent.sendall({BLOCKED!r} if life == 1 else {WORKING!r})
+    time.sleep(0.005)
+signal.pause()
+""")
+    one._settings = replace(one._settings, lease_s=0.5, stop_timeout_s=0.5)
+    run = asyncio.create_task(one.run())
+
+    await eventually(lambda: one._processes[0].is_frozen)
+    assert not one.health().accepts_work
+    (tmp_path / "silent").touch()
+    await eventually(lambda: of(logs, "process_killed") and one.health().accepts_work, within_s=60)
+    one.ask_to_stop()
+    await run

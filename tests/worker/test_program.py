@@ -204,11 +204,11 @@ def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
 def test_a_program_hears_of_handlers_that_hold_every_slot(client: Client, redis_url: str) -> None:
     release = threading.Event()
 
-    @task(timeout=0.05, max_attempts=1)
+    @task(timeout=0.05, max_attempts=1, interrupt=False)
     def hangs(ctx: Context) -> None:
         release.wait(60)
 
-    worker = Worker([hangs], redis_url=redis_url, concurrency=1, stop_timeout=0).start()
+    worker = Worker([hangs], redis_url=redis_url, concurrency=1).start()
     assert not worker.wait(timeout=0)
     job_id = client.enqueue("hangs").id
 

@@ -428,13 +428,11 @@ async def test_a_cancelled_run_gives_back_what_it_holds_at_once(store: Store, re
 async def test_a_worker_whose_threads_are_all_stuck_drains_and_says_so(store: Store, redis_url: str) -> None:
     release = threading.Event()
 
-    @task(timeout=0.05, max_attempts=5, retry_delay=60, max_retry_delay=60)
+    @task(timeout=0.05, max_attempts=5, retry_delay=60, max_retry_delay=60, interrupt=False)
     def stuck(ctx: Context) -> None:
         release.wait(20)
 
-    worker = BaseWorker(
-        WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2, stop_timeout_s=0), Registry([stuck])
-    )
+    worker = BaseWorker(WorkerSettings(redis_url=redis_url, metrics_address=None, concurrency=2), Registry([stuck]))
     run = asyncio.create_task(worker.run())
     await enqueue(store, *many("stuck", 2))
 

@@ -198,7 +198,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
 ) -> None:
     release = threading.Event()
 
-    @task(timeout=0.01)
+    @task(timeout=0.01, interrupt=False)
     def blocks(ctx: Context) -> None:
         release.wait(20)
 
@@ -206,7 +206,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
     def quick(ctx: Context) -> str:
         return "done"
 
-    runner = running(blocks, quick, slots=2, stop_timeout_s=0)
+    runner = running(blocks, quick, slots=2)
     for slots_exhausted in (0, 1):
         job = runner.start("blocks")
         runner.clock.now += 0.01

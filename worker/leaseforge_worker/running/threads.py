@@ -13,7 +13,7 @@ from leaseforge.observability.logging import current_job
 from leaseforge_worker import forks
 from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
 from leaseforge_worker.running.job import ClaimedJob, Stop
-from leaseforge_worker.running.outcomes import Failure, encode_result
+from leaseforge_worker.running.outcomes import STOPPED, Failure, encode_result
 
 ThreadEnd = bytes | Failure | BaseException
 """The encoded result, why it cannot be encoded, or the error that the handler raised."""
@@ -96,6 +96,8 @@ class HandlerThreads:
         variables.run(current_job.set, job.claim)
         try:
             job.thread_id = threading.get_ident()
+            if job.interrupted:  # before this thread took the job
+                return STOPPED
             result = variables.run(function)
         except BaseException as error:  # a handler may raise anything, even SystemExit
             if forks.depth != depth:

@@ -19,7 +19,7 @@ _CHECKED_BY_ENGINE = {"tags": MAX_TAGS}
 _TOO_LONG = re.compile(r"(must have at most .*) - at `\$\.(.*)`")
 
 
-def check_list_limits(body: bytes, model: type[Any]) -> None:
+def check_list_limits(body: bytes, model: type) -> None:
     """Raises BadInput if a list in a large body is too long. Leaves all other errors to the decoder."""
     if len(body) <= _SMALL_BYTES:
         return
@@ -31,7 +31,7 @@ def check_list_limits(body: bytes, model: type[Any]) -> None:
 
 
 @cache
-def _decoder(model: type[Any]) -> msgspec.json.Decoder[Any]:
+def _decoder(model: type) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(_outline(inspect.type_info(model)))
 
 

@@ -5,6 +5,9 @@ from leaseforge.migrations.step import MigrationFailed, MigrationStep, StepConte
 from leaseforge.search.reindex import reindex_call
 from leaseforge.store.call import Plan
 
+PAGE_SIZE = 200
+"""Smaller than for a repair, because every index entry is new."""
+
 
 def build_index(context: StepContext) -> Plan[None]:
     """Writes both from the records. Raises MigrationFailed if a producer adds jobs during a count."""
@@ -12,7 +15,7 @@ def build_index(context: StepContext) -> Plan[None]:
         for state in JobState:
             progress = b""
             while True:
-                progress, jobs, is_counted, _ = yield from reindex_call(queue, state, progress)
+                progress, jobs, is_counted, _ = yield from reindex_call(queue, state, progress, limit=PAGE_SIZE)
                 context.advance(jobs)
                 if not progress:
                     break

@@ -44,10 +44,10 @@ def reindex_queue(queue: str) -> Plan[Reindexed]:
     return Reindexed(jobs, tuple(uncounted))
 
 
-def reindex_call(queue: str, state: JobState, progress: bytes = b"") -> Call[list[Any]]:
+def reindex_call(queue: str, state: JobState, progress: bytes = b"", *, limit: int | None = None) -> Call[list[Any]]:
     """Indexes one page of a state. The header of reindex_jobs.lua describes the reply."""
     keys = (*queue_keys(queue, "counts", "type_counts"), ("set", queue_key(queue, state)))
-    args = (("state", state.value), ("progress", progress), ("limit", PAGE_SIZE))
+    args = (("state", state.value), ("progress", progress), ("limit", limit or PAGE_SIZE))
     return Call(ENGINE.load("reindex_jobs"), keys, args, list)
 
 

@@ -14,21 +14,21 @@ local DAY_MS = 86400000
 
 -- Class c held 2^(c-1) to 2^c ms. The new class 4c - 2 is in the middle of that range.
 local function convert_classes(key, fields)
-  local moved = {}
+  local old, new = {}, {}
   for i = 1, #fields, 2 do
     local class, job_type = string.match(fields[i], '^run:([1-9]%d*):(.*)$')
     if class then
-      moved[i] = fields[i]
+      old[#old + 1] = fields[i]
       fields[i] = 'run:' .. text(4 * class - 2) .. ':' .. job_type
+      new[#new + 1] = fields[i]
+      new[#new + 1] = fields[i + 1]
     end
   end
   -- A new name can be the old name of another class, and a hash without fields would lose its lifetime.
   local ttl = redis.call('PTTL', key)
-  for _, field in pairs(moved) do
-    redis.call('HDEL', key, field)
-  end
-  for i in pairs(moved) do
-    redis.call('HSET', key, fields[i], fields[i + 1])
+  if #old > 0 then
+    redis.call('HDEL', key, unpack(old))
+    redis.call('HSET', key, unpack(new))
   end
   if ttl > 0 then
     redis.call('PEXPIRE', key, text(ttl))

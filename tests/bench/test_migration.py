@@ -1,0 +1,12 @@
+"""`python -m bench.scale.migration` works with a few jobs."""
+
+from click.testing import CliRunner
+
+from bench.scale.migration import main
+from leaseforge.migrations.runner import STEPS
+
+
+def test_every_step_is_measured_on_more_than_one_page_of_jobs():
+    ended = CliRunner().invoke(main, ["--jobs=1500"], catch_exceptions=False)
+
+    assert all(step.description in ended.output for step in STEPS)

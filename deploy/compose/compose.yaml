@@ -1,5 +1,5 @@
 # Leaseforge on one machine: Redis, a server, workers. `./make-secrets` once, then `docker compose up --build --detach`.
-# docs/containers.md explains it, `settings.example` lists what may be changed. Profiles: grpc, tracing, monitoring, sso.
+# docs/containers.md explains it, `settings.example` lists what may be changed. Profiles: grpc, migrate, tracing, monitoring, sso.
 name: leaseforge
 
 x-defaults: &defaults
@@ -111,6 +111,19 @@ services:
     healthcheck:
       <<: *server-health
       test: [CMD, leaseforge, probe, worker, --ready]
+
+  # --- profile migrate: `docker compose run --rm migrate` converts the data of an earlier release ----------------------
+  migrate:
+    <<: *process
+    profiles: [migrate]
+    restart: "no"
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc1}
+    command: [migrate, --wait, 2m]
+    mem_limit: 256m
+    environment:
+      LEASEFORGE_REDIS_URL_FILE: /run/secrets/redis_url_migrate
+    secrets: [redis_url_migrate]
+    healthcheck: {disable: true}
 
   # --- profile grpc: enqueue and watch jobs over gRPC, at 127.0.0.1:50051 ----------------------------------------------
   gateway:
@@ -230,6 +243,7 @@ secrets:
   redis_url_server: {file: secrets/redis_url_server}
   redis_url_worker: {file: secrets/redis_url_worker}
   redis_url_gateway: {file: secrets/redis_url_gateway}
+  redis_url_migrate: {file: secrets/redis_url_migrate}
   auth_secret: {file: secrets/auth_secret}
   admin_password: {file: secrets/admin_password}
   metrics_token: {file: secrets/metrics_token}

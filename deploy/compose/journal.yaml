@@ -6,6 +6,13 @@ services:
       LEASEFORGE_PG_DSN_FILE: /run/secrets/postgres_url
     secrets: [postgres_url]
 
+  migrate:
+    environment:
+      LEASEFORGE_PG_DSN_FILE: /run/secrets/postgres_url
+    secrets: [postgres_url]
+    depends_on:
+      postgres: {condition: service_healthy}
+
   postgres:
     image: ${POSTGRES_IMAGE:-postgres:17.7-alpine}
     restart: unless-stopped

@@ -13,7 +13,7 @@ STARTS_S = 60
 
 @everywhere
 def answers_probes(manifests: Sequence[Manifest]) -> Iterator[str]:
-    for name, template in workloads(manifests):
+    for name, template in workloads([manifest for manifest in manifests if manifest["kind"] != "Job"]):
         for container in containers(template, also_first=False):
             probes = {kind: container.get(f"{kind}Probe", {}) for kind in ("startup", "liveness", "readiness")}
             paths = {kind: probe.get("httpGet", {}).get("path") for kind, probe in probes.items()}

@@ -9,7 +9,7 @@ WORKLOADS = {"Deployment", "StatefulSet"}
 OPERATORS = {"PodMonitor", "PrometheusRule", "ScaledObject", "ServiceMonitor"}
 KINDS = WORKLOADS | OPERATORS
 KINDS |= {"ConfigMap", "HorizontalPodAutoscaler", "Ingress", "Namespace", "NetworkPolicy", "PodDisruptionBudget"}
-KINDS |= {"Service", "ServiceAccount"}
+KINDS |= {"Job", "Service", "ServiceAccount"}
 VOLUMES = {"name", "configMap", "emptyDir", "projected", "secret"}
 # Standards allow some values of these; we need none.
 LOOSENING = {"appArmorProfile", "procMount", "seLinuxOptions", "supplementalGroups", "sysctls", "windowsOptions"}

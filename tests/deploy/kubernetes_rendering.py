@@ -23,7 +23,7 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
     "kind": ("overlays/kind", ()),
     "kind, watched": ("overlays/kind", ("gateway", "monitoring")),
     "prod": ("overlays/prod", ()),
-    "prod, scaled by what waits": ("overlays/prod", ("gateway", "journal", "alerts", "monitoring", "keda")),
+    "prod, scaled by what waits": ("overlays/prod", ("gateway", "journal", "alerts", "monitoring", "keda", "migrate")),
 }
 """Every overlay, with the components it is made for: name -> (folder, components)."""
 

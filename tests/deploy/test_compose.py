@@ -200,6 +200,7 @@ def test_nothing_but_redis_server_and_worker_runs_without_a_profile(composition:
         "server": None,
         "worker": None,
         "gateway": ["grpc"],
+        "migrate": ["migrate"],
         "jaeger": ["tracing"],
         "prometheus": ["monitoring"],
         "grafana": ["monitoring"],
@@ -225,7 +226,7 @@ def test_workers_are_set_by_variables() -> None:
     assert found["environment"]["LEASEFORGE_WORKER_QUEUES"] == "mail=3,default=1"
 
 
-@pytest.mark.parametrize(("name", "options"), [("worker", {"demo": True}), ("gateway", {})])
+@pytest.mark.parametrize(("name", "options"), [("worker", {"demo": True}), ("gateway", {}), ("migrate", {"wait": 120})])
 def test_a_command_is_one_we_have(composition: dict[str, Any], name: str, options: Mapping[str, bool]) -> None:
     argv = composition["services"][name]["command"]
 
@@ -306,7 +307,7 @@ def test_secrets_that_are_there_stay(secrets: Path) -> None:
     assert after == before
 
 
-@pytest.mark.parametrize("part", ["server", "worker", "producer", "gateway"])
+@pytest.mark.parametrize("part", ["server", "worker", "producer", "gateway", "migrate"])
 def test_each_redis_user_has_the_password_of_its_url(secrets: Path, part: str) -> None:
     url = urlsplit((secrets / f"redis_url_{part}").read_text())
 

@@ -54,7 +54,9 @@ def add_release(commit: str) -> None:
         write_data(commit, code, env, target)
         surface = subprocess.check_output([sys.executable, FOLDER / "surface.py"], env=env, cwd=code)
         (target / "surface.json").write_bytes(surface)
-        shutil.copytree(code / "examples", target / "examples", dirs_exist_ok=True)
+        shutil.copytree(
+            code / "examples", target / "examples", dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.md")
+        )
 
 
 @contextmanager

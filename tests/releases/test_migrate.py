@@ -40,7 +40,7 @@ def content(url: str) -> list:
 
 
 def migrate(url: str, reporter: Reporter | None = None) -> None:
-    with connect_sync(url) as store:
+    with connect_sync(secure_url(url, "migrate")) as store:
         store.run(run_migration(store.run(find_migration()), reporter or Reporter()))
 
 
@@ -95,7 +95,7 @@ def test_a_migration_that_never_gets_further_than_one_more_call_has_the_same_res
             except StopIteration:
                 return
 
-    with connect_sync(redis_url) as store:
+    with connect_sync(secure_url(redis_url, "migrate")) as store:
         for limit in count(1):
             if (migration := store.run(find_migration())) is None:
                 break

@@ -25,8 +25,11 @@ from leaseforge.validation import new_job
 from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
+from tests.releases.dumps import Release
 from tests.support import Process, eventually_sync, free_port, unavailable
+from tests.support.leaseforge_processes import PASSWORD
 from tests.support.programs import find_program
+from tests.support.raw_client import raw_client
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -286,3 +289,17 @@ def test_a_port_in_use_is_told_before_anything_is_started(
     assert failed.err.startswith(f"leaseforge: port {port} is in use")
     assert failed.err.count("\n") == 1
     assert not (tmp_path / "data").exists()
+
+
+def test_data_of_an_earlier_release_is_copied_aside_and_migrated(development: Development) -> None:
+    release = Release("c396510e")
+    with development.redis as old:
+        release.load(old.url)
+
+    development.start()
+
+    assert development.login(PASSWORD) == 200
+    with development.store() as store:
+        assert store.run(get_job(release.facts["jobs"]["small"])).state is JobState.COMPLETED
+    with EmbeddedServer(development.folder / ".leaseforge" / "redis-layout-1") as copy, raw_client(copy.url) as client:
+        assert (client.get("lf:{sys}:schema"), client.scard("lf:{sys}:accounts")) == (b"1", 4)

@@ -15,6 +15,8 @@ components:
   # - ../../components/alerts
   # - ../../components/monitoring
   # - ../../components/keda
+  # For an upgrade that changes the data layout:
+  # - ../../components/migrate
 images:
   # With `digest: sha256:...` in place of newTag an image cannot be another one tomorrow.
   - name: leaseforge-server

@@ -7,7 +7,7 @@ from pathlib import Path
 from leaseforge import Context, task
 
 
-@task
+@task(interrupt=False)
 def import_catalog(ctx: Context, unlock_file: str) -> None:
     """The first attempt ignores cancellation and waits until the file exists."""
     ctx.progress(30)

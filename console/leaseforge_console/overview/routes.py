@@ -1,5 +1,6 @@
 """The overview page."""
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -9,7 +10,7 @@ from litestar.params import FromQuery
 
 from leaseforge.jobs import JobState
 from leaseforge.queries.queues import read_each
-from leaseforge.search.composition import composition_call
+from leaseforge.search.composition import Composition, composition_call
 from leaseforge.statistics.history import (
     DAY_S,
     WEEK_S,
@@ -23,6 +24,7 @@ from leaseforge.statistics.history import (
 from leaseforge.statistics.releases import list_releases
 from leaseforge.statistics.trends import compare_types
 from leaseforge.store.async_store import Store
+from leaseforge.store.call import Call, Plan
 from leaseforge_api.live.poller import Topic
 from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
@@ -41,10 +43,9 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
     age_s = await store.run(find_data_age())
     length, step = fit_period(seconds, age_s)
     has_last_week = (age_s or 0) >= WEEK_S
-    read = partial(composition_call, state=JobState.READY)
-    compositions = await cache.get(
-        ("overview waiting", *names), lambda: store.run(read_each(names, read, lambda *_: None)), ttl_s=10
-    )
+    read: Callable[[str], Call[Any]] = partial(composition_call, state=JobState.READY)
+    plan: Plan[list[Composition | None]] = read_each(names, read, lambda *_: None)
+    compositions = await cache.get(("overview waiting", *names), lambda: store.run(plan), ttl_s=10)
     stuck = [(queue, views.name_flood(why, each)) for (queue, why), each in zip(stuck, compositions, strict=True)]
     return views.OverviewData(
         seconds=seconds,

@@ -32,8 +32,6 @@ _REASONS = {
     "bad_payload": "The payload is invalid.",
     "bad_result": "The task ran, but its result cannot be stored.",
     "result_too_large": "The task ran, but its result is too large.",
-    "bad_result": "The task succeeded, but its result cannot be stored.",
-    "result_too_large": "The task succeeded, but its result is too large.",
     "payload_missing": "The payload is missing.",
     "record_missing": "The job's record is missing.",
     "record_of_wrong_type": "The job's record is damaged.",

@@ -18,7 +18,7 @@ from bench.workloads.enqueues import ENQUEUES
 from bench.workloads.grpc import GRPC
 from bench.workloads.http import HTTP
 from bench.workloads.latency import LATENCY
-from leaseforge.embedded.binary import BUNDLED, ON_PATH, EmbeddedServerError
+from leaseforge.features.embedded.binary import BUNDLED, ON_PATH, EmbeddedServerError
 
 RESULTS = Path(__file__).parent / "results"
 WORKLOADS = (*ENQUEUES, *HTTP, *GRPC, *DRAINS, *LATENCY)

@@ -17,11 +17,11 @@ from e2e import shop
 from e2e.producing import enqueue, wait_for_state
 from e2e.product import Product
 from leaseforge import Client
-from leaseforge.jobs import JobState
-from leaseforge.schedules.actions import run_schedule
-from leaseforge.statistics.history import KEPT_BUCKETS, SERIES, BucketSize, store_types_call
-from leaseforge.statistics.releases import Release, record_releases
-from leaseforge.store.keys import SYSTEM, queue_key
+from leaseforge.features.schedules.actions import run_schedule
+from leaseforge.features.statistics.history import KEPT_BUCKETS, SERIES, BucketSize, store_types_call
+from leaseforge.features.statistics.releases import Release, record_releases
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import SYSTEM, queue_key
 from tests.support import Process
 from tests.support.raw_client import raw_client
 

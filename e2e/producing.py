@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from e2e.product import Product
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import get_queue
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_all_workers
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import new_job
 from tests.support import Process, eventually_sync
 
 

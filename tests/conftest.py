@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, settings
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.cluster.topologies import running_databases
-from tests.engine.journal.postgres import PgBouncer, PostgresServer
+from tests.engine.features.journal.postgres import PgBouncer, PostgresServer
 from tests.support import Databases, OwnServer, reset_ignored_signals, start_server
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import SharedServer, start_api_server

@@ -16,26 +16,18 @@ from litestar.openapi.spec import Components, SecurityScheme
 from litestar.types import ASGIApp
 
 from leaseforge.store.async_store import Store, connect
-from leaseforge_api.actions.context import action_context
 from leaseforge_api.alerts.routes import alerts_router
-from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.audit.routes import audit_router
 from leaseforge_api.auth.oidc_routes import is_browser_login, oidc_router
 from leaseforge_api.auth.routes import auth_router
-from leaseforge_api.background.alert_dispatcher import run_alert_dispatcher
-from leaseforge_api.background.bulk_runner import BulkRunner, run_bulk_operations
-from leaseforge_api.background.incident_evaluator import IncidentEvaluator
-from leaseforge_api.background.loops import Loop, running_loops
-from leaseforge_api.background.statistics_rollup import run_statistics_rollup
-from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_api.batches.routes import batches_router
 from leaseforge_api.bulk.routes import bulk_router
 from leaseforge_api.dead.routes import dead_router
+from leaseforge_api.delayed.routes import scheduled_router
 from leaseforge_api.errors import answer_problem
 from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.routes import events_router
 from leaseforge_api.events.stream import TokenValidity
-from leaseforge_api.incidents.failovers import FailoverWatcher
 from leaseforge_api.incidents.routes import incidents_router
 from leaseforge_api.jobs.action_routes import job_actions_router
 from leaseforge_api.jobs.enqueuer import Enqueuer
@@ -46,14 +38,12 @@ from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.routes import jobs_router
 from leaseforge_api.jobs.shortcut import EnqueueShortcut
 from leaseforge_api.leases.routes import leases_router
-from leaseforge_api.live.poller import Live
 from leaseforge_api.metrics.routes import metrics_router
 from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters
 from leaseforge_api.openapi.names import TAGS, operation_id
 from leaseforge_api.openapi.routes import NoPages, openapi_router
 from leaseforge_api.paging import Cursors, page_of
 from leaseforge_api.queues.routes import queues_router
-from leaseforge_api.scheduled.routes import scheduled_router
 from leaseforge_api.schedules.routes import schedules_router
 from leaseforge_api.server.bodies import MAX_BODY_BYTES
 from leaseforge_api.server.edge import Edge
@@ -72,6 +62,16 @@ from leaseforge_api.workers.routes import workers_router
 from leaseforge_auth.access.addresses import request_address
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.route_access import AUTH
+from leaseforge_control.actions.context import action_context
+from leaseforge_control.alerts.sender import AlertSender
+from leaseforge_control.background.alert_dispatcher import run_alert_dispatcher
+from leaseforge_control.background.bulk_runner import BulkRunner, run_bulk_operations
+from leaseforge_control.background.incident_evaluator import IncidentEvaluator
+from leaseforge_control.background.loops import Loop, running_loops
+from leaseforge_control.background.statistics_rollup import run_statistics_rollup
+from leaseforge_control.background.wakeup import WakeupEvent
+from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.live.poller import Live
 
 if TYPE_CHECKING:
     from leaseforge.observability.tracing.sdk import Recording
@@ -128,7 +128,7 @@ def create_app(
     job_reader = JobReader(connected, settings)
     alert_sender = AlertSender(settings)
     if settings.journal.pg_dsn:
-        from leaseforge.journal.writer import JournalProgress  # needs the extra `postgres`
+        from leaseforge.features.journal.writer import JournalProgress  # needs the extra `postgres`
 
         meters.journal = JournalProgress()
 
@@ -278,7 +278,7 @@ async def _copy_to_postgres(settings: ServerSettings, store: Store, stop: asynci
     """Runs the journal if LEASEFORGE_PG_DSN is set."""
     if meters.journal is None:
         return
-    from leaseforge.journal.writer import run_journal  # needs the extra `postgres`
+    from leaseforge.features.journal.writer import run_journal  # needs the extra `postgres`
 
     try:
         await run_journal(

@@ -7,15 +7,15 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, structs
 
-from leaseforge import limits
-from leaseforge.bulk.model import BulkGroup, BulkRequest
 from leaseforge.compat import backoff_kind, fixed_delay, warn
 from leaseforge.compat.search import query_from_filter
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobState, Options
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge_api.incidents.model import Incident
+from leaseforge.features.bulk.model import BulkGroup, BulkRequest
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobState, Options
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge_api.system.schemas import Finding, finding
+from leaseforge_control.incidents.model import Incident
 
 MAX_NOTICES = 100
 _OLD_FIELDS = {

@@ -10,13 +10,13 @@ from litestar import Request, Response
 from litestar.exceptions import HTTPException, MethodNotAllowedException, ValidationException
 from litestar.exceptions.http_exceptions import RequestEntityTooLarge
 
-from leaseforge import errors
-from leaseforge.errors import LeaseforgeError
+from leaseforge.model import errors
+from leaseforge.model.errors import LeaseforgeError
 from leaseforge.observability import log_events
-from leaseforge_api.live.poller import TooManyStreams
 from leaseforge_api.server.request_ids import request_id
 from leaseforge_auth import errors as auth
 from leaseforge_auth.oidc import errors as sso
+from leaseforge_control.live.poller import TooManyStreams
 
 
 class UnsupportedContentType(LeaseforgeError):

@@ -15,8 +15,8 @@ from litestar import Request
 from litestar.params import QueryParameter
 from msgspec import Struct
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.tokens.jwt import derive
 
 T = TypeVar("T")

@@ -6,11 +6,11 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from leaseforge.compat import find_removed_settings
-from leaseforge.config import EngineSettings, host_and_port, read_settings, seconds, setting
-from leaseforge.errors import FieldProblem, SettingsError
-from leaseforge.journal.settings import JournalSettings
+from leaseforge.features.journal.settings import JournalSettings
+from leaseforge.model.config import EngineSettings, host_and_port, read_settings, seconds, setting
+from leaseforge.model.errors import FieldProblem, SettingsError
+from leaseforge.model.typed_text import split_list
 from leaseforge.observability.settings import ProcessSettings
-from leaseforge.typed_text import split_list
 from leaseforge_auth.oidc.settings import OidcSettings
 from leaseforge_auth.settings import AuthSettings
 

@@ -22,7 +22,7 @@ AuthError
 └── SsoError             single sign-on failed, see `oidc.errors`
 """
 
-from leaseforge.errors import LeaseforgeError
+from leaseforge.model.errors import LeaseforgeError
 
 
 class AuthError(LeaseforgeError):

@@ -6,7 +6,7 @@ All keys share one hash tag, so that a script can use several of them.
 
 import hashlib
 
-from leaseforge.store.keys import SYSTEM
+from leaseforge.model.keys import SYSTEM
 
 PREFIX = f"lf-auth:{{{SYSTEM}}}:"
 

@@ -15,10 +15,10 @@ import redis
 
 from bench.harness.server import QUEUE
 from leaseforge import JobState
-from leaseforge.store.keys import queue_key
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call
+from leaseforge.model.keys import queue_key
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call
 
 LEASE_MS = 10_000
 MAX_ATTEMPTS = 3

@@ -15,11 +15,11 @@ from bench.harness.bare_loop import BareSpec, command_line
 from bench.harness.measuring import wait_until
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from leaseforge import Client, JobState
-from leaseforge.workers.queries import list_workers
+from leaseforge.features.workers.queries import list_workers
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT, start_worker
 from tests.support.processes import Process, ProcessGroup, StartProcess
 
-_SOURCES = ("engine", "auth", "api", "console", "worker", "cli")
+_SOURCES = ("engine", "auth", "control", "api", "console", "worker", "cli")
 _SETTLE_DELAY_S = 0.3
 _EXIT_TIMEOUT_S = 60.0
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import redis
 
-from leaseforge.embedded.binary import choose_binary, find_binary
-from leaseforge.store.keys import queue_key
+from leaseforge.features.embedded.binary import choose_binary, find_binary
+from leaseforge.model.keys import queue_key
 from tests.support.servers import launch_server
 
 QUEUE = "bench"

@@ -13,7 +13,7 @@ from typing import Any
 from bench.harness.processes import checkout_environment
 from bench.harness.server import QUEUE, WorkloadFailed
 from bench.peers.programs.protocol import Command
-from leaseforge.store.keys import queue_key
+from leaseforge.model.keys import queue_key
 from tests.support.leaseforge_processes import ROOT
 
 

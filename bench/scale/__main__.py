@@ -21,7 +21,7 @@ from bench.scale.leases import TARGETS, populate_leases
 from bench.scale.population import Population, populate
 from bench.scale.requests import API, CONSOLE, measure
 from bench.scale.search import measure_searches
-from leaseforge.embedded.binary import BUNDLED, ON_PATH
+from leaseforge.features.embedded.binary import BUNDLED, ON_PATH
 from leaseforge.store.sync_store import connect_sync
 from tests.support.leaseforge_processes import start_api_server
 

@@ -22,7 +22,7 @@ from bench.harness.server import Bench
 from bench.scale.population import Population, job_id
 from bench.scale.requests import api_client
 from leaseforge import Context, task
-from leaseforge.store.keys import queue_key
+from leaseforge.model.keys import queue_key
 from tests.support.leaseforge_processes import ServerProcess, start_worker
 from tests.support.processes import StartProcess
 from tests.support.waiting import eventually_sync

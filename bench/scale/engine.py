@@ -10,21 +10,21 @@ from typing import Any
 from bench.harness.measuring import Meter, SlowLog, percentile
 from bench.harness.server import Bench
 from bench.scale.population import fill_queue, job_id, register_busy_worker
-from leaseforge.jobs import JobState
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.jobs import get_job, get_job_log, list_jobs
-from leaseforge.queries.queues import get_queue, list_queue_names, list_queues
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import parse_query
-from leaseforge.statistics.history import BucketSize, get_throughput, get_type_statistics, roll_up_call
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.jobs import get_job, get_job_log, list_jobs
+from leaseforge.core.queries.queues import get_queue, list_queue_names, list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.operator import configure_queue, purge_queue
+from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, sweep_call
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.statistics.history import BucketSize, get_throughput, get_type_statistics, roll_up_call
+from leaseforge.features.workers.queries import list_all_workers, list_workers
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import queue_key
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
-from leaseforge.store.keys import queue_key
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import configure_queue, purge_queue
-from leaseforge.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, sweep_call
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_all_workers, list_workers
 
 QUEUE = "scale"
 

@@ -17,9 +17,9 @@ from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
 from bench.tasks import nothing
 from bench.workloads.filling import PAYLOAD
 from leaseforge import Client, Context, Worker, task
-from leaseforge.limits import MAX_BULK
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.limits import MAX_BULK
+from leaseforge.model.validation import new_job
 
 Servers = dict[int, Bench]
 """One server for each size, so that all sizes are measured under the same load."""

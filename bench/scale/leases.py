@@ -8,12 +8,12 @@ import httpx
 
 from bench.scale.population import Population, register_busy_worker
 from bench.scale.requests import Target, api_client, console_client
-from leaseforge.statistics.history import DAY_S
-from leaseforge.store.keys import queue_key
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.statistics.history import DAY_S
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import exchange_call
-from leaseforge.validation import new_job
 
 TYPES = 40
 

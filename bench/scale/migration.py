@@ -7,10 +7,10 @@ import click
 
 from bench.harness.measuring import SlowLog
 from bench.harness.server import Bench, WorkloadFailed, bench_server
-from leaseforge.embedded.binary import BUNDLED, ON_PATH
-from leaseforge.migrations.runner import Reporter, find_migration, run_migration
-from leaseforge.migrations.step import MigrationStep
-from leaseforge.store.keys import queue_key, system_key
+from leaseforge.features.embedded.binary import BUNDLED, ON_PATH
+from leaseforge.features.migrations.runner import Reporter, find_migration, run_migration
+from leaseforge.features.migrations.step import MigrationStep
+from leaseforge.model.keys import queue_key, system_key
 from leaseforge.store.sync_store import SyncStore, connect_sync
 
 QUEUE = "old"

@@ -8,15 +8,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from leaseforge.search.fields import publish_search_fields
-from leaseforge.store.keys import queue_key
+from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import configure_queue
-from leaseforge.transitions.worker import exchange_call
-from leaseforge.validation import new_job
-from leaseforge.workers.model import ReportedJob, WorkerReport, WorkerState
-from leaseforge.workers.registration import register_worker
 
 CHUNK = 1000
 RARE = 10_000

@@ -6,9 +6,9 @@ from typing import Any
 
 from bench.harness.measuring import Meter
 from bench.harness.server import Bench
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import parse_query
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.model.query import parse_query
 from leaseforge.store.call import PIPELINE_CALLS, Batch, Plan
 from leaseforge.store.sync_store import SyncStore
 

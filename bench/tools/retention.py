@@ -13,8 +13,9 @@ import click
 from bench.harness.processes import workers
 from bench.harness.server import QUEUE, Bench, WorkloadFailed, bench_server
 from bench.workloads.filling import fill
-from leaseforge import Client, limits
-from leaseforge.store.keys import queue_key
+from leaseforge import Client
+from leaseforge.model import limits
+from leaseforge.model.keys import queue_key
 
 RECENT_S = 10.0
 _POLL_INTERVAL_S = 0.1

@@ -10,8 +10,8 @@ from bench.harness.processes import bare_loops, workers
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from bench.workloads.filling import PAYLOAD, check_ended, fill
 from leaseforge import Client, JobState
-from leaseforge.limits import CHUNK, MAX_BULK
-from leaseforge.validation import new_job
+from leaseforge.model.limits import CHUNK, MAX_BULK
+from leaseforge.model.validation import new_job
 
 _ENQUEUE_RATE = 5_000
 _START_DELAY_S = 3.0

@@ -4,10 +4,10 @@ from functools import lru_cache
 
 from bench.harness.server import QUEUE, Bench, WorkloadFailed
 from leaseforge import Client, JobState
-from leaseforge.limits import MAX_BULK
+from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, register_queue
+from leaseforge.model.limits import MAX_BULK
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
-from leaseforge.transitions.enqueue import EnqueueReply, enqueue_call, register_queue
-from leaseforge.validation import new_job
 
 PAYLOAD = {"number": 123456}
 _ENDED = frozenset({JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED})

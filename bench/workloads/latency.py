@@ -10,7 +10,7 @@ from bench.harness.processes import bare_loops, workers
 from bench.harness.server import QUEUE, Bench
 from bench.workloads.filling import check_ended
 from leaseforge import Client
-from leaseforge.limits import CHUNK
+from leaseforge.model.limits import CHUNK
 
 PER_SECOND = 50
 IDLE_S = 10.0

@@ -8,7 +8,7 @@ from litestar.params import FromPath
 from litestar.response import Redirect
 
 from leaseforge.compat.search import LINK_PARAMETERS, query_from_link
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_console.paths import HOME
 

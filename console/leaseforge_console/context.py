@@ -11,9 +11,6 @@ from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.live.poller import Live
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity, is_event_stream
@@ -33,6 +30,9 @@ from leaseforge_console.layout import (
 )
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.live.poller import Live
+from leaseforge_control.live.snapshot import Snapshot
 
 ACTION_COOKIE = "leaseforge-action"
 """A random id of the browser's last action. Another server process learns from it that its cache is outdated."""
@@ -62,7 +62,7 @@ class RequestContext:
 
     @property
     def action(self) -> ActionContext:
-        """The first argument of the functions in `leaseforge_api.actions`."""
+        """The first argument of the functions in `leaseforge_control.actions`."""
         return ActionContext(self.request, self.store, self.live)
 
     async def snapshot(self, queue: str | None = None) -> Snapshot:

@@ -8,7 +8,7 @@ import structlog
 from litestar import Response
 from litestar.response import Redirect
 
-from leaseforge import errors
+from leaseforge.model import errors
 from leaseforge.observability import log_events
 from leaseforge_api.errors import ErrorKind, error_headers, error_message, kind_for
 from leaseforge_auth import errors as auth

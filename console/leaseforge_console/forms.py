@@ -7,7 +7,7 @@ from typing import Annotated, TypeVar
 from litestar.enums import RequestEncodingType
 from litestar.params import Body
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_console.console import ConsoleRequest
 
 MAX_TEXT = 1_000

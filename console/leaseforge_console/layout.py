@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from leaseforge.jobs import JobState
-from leaseforge.workers.model import WorkerState
-from leaseforge_api.incidents.model import Incident
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.model.jobs import JobState
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.flash import Flash
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.live.snapshot import Snapshot
 
 THEMES = ("light", "dark", "auto")
 THEME_COOKIE = "leaseforge-theme"

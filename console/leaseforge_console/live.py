@@ -13,9 +13,9 @@ import msgspec
 from litestar.response import Stream
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Listener, Topic, Update
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.layout import PageInfo
+from leaseforge_control.live.poller import Listener, Topic, Update
+from leaseforge_control.live.snapshot import Snapshot
 
 LIFETIME_S = 120.0
 """A stream ends after this time. The browser reconnects, which checks its permissions again."""

@@ -11,9 +11,9 @@ from functools import lru_cache
 
 import msgspec
 
-from leaseforge.observability import redaction
-from leaseforge.observability.masking import is_json
-from leaseforge.observability.redaction import is_secret, redacted_text
+from leaseforge.model import redaction
+from leaseforge.model.masking import is_json
+from leaseforge.model.redaction import is_secret, redacted_text
 
 MASK = "••••••"
 MAX_LINES = 400

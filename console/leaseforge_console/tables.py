@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from litestar.params import FromQuery, QueryParameter
 
-from leaseforge import limits
+from leaseforge.model import limits
 from leaseforge_console.filters import plural
 
 Row = TypeVar("Row")

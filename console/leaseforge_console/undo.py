@@ -4,9 +4,9 @@ from typing import Any
 
 from litestar import Response
 
-from leaseforge.errors import JobNotFound
-from leaseforge.jobs import Job
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.errors import JobNotFound
+from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
 from leaseforge.store.server_report import MEMORY_HIGH
 from leaseforge_api.queues.schemas import PurgeAnswer

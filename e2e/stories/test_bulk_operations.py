@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import count, dead_jobs, pause
 from e2e.product import Product
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.jobs import JobState
 
 
 def open_slow_retry(console: Console) -> None:

@@ -11,14 +11,14 @@ from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, pause, wait_for_state, worker_id
 from e2e.product import ADMIN, VIEWER, Product
 from leaseforge import Schedule
-from leaseforge.bulk.actions import create_operation, get_operation
-from leaseforge.bulk.model import BulkAction, BulkRequest, BulkState
-from leaseforge.jobs import JobState
-from leaseforge.schedules.actions import run_schedule, save_schedule
-from leaseforge.search.query import JobQuery
-from leaseforge.validation import new_job
-from leaseforge.workers.crashes import record_crash
-from leaseforge.workers.registration import register_worker
+from leaseforge.features.bulk.actions import create_operation, get_operation
+from leaseforge.features.bulk.model import BulkAction, BulkRequest, BulkState
+from leaseforge.features.schedules.actions import run_schedule, save_schedule
+from leaseforge.features.workers.crashes import record_crash
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery
+from leaseforge.model.validation import new_job
 from tests.api.support import worker_report
 from tests.support import eventually_sync
 from tests.support.invalid_data import store_unchecked_job

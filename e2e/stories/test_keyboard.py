@@ -7,8 +7,8 @@ from playwright.sync_api import Page, expect
 from e2e.console import Console
 from e2e.producing import count, dead_jobs, enqueue, pause
 from e2e.product import ADMIN, Product
-from leaseforge.jobs import JobState
-from leaseforge.transitions.operator import delete_job
+from leaseforge.core.transitions.operator import delete_job
+from leaseforge.model.jobs import JobState
 
 _FOCUSED = """() => {
   const el = document.activeElement, box = el.getBoundingClientRect();

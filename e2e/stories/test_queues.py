@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import count, enqueue
 from e2e.product import OPERATOR, Product
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueLimits, get_queue
+from leaseforge.core.queries.queues import QueueLimits, get_queue
+from leaseforge.model.jobs import JobState
 
 
 def test_a_queue_is_paused_purged_and_resumed(visit: Callable[..., Console], product: Product, queue: str) -> None:

@@ -6,10 +6,10 @@ from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.product import Product
-from leaseforge.schedules.actions import declare_schedule, get_schedule
-from leaseforge.schedules.calls import write_call
-from leaseforge.schedules.timing import Schedule
-from leaseforge.validation import new_job
+from leaseforge.features.schedules.actions import declare_schedule, get_schedule
+from leaseforge.features.schedules.calls import write_call
+from leaseforge.model.schedule import Schedule
+from leaseforge.model.validation import new_job
 
 
 def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Console], queue: str) -> None:

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import enqueue
 from e2e.product import Product
-from leaseforge.statistics.history import WEEK_S
+from leaseforge.features.statistics.history import WEEK_S
 from tests.support.history import plant_runs
 from tests.support.raw_client import raw_client
 

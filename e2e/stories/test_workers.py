@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from e2e.console import Console
 from e2e.producing import enqueue, wait_for_state, worker_id
 from e2e.product import Product
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
 
 
 def test_a_worker_is_quieted_and_killed_and_the_next_one_is_stopped(

@@ -7,11 +7,11 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from leaseforge.app import App
-    from leaseforge.bulk.model import BulkOperation
     from leaseforge.client import AsyncClient, Client
-    from leaseforge.context import Context, Interrupted
-    from leaseforge.errors import (
+    from leaseforge.core.queries.queues import QueueInfo
+    from leaseforge.features.bulk.model import BulkOperation
+    from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
+    from leaseforge.model.errors import (
         AttemptEnded,
         BadInput,
         BatchOver,
@@ -37,22 +37,14 @@ if TYPE_CHECKING:
         UniqueKeyTaken,
         WorkerStuck,
     )
-    from leaseforge.job_options import named_job
-    from leaseforge.jobs import (
-        Job,
-        JobOptions,
-        JobRef,
-        JobState,
-        Members,
-        NewJob,
-        Seconds,
-    )
-    from leaseforge.middleware import Middleware
-    from leaseforge.queries.queues import QueueInfo
-    from leaseforge.retry_policy import Retry
-    from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
-    from leaseforge.schedules.timing import Schedule
-    from leaseforge.tasks import PermanentFailure, Task, TaskError, task
+    from leaseforge.model.job_options import named_job
+    from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, Members, NewJob, Seconds
+    from leaseforge.model.retry_policy import Retry
+    from leaseforge.model.schedule import Schedule
+    from leaseforge.tasks.app import App
+    from leaseforge.tasks.context import Context, Interrupted
+    from leaseforge.tasks.definition import PermanentFailure, Task, TaskError, task
+    from leaseforge.tasks.middleware import Middleware
     from leaseforge_worker.program import Worker
 
 __all__ = [
@@ -108,55 +100,55 @@ __all__ = [
 ]
 
 _MODULES = {
-    "App": "leaseforge.app",
+    "App": "leaseforge.tasks.app",
     "AsyncClient": "leaseforge.client",
-    "AttemptEnded": "leaseforge.errors",
-    "BadInput": "leaseforge.errors",
-    "BatchOver": "leaseforge.errors",
-    "BulkNotFound": "leaseforge.errors",
-    "BulkNotPossible": "leaseforge.errors",
-    "BulkOperation": "leaseforge.bulk.model",
+    "AttemptEnded": "leaseforge.model.errors",
+    "BadInput": "leaseforge.model.errors",
+    "BatchOver": "leaseforge.model.errors",
+    "BulkNotFound": "leaseforge.model.errors",
+    "BulkNotPossible": "leaseforge.model.errors",
+    "BulkOperation": "leaseforge.features.bulk.model",
     "Client": "leaseforge.client",
-    "Context": "leaseforge.context",
-    "Interrupted": "leaseforge.context",
-    "FieldProblem": "leaseforge.errors",
-    "IdempotencyConflict": "leaseforge.errors",
-    "Job": "leaseforge.jobs",
-    "JobFailed": "leaseforge.errors",
-    "JobNotFound": "leaseforge.errors",
-    "JobOptions": "leaseforge.jobs",
-    "JobRef": "leaseforge.jobs",
-    "JobState": "leaseforge.jobs",
-    "JournalFull": "leaseforge.errors",
-    "LeaseforgeError": "leaseforge.errors",
-    "LifespanFailed": "leaseforge.errors",
-    "Members": "leaseforge.jobs",
-    "Middleware": "leaseforge.middleware",
-    "NewJob": "leaseforge.jobs",
-    "PayloadTooLarge": "leaseforge.errors",
-    "PermanentFailure": "leaseforge.tasks",
-    "QueueInfo": "leaseforge.queries.queues",
-    "ErrorGroupNotFound": "leaseforge.errors",
-    "QueueNotFound": "leaseforge.errors",
-    "Retry": "leaseforge.retry_policy",
-    "Schedule": "leaseforge.schedules.timing",
-    "ScheduleInCode": "leaseforge.errors",
-    "ScheduleInfo": "leaseforge.schedules.model",
-    "ScheduleNotFound": "leaseforge.errors",
-    "ScheduleRun": "leaseforge.schedules.model",
-    "Seconds": "leaseforge.jobs",
-    "StoreError": "leaseforge.errors",
-    "StoreFull": "leaseforge.errors",
-    "StoreUnavailable": "leaseforge.errors",
-    "StoreUnsuitable": "leaseforge.errors",
-    "Task": "leaseforge.tasks",
-    "TaskError": "leaseforge.tasks",
-    "TooManyFollowUps": "leaseforge.errors",
-    "UniqueKeyTaken": "leaseforge.errors",
+    "Context": "leaseforge.tasks.context",
+    "Interrupted": "leaseforge.tasks.context",
+    "FieldProblem": "leaseforge.model.errors",
+    "IdempotencyConflict": "leaseforge.model.errors",
+    "Job": "leaseforge.model.jobs",
+    "JobFailed": "leaseforge.model.errors",
+    "JobNotFound": "leaseforge.model.errors",
+    "JobOptions": "leaseforge.model.jobs",
+    "JobRef": "leaseforge.model.jobs",
+    "JobState": "leaseforge.model.jobs",
+    "JournalFull": "leaseforge.model.errors",
+    "LeaseforgeError": "leaseforge.model.errors",
+    "LifespanFailed": "leaseforge.model.errors",
+    "Members": "leaseforge.model.jobs",
+    "Middleware": "leaseforge.tasks.middleware",
+    "NewJob": "leaseforge.model.jobs",
+    "PayloadTooLarge": "leaseforge.model.errors",
+    "PermanentFailure": "leaseforge.tasks.definition",
+    "QueueInfo": "leaseforge.core.queries.queues",
+    "ErrorGroupNotFound": "leaseforge.model.errors",
+    "QueueNotFound": "leaseforge.model.errors",
+    "Retry": "leaseforge.model.retry_policy",
+    "Schedule": "leaseforge.model.schedule",
+    "ScheduleInCode": "leaseforge.model.errors",
+    "ScheduleInfo": "leaseforge.features.schedules.model",
+    "ScheduleNotFound": "leaseforge.model.errors",
+    "ScheduleRun": "leaseforge.features.schedules.model",
+    "Seconds": "leaseforge.model.jobs",
+    "StoreError": "leaseforge.model.errors",
+    "StoreFull": "leaseforge.model.errors",
+    "StoreUnavailable": "leaseforge.model.errors",
+    "StoreUnsuitable": "leaseforge.model.errors",
+    "Task": "leaseforge.tasks.definition",
+    "TaskError": "leaseforge.tasks.definition",
+    "TooManyFollowUps": "leaseforge.model.errors",
+    "UniqueKeyTaken": "leaseforge.model.errors",
     "Worker": "leaseforge_worker.program",
-    "WorkerStuck": "leaseforge.errors",
-    "named_job": "leaseforge.job_options",
-    "task": "leaseforge.tasks",
+    "WorkerStuck": "leaseforge.model.errors",
+    "named_job": "leaseforge.model.job_options",
+    "task": "leaseforge.tasks.definition",
 }
 """The module that defines each public name."""
 

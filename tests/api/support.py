@@ -4,15 +4,15 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import count
 
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.features.workers.model import WorkerReport, WorkerState
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerReport, WorkerState
-from leaseforge.workers.registration import register_worker
-from leaseforge_api.background.incident_evaluator import IncidentEvaluator
-from leaseforge_api.live.poller import read_snapshot
+from leaseforge_control.background.incident_evaluator import IncidentEvaluator
+from leaseforge_control.live.poller import read_snapshot
 
 RUN_ID = "tester"
 NUMBERS = count(1)

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.idempotency import key_digest
+from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.idempotency import key_digest
 from tests.api.conftest import Client
 
 BULK = "/api/jobs/bulk"

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import kill_job

@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from leaseforge.errors import BadInput
+from leaseforge.model.errors import BadInput
 from leaseforge_api.paging import Cursors
 from tests.api.conftest import SECRET, Client
 

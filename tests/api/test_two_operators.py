@@ -13,14 +13,14 @@ from dataclasses import dataclass
 import httpx
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import job_call, list_jobs
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import job_call, list_jobs
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.operator import DeleteOptions, delete_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import DeleteOptions, delete_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
 from leaseforge_auth.audit.entries import Entry, Result, Step, decode

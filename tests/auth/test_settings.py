@@ -2,8 +2,8 @@
 
 import pytest
 
-from leaseforge.config import read_settings
-from leaseforge.errors import SettingsError
+from leaseforge.model.config import read_settings
+from leaseforge.model.errors import SettingsError
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.settings import AuthSettings
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.shared_reads import SharedReads
 
 

@@ -6,16 +6,16 @@ from statistics import median
 
 import pytest
 
-from leaseforge.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.worker import Outcome, Settlement
 from tests.support.live_queue import LiveQueue
 
 pytestmark = pytest.mark.soak
 
 
-def claims(line: LiveQueue, want: int) -> Iterator[list[str]]:
+def claims(live_queue: LiveQueue, want: int) -> Iterator[list[str]]:
     """Completes the last claim and yields the ids of the next, until no job is left."""
     settlements: list[Settlement] = []
-    while claimed := line.exchange(want, settlements).claimed:
+    while claimed := live_queue.exchange(want, settlements).claimed:
         settlements = [Settlement(job.id, job.token, Outcome.COMPLETE) for job in claimed]
         yield [job.id for job in claimed]
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.store.keys import queue_key
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.validation import new_job
 from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 

@@ -3,7 +3,7 @@
 from click.testing import CliRunner
 
 from bench.scale.migration import main
-from leaseforge.migrations.runner import STEPS
+from leaseforge.features.migrations.runner import STEPS
 
 
 def test_every_step_is_measured_on_more_than_one_page_of_jobs():

@@ -12,7 +12,7 @@ import pytest
 from bench.__main__ import WORKLOADS
 from bench.harness.goals import GOALS
 from bench.harness.measuring import Workload
-from leaseforge.embedded.binary import BUNDLED, find_binary
+from leaseforge.features.embedded.binary import BUNDLED, find_binary
 from tests.support import unavailable
 
 ROOT = Path(__file__).parents[2]

@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.validation import new_job
 from leaseforge_cli.main import main
 from tests.support.leaseforge_processes import SECRET, SharedServer
 

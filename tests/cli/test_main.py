@@ -3,9 +3,9 @@ import sys
 
 import pytest
 
-from leaseforge.embedded.binary import EmbeddedServerError
-from leaseforge.errors import FieldProblem, SettingsError, StoreUnavailable, StoreUnsuitable
-from leaseforge.packages import install_command
+from leaseforge.features.embedded.binary import EmbeddedServerError
+from leaseforge.model.errors import FieldProblem, SettingsError, StoreUnavailable, StoreUnsuitable
+from leaseforge.model.packages import install_command
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode, explain
 from leaseforge_cli.main import COMMANDS, leaseforge, main
 from tests.support.leaseforge_processes import LEASEFORGE

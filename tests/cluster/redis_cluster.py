@@ -8,9 +8,9 @@ from typing import Any
 import redis
 from redis.crc import key_slot
 
-from leaseforge.embedded.binary import ServerBinary
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.store.keys import queue_key
+from leaseforge.features.embedded.binary import ServerBinary
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.keys import queue_key
 from tests.support.servers import launch_server
 from tests.support.waiting import eventually_sync
 

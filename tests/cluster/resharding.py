@@ -5,14 +5,21 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import ResultCode
-from leaseforge.limits import CHUNK, MAX_BULK
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import (
+    ExchangeResult,
+    Outcome,
+    Settlement,
+    exchange_call,
+    renew_call,
+    sweep_call,
+)
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.limits import CHUNK, MAX_BULK
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, renew_call, sweep_call
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import Node, OwnCluster
 
 LEASE_MS = 60_000

@@ -2,15 +2,22 @@
 
 import time
 
-from leaseforge.bulk.actions import create_operation, run_operation
-from leaseforge.bulk.calls import LEADER_ROLE, save_progress_call
-from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, drop_progress, load_progress, sample_jobs
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.bulk.actions import create_operation, run_operation
+from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
+from leaseforge.features.bulk.steps import (
+    FINISHED,
+    act_on_jobs,
+    collect_jobs,
+    drop_progress,
+    load_progress,
+    sample_jobs,
+)
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import OwnCluster
 from tests.support.audit import audit_all
 from tests.support.bulk_steps import order

@@ -6,13 +6,13 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.migrate import migrate
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.features.journal.migrate import migrate
+from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import connect
-from leaseforge.store.keys import queue_key
 from tests.cluster.topologies import Topology, cluster_topology, sentinel_topology
 from tests.console.browsing import Visitor
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.support.leaseforge_processes import ADMIN, PASSWORD, start_api_server, start_worker
 from tests.support.processes import StartProcess
 from tests.support.waiting import eventually

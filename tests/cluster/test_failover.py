@@ -13,13 +13,13 @@ from itertools import pairwise
 import httpx
 import pytest
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import Durability, JobState
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.jobs import Durability, JobState
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.store.keys import queue_key
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import Node
 from tests.cluster.resharding import move_slot
 from tests.cluster.topologies import Topology, cluster_topology, paused, sentinel_topology

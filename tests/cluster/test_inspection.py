@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreUnsuitable
+from leaseforge.model.errors import StoreUnsuitable
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start, inspect_store
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.probe import scratch_queues
 from leaseforge.store.server_report import Ask
-from leaseforge.store.url import parse_redis_url
 from tests.cluster.redis_cluster import SLOTS, Node, OwnCluster, running_node, slot_of
 from tests.cluster.topologies import Topology, sentinel_topology
 from tests.support.servers import chosen_binary

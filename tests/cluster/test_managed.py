@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from leaseforge import Client
-from leaseforge.errors import StoreUnsuitable
+from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.async_store import connect
 from leaseforge.store.inspection import check_at_start
 from leaseforge.store.permissions import worker_permissions

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import Durability, NewJob, ResultCode
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.jobs import Durability, NewJob, ResultCode
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.validation import new_job
 from tests.support.audit import audit
 from tests.support.servers import SERVER_PARAMS, launch_server, server_binary
 from tests.support.waiting import eventually_sync

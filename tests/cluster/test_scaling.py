@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.store.async_store import connect
-from leaseforge.transitions.worker import Outcome, Settlement
 from tests.cluster.redis_cluster import Node, OwnCluster, running_cluster
 from tests.cluster.resharding import Load
 from tests.support.servers import chosen_binary

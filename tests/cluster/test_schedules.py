@@ -1,9 +1,9 @@
 """Schedules on Redis Cluster."""
 
 from leaseforge import Schedule
-from leaseforge.schedules import actions
+from leaseforge.features.schedules import actions
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import OwnCluster
 
 

@@ -5,17 +5,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import JobState, ResultCode
-from leaseforge.limits import CHUNK
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.limits import CHUNK
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import delete_job
-from leaseforge.transitions.worker import Outcome, Settlement
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import Node, OwnCluster
 from tests.cluster.resharding import Load, move_slot
 from tests.support.audit import audit_all

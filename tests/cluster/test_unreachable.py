@@ -4,13 +4,13 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable, StoreUnsuitable
-from leaseforge.queries.jobs import job_call
-from leaseforge.queries.queues import list_queue_names
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import StoreUnavailable, StoreUnsuitable
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.cluster.redis_cluster import OwnCluster
 from tests.support import free_port
 

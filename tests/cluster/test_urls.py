@@ -9,12 +9,12 @@ from urllib.parse import quote
 import pytest
 
 from leaseforge import AsyncClient, Client
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import connect
 from leaseforge.store.connections import BLOCKING, open_client
 from leaseforge.store.server_check import layout_call
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.store.url import parse_redis_url
 from tests.cluster.redis_cluster import OwnCluster
 from tests.deploy.proxies import certificate
 from tests.support.leaseforge_processes import LEASEFORGE

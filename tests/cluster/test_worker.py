@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.validation import new_job
 from leaseforge_worker.demo.tasks import TASKS
 from tests.cluster.redis_cluster import Node, OwnCluster
 from tests.support.waiting import eventually

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import redis
 
-from leaseforge.embedded.binary import ServerBinary
+from leaseforge.features.embedded.binary import ServerBinary
 from tests.cluster.redis_cluster import Node, OwnCluster, running_node
 from tests.support.processes import Process, ProcessGroup
 from tests.support.servers import IS_CLUSTER, Databases, chosen_binary, server_binary, start_server

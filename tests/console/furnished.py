@@ -12,25 +12,25 @@ from urllib.parse import parse_qsl, urlencode
 import httpx
 from msgspec.structs import replace
 
-from leaseforge.jobs import ResultCode
-from leaseforge.observability.trace_context import is_tracestate
-from leaseforge.schedules.actions import save_schedule
-from leaseforge.schedules.timing import Schedule
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.worker import Outcome, exchange_call, log_call, progress_call
+from leaseforge.features.schedules.actions import save_schedule
+from leaseforge.features.workers.crashes import record_crash
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.schedule import Schedule
+from leaseforge.model.trace_context import is_tracestate
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.leader import elect_leader
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.transitions.worker import Outcome, exchange_call, log_call, progress_call
-from leaseforge.validation import new_job
-from leaseforge.workers.crashes import record_crash
-from leaseforge.workers.model import WorkerState
-from leaseforge.workers.registration import register_worker
-from leaseforge_api.alerts.model import AlertFilter, AlertRule
-from leaseforge_api.alerts.store import change_rule
-from leaseforge_api.incidents.model import Incident
-from leaseforge_api.incidents.rules import SEE_WORKERS
-from leaseforge_api.incidents.store import change_incident, sync_incidents
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import change_account, create_account
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
+from leaseforge_control.alerts.store import change_rule
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.incidents.rules import SEE_WORKERS
+from leaseforge_control.incidents.store import change_incident, sync_incidents
 from tests.api.support import NUMBERS, RUN_ID, settle, worker_report
 from tests.console.browsing import Visitor
 from tests.support.invalid_data import store_unchecked_job

@@ -3,11 +3,11 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from leaseforge.jobs import Attempt, ErrorGroup, Job, JobError, JobState, Options
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.statistics.history import Point, Throughput
-from leaseforge.workers.model import ReportedJob, WorkerInfo, WorkerState
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.statistics.history import Point, Throughput
+from leaseforge.features.workers.model import ReportedJob, WorkerInfo, WorkerState
+from leaseforge.model.jobs import Attempt, ErrorGroup, Job, JobError, JobState, Options
+from leaseforge_control.live.snapshot import Snapshot
 
 NOW = datetime(2026, 11, 29, 4, 0, tzinfo=UTC)
 

@@ -3,12 +3,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.support import claim_job, kill_job
 from tests.console.browsing import Visitor, hidden_fields, words

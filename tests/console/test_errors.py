@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from litestar.exceptions import HTTPException
 
-from leaseforge import errors
-from leaseforge_api.live.poller import TooManyStreams
+from leaseforge.model import errors
 from leaseforge_auth import errors as auth
 from leaseforge_console import context
+from leaseforge_control.live.poller import TooManyStreams
 from tests.console.browsing import Visitor, words
 from tests.support.servers import IS_CLUSTER
 

@@ -6,16 +6,16 @@ from html import unescape
 
 import pytest
 
-from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.migrate import migrate
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.features.journal.migrate import migrate
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.validation import new_job
 from tests.console.browsing import Visitor, hidden_fields, words
-from tests.engine.journal.copies import copy_all
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.copies import copy_all
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.support.live_queue import trim_call
 from tests.support.raw_client import raw_client
 

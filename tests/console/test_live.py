@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import JobNotFound, StoreUnavailable
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.model.errors import JobNotFound, StoreUnavailable
+from leaseforge.model.validation import new_job
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.validation import new_job
-from leaseforge_api.live import poller as live_module
-from leaseforge_api.live.poller import Live, TooManyStreams, Topic, Update
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_control.live import poller as live_module
+from leaseforge_control.live.poller import Live, TooManyStreams, Topic, Update
+from leaseforge_control.live.snapshot import Snapshot
 from tests.support import eventually
 
 

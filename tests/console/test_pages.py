@@ -3,11 +3,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.queries.queues import list_queue_names
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.queues import views
 from tests.api.support import claim_job, kill_job, report_worker

@@ -2,9 +2,9 @@ from collections.abc import Callable
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.console.browsing import Visitor
 from tests.console.conftest import sign_in

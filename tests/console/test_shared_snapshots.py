@@ -11,14 +11,14 @@ from typing import Any
 import httpx
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.validation import new_job
-from leaseforge_api.live import poller
-from leaseforge_api.live.poller import Live, read_snapshot
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
+from leaseforge_control.live import poller
+from leaseforge_control.live.poller import Live, read_snapshot
 from tests.console.browsing import Visitor
 from tests.console.conftest import PASSWORD, PASSWORD_HASH, SECRET
 from tests.support import Process, eventually, free_port

@@ -8,14 +8,14 @@ from typing import Any, cast
 import pytest
 from litestar import Litestar
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge_api.live.poller import MAX_STREAMS_PER_USER, Live
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import change_account, delete_account
 from leaseforge_auth.sessions.store import public_id, revoke_session
 from leaseforge_console.live import event
+from leaseforge_control.live.poller import MAX_STREAMS_PER_USER, Live
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor
 from tests.support import eventually

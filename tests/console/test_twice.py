@@ -14,13 +14,13 @@ import httpx
 import pytest
 from litestar import Litestar
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge_api.background import alert_dispatcher, incident_evaluator
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import create_account
 from leaseforge_console.queues.settings import SETTINGS
+from leaseforge_control.background import alert_dispatcher, incident_evaluator
 from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.api.test_routes import ROUTES, Route
 from tests.console.browsing import Visitor, words

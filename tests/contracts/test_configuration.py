@@ -16,15 +16,15 @@ import leaseforge_auth
 import leaseforge_cli
 import leaseforge_console
 import leaseforge_worker
-from leaseforge.config import Setting, declared_settings
+from leaseforge.model.config import Setting, declared_settings
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.claiming.queue_order import QueueSelection
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "configuration.md"
 PACKAGES = (leaseforge, leaseforge_api, leaseforge_auth, leaseforge_cli, leaseforge_console, leaseforge_worker)
 READERS = {
-    "leaseforge.config": "server",
-    "leaseforge.journal.settings": "server, journal",
+    "leaseforge.model.config": "server",
+    "leaseforge.features.journal.settings": "server, journal",
     "leaseforge.observability.settings": "server, worker, gateway, journal",
     "leaseforge.observability.tracing.settings": "server, worker, gateway",
     "leaseforge_api.grpc.settings": "gateway",

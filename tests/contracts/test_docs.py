@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 import pytest
 
-from leaseforge.store.keys import LAYOUT_VERSION
+from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_cli.main import leaseforge
 from tests.api.test_routes import ROUTES

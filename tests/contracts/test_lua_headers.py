@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.store.keys import QUEUE_KEYS, SYSTEM, queue_key
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
 from leaseforge.store.scripts import ENGINE, Header, ScriptLibrary, parse_header
 from leaseforge_auth.accounts.store import SCRIPTS as AUTH
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls

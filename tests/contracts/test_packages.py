@@ -4,7 +4,7 @@ import re
 import tomllib
 from pathlib import Path
 
-from leaseforge.packages import install_command
+from leaseforge.model.packages import install_command
 
 ROOT = Path(__file__).parents[2]
 PLACES = (
@@ -15,6 +15,7 @@ PLACES = (
     "auth",
     "cli",
     "console",
+    "control",
     "deploy",
     "docs",
     "engine",

@@ -14,10 +14,10 @@ import httpx
 import pytest
 
 from leaseforge import Worker
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.jobs import JobState
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process, eventually_sync, free_port
 from tests.support.programs import find_program

@@ -29,10 +29,11 @@ PACKAGES = {
     "leaseforge_auth": "auth",
     "leaseforge_cli": "cli",
     "leaseforge_console": "console",
+    "leaseforge_control": "control",
     "leaseforge_worker": "worker",
 }
 # Names a task author is likely to use, each of them also the name of a folder of this repository.
-AUTHORS_MODULES = ("api", "auth", "cli", "console", "engine", "static", "templates", "tests", "worker")
+AUTHORS_MODULES = ("api", "auth", "cli", "console", "control", "engine", "static", "templates", "tests", "worker")
 
 PASSWORD = "correct horse battery"
 

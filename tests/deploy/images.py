@@ -65,7 +65,7 @@ class Images:
         self._call("rm", container)
         base.unlink()
         ignored = shutil.ignore_patterns(".*", "__pycache__", "*.whl", "screenshots", "results")
-        for name in ("engine", "auth", "api", "console", "worker", "cli", "templates", "static", "deploy"):
+        for name in ("engine", "auth", "control", "api", "console", "worker", "cli", "templates", "static", "deploy"):
             shutil.copytree(ROOT / name, self._context / name, ignore=ignored)
         for name in ("LICENSE", "README.md", "pyproject.toml", ".dockerignore"):
             shutil.copy(ROOT / name, self._context)

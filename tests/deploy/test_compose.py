@@ -16,8 +16,8 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from leaseforge.config import Setting, declared_settings, read_settings
-from leaseforge.journal.settings import JournalSettings
+from leaseforge.features.journal.settings import JournalSettings
+from leaseforge.model.config import Setting, declared_settings, read_settings
 from leaseforge.observability.tracing.settings import TracingSettings
 from leaseforge_api.grpc.settings import GatewaySettings
 from leaseforge_api.settings import HttpSettings, ServerSettings

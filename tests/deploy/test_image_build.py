@@ -14,11 +14,11 @@ from pathlib import Path
 import httpx
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.deploy.builder import ACCOUNT, builder
 from tests.deploy.dockerfile import DOCKER

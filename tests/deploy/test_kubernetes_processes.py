@@ -17,7 +17,7 @@ import kubernetes_validate  # type: ignore[import-untyped]  # it has none
 import pytest
 import yaml
 
-from leaseforge.config import read_settings
+from leaseforge.model.config import read_settings
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_api.grpc.settings import GatewaySettings

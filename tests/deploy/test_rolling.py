@@ -18,9 +18,9 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.errors import QueueNotFound
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.model.errors import QueueNotFound
+from leaseforge.model.jobs import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.api.conftest import PASSWORD, SECRET

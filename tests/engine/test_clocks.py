@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
 from tests.support.live_queue import LiveQueue
 
 DAY_S = 86_400
@@ -16,27 +16,27 @@ def _wrong_clock(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(time, "time", lambda: real() + request.param)
 
 
-def test_leases_end_by_redis_clock(line: LiveQueue) -> None:
-    job_id = line.add()
-    before_ms = line.now_ms()
-    claimed = line.claim_one(lease_ms=10_000)
+def test_leases_end_by_redis_clock(live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    before_ms = live_queue.now_ms()
+    claimed = live_queue.claim_one(lease_ms=10_000)
 
-    line.renew(claimed, lease_ms=20_000)
+    live_queue.renew(claimed, lease_ms=20_000)
 
-    lease = line.job(job_id).lease
+    lease = live_queue.job(job_id).lease
     assert lease is not None
-    assert before_ms + 20_000 <= lease.expires_at.timestamp() * 1000 <= line.now_ms() + 20_000
-    assert line.sweep().recovered == 0
-    assert claimed.fence // 1000 <= line.now_ms()
+    assert before_ms + 20_000 <= lease.expires_at.timestamp() * 1000 <= live_queue.now_ms() + 20_000
+    assert live_queue.sweep().recovered == 0
+    assert claimed.fence // 1000 <= live_queue.now_ms()
 
 
-def test_delays_count_by_redis_clock(line: LiveQueue) -> None:
-    before_ms = line.now_ms()
-    job_id = line.add(delay_ms=60_000)
+def test_delays_count_by_redis_clock(live_queue: LiveQueue) -> None:
+    before_ms = live_queue.now_ms()
+    job_id = live_queue.add(delay_ms=60_000)
 
-    due_at = line.job(job_id).due_at
+    due_at = live_queue.job(job_id).due_at
 
     assert due_at is not None
-    assert before_ms + 60_000 <= due_at.timestamp() * 1000 <= line.now_ms() + 60_000
-    assert line.sweep().promoted == 0
-    assert line.state(job_id) is JobState.SCHEDULED
+    assert before_ms + 60_000 <= due_at.timestamp() * 1000 <= live_queue.now_ms() + 60_000
+    assert live_queue.sweep().promoted == 0
+    assert live_queue.state(job_id) is JobState.SCHEDULED

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from leaseforge.client import Client
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.errors import ReplicasUnavailable
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.errors import ReplicasUnavailable
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
 from tests.support import OwnServer, eventually_sync
 from tests.support.audit import snapshot
 from tests.support.live_queue import LiveQueue
@@ -56,9 +56,9 @@ class Consumer(threading.Thread):
 
 
 @pytest.mark.one_server
-def test_a_short_timeout_does_not_end_the_wait_for_a_replica(line: LiveQueue) -> None:
-    with Client(line.url, timeout=1) as client, pytest.raises(ReplicasUnavailable, match="0 of 1 replicas"):
-        client.enqueue("work", queue=line.name, durability="replicated")
+def test_a_short_timeout_does_not_end_the_wait_for_a_replica(live_queue: LiveQueue) -> None:
+    with Client(live_queue.url, timeout=1) as client, pytest.raises(ReplicasUnavailable, match="0 of 1 replicas"):
+        client.enqueue("work", queue=live_queue.name, durability="replicated")
 
 
 def test_acknowledged_jobs_survive_a_killed_server_and_run_once(server: OwnServer, tmp_path: Path) -> None:

@@ -6,18 +6,18 @@ from contextlib import contextmanager
 import pytest
 
 from leaseforge.client import Client
-from leaseforge.errors import StoreFull
-from leaseforge.jobs import JobState, ResultCode
-from leaseforge.queries.jobs import get_job, list_jobs
-from leaseforge.queries.queues import get_queue, list_queues
-from leaseforge.statistics.history import get_throughput
+from leaseforge.core.queries.jobs import get_job, list_jobs
+from leaseforge.core.queries.queues import get_queue, list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.statistics.history import get_throughput
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.features.workers.registration import deregister_worker, register_worker
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.validation import new_job
 from leaseforge.store.scripts import ENGINE
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
-from leaseforge.workers.registration import deregister_worker, register_worker
 from tests.support import OwnServer, start_server
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
@@ -31,95 +31,95 @@ def full_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnServer]
 
 
 @pytest.fixture
-def line(full_server: OwnServer) -> Iterator[LiveQueue]:
+def live_queue(full_server: OwnServer) -> Iterator[LiveQueue]:
     with LiveQueue(full_server.clean_database()) as queue:
         yield queue
         queue.audit()
 
 
 @contextmanager
-def without_memory(line: LiveQueue) -> Iterator[None]:
+def without_memory(live_queue: LiveQueue) -> Iterator[None]:
     """The server has more in memory than it may have, and evicts nothing."""
-    line.raw.config_set("maxmemory", 1)
+    live_queue.raw.config_set("maxmemory", 1)
     try:
         yield
     finally:
-        line.raw.config_set("maxmemory", 0)
+        live_queue.raw.config_set("maxmemory", 0)
 
 
-def test_new_jobs_are_refused_and_nothing_of_them_is_left(line: LiveQueue) -> None:
-    line.add()
-    job = new_job("work", queue=line.name, idempotency_key="k")
+def test_new_jobs_are_refused_and_nothing_of_them_is_left(live_queue: LiveQueue) -> None:
+    live_queue.add()
+    job = new_job("work", queue=live_queue.name, idempotency_key="k")
 
-    with without_memory(line), line.unchanged(), pytest.raises(StoreFull):
-        line.run(enqueue_job(job))
+    with without_memory(live_queue), live_queue.unchanged(), pytest.raises(StoreFull):
+        live_queue.run(enqueue_job(job))
 
-    assert line.run(enqueue_job(job)).answer is ResultCode.CREATED
-
-
-def test_a_client_hears_it_at_once_however_long_it_would_wait_for_a_server(line: LiveQueue) -> None:
-    with Client(line.url, timeout=3600.0) as client, without_memory(line), pytest.raises(StoreFull):
-        client.enqueue("work", queue=line.name)
+    assert live_queue.run(enqueue_job(job)).answer is ResultCode.CREATED
 
 
-def test_workers_claim_renew_and_settle(line: LiveQueue) -> None:
-    ids = line.add_many(5)
+def test_a_client_hears_it_at_once_however_long_it_would_wait_for_a_server(live_queue: LiveQueue) -> None:
+    with Client(live_queue.url, timeout=3600.0) as client, without_memory(live_queue), pytest.raises(StoreFull):
+        client.enqueue("work", queue=live_queue.name)
 
-    with without_memory(line):
-        claimed = line.claim(5, run_id="w1")
+
+def test_workers_claim_renew_and_settle(live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(5)
+
+    with without_memory(live_queue):
+        claimed = live_queue.claim(5, run_id="w1")
         assert [job.id for job in claimed] == ids
-        assert line.renew(*claimed) == (ResultCode.OK,) * 5
-        line.settle(claimed[0], Outcome.COMPLETE, result=b"out")
-        line.settle(claimed[1], Outcome.FAIL, error_kind="Broken", error_message="x" * 500, delay_ms=60_000)
-        line.settle(claimed[2], Outcome.RELEASE)
-        line.settle(claimed[3], Outcome.CANCELLED)
-    line.expire(ids[4])
-    line.make_due(ids[1])
-    with without_memory(line):
-        ticked = line.sweep()
+        assert live_queue.renew(*claimed) == (ResultCode.OK,) * 5
+        live_queue.settle(claimed[0], Outcome.COMPLETE, result=b"out")
+        live_queue.settle(claimed[1], Outcome.FAIL, error_kind="Broken", error_message="x" * 500, delay_ms=60_000)
+        live_queue.settle(claimed[2], Outcome.RELEASE)
+        live_queue.settle(claimed[3], Outcome.CANCELLED)
+    live_queue.expire(ids[4])
+    live_queue.make_due(ids[1])
+    with without_memory(live_queue):
+        ticked = live_queue.sweep()
 
     assert (ticked.recovered, ticked.promoted) == (1, 1)
-    assert [line.state(job_id) for job_id in ids] == ["completed", "ready", "ready", "cancelled", "ready"]
-    assert line.job(ids[0]).result == b"out"
+    assert [live_queue.state(job_id) for job_id in ids] == ["completed", "ready", "ready", "cancelled", "ready"]
+    assert live_queue.job(ids[0]).result == b"out"
 
 
-def test_operators_pause_replay_delete_and_purge(line: LiveQueue) -> None:
-    dead, doomed = line.add(), line.add()
-    line.kill(dead)
-    line.kill(doomed)
-    line.add_many(3)
+def test_operators_pause_replay_delete_and_purge(live_queue: LiveQueue) -> None:
+    dead, doomed = live_queue.add(), live_queue.add()
+    live_queue.kill(dead)
+    live_queue.kill(doomed)
+    live_queue.add_many(3)
 
-    with without_memory(line):
-        assert line.run(pause_queue(line.name)) is ResultCode.OK
-        assert line.run(resume_queue(line.name)) is ResultCode.OK
-        assert line.run(retry_job(dead, action_id="op")) is ResultCode.OK
-        assert line.run(delete_job(doomed)) is ResultCode.OK
-        info = line.run(get_queue(line.name))
-        assert line.run(purge_queue(line.name, sequence=info.sequence, as_of_ms=info.as_of_ms)).removed == 4
+    with without_memory(live_queue):
+        assert live_queue.run(pause_queue(live_queue.name)) is ResultCode.OK
+        assert live_queue.run(resume_queue(live_queue.name)) is ResultCode.OK
+        assert live_queue.run(retry_job(dead, action_id="op")) is ResultCode.OK
+        assert live_queue.run(delete_job(doomed)) is ResultCode.OK
+        info = live_queue.run(get_queue(live_queue.name))
+        assert live_queue.run(purge_queue(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms)).removed == 4
 
-    assert line.ready() == []
+    assert live_queue.ready() == []
 
 
-def test_workers_register_and_everything_can_be_looked_at(line: LiveQueue) -> None:
-    job_id = line.add()
+def test_workers_register_and_everything_can_be_looked_at(live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
-    with without_memory(line):
-        line.store.check()
-        assert line.run(register_worker(REPORT)).consumers[line.name] == 1
-        assert line.run(list_workers()).total == 1
-        assert line.run(get_job(job_id)).state is JobState.READY
-        assert line.run(list_jobs(line.name, JobState.READY)).total == 1
-        assert [info.name for info in line.run(list_queues())] == [line.name]
-        assert line.run(get_throughput()).points
-        assert line.run(deregister_worker("w1", REPORT.queues))
+    with without_memory(live_queue):
+        live_queue.store.check()
+        assert live_queue.run(register_worker(REPORT)).consumers[live_queue.name] == 1
+        assert live_queue.run(list_workers()).total == 1
+        assert live_queue.run(get_job(job_id)).state is JobState.READY
+        assert live_queue.run(list_jobs(live_queue.name, JobState.READY)).total == 1
+        assert [info.name for info in live_queue.run(list_queues())] == [live_queue.name]
+        assert live_queue.run(get_throughput()).points
+        assert live_queue.run(deregister_worker("w1", REPORT.queues))
 
 
 @pytest.mark.parametrize("name", sorted(set(ENGINE.names()) - PARTS - MAY_REFUSE_ON_A_FULL_SERVER))
 def test_every_script_that_stores_no_new_jobs_runs_without_memory_though_the_server_never_saw_it(
-    line: LiveQueue, name: str
+    live_queue: LiveQueue, name: str
 ) -> None:
-    line.add()
-    line.raw.script_flush()
+    live_queue.add()
+    live_queue.raw.script_flush()
 
-    with without_memory(line):
-        line.run(sample_calls()[name])
+    with without_memory(live_queue):
+        live_queue.run(sample_calls()[name])

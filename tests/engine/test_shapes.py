@@ -2,18 +2,18 @@
 
 import pytest
 
-from leaseforge.errors import BadInput
-from leaseforge.statistics.history import BucketSize, TypeStatistics, get_type_statistics, quantile
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.statistics.history import BucketSize, TypeStatistics, get_type_statistics, quantile
+from leaseforge.model.errors import BadInput
 from tests.support.live_queue import LiveQueue
 
 
-def plant(line: LiveQueue, step: BucketSize, **fields: int) -> None:
+def plant(live_queue: LiveQueue, step: BucketSize, **fields: int) -> None:
     """Gives the last 30 buckets of one resolution the same fields."""
-    newest = line.now_ms() // 1000 // step
+    newest = live_queue.now_ms() // 1000 // step
     for bucket in range(newest - 29, newest + 2):
-        line.raw.hset(
-            line.key(f"stats:{step}:{bucket}"), mapping={name.replace("__", ":"): n for name, n in fields.items()}
+        live_queue.raw.hset(
+            live_queue.key(f"stats:{step}:{bucket}"), mapping={name.replace("__", ":"): n for name, n in fields.items()}
         )
 
 
@@ -33,24 +33,24 @@ def plant(line: LiveQueue, step: BucketSize, **fields: int) -> None:
     ],
 )
 def test_a_span_is_added_up_from_the_buckets_that_fit_it(
-    line: LiveQueue, seconds: int, step: BucketSize, buckets: int
+    live_queue: LiveQueue, seconds: int, step: BucketSize, buckets: int
 ) -> None:
     for each, weight in ((BucketSize.TEN_SECONDS, 1), (BucketSize.FIVE_MINUTES, 100), (BucketSize.HOUR, 10_000)):
-        plant(line, each, enqueued=1, completed__mail=weight, wait__3__mail=2 * weight, run__15__mail=weight)
+        plant(live_queue, each, enqueued=1, completed__mail=weight, wait__3__mail=2 * weight, run__15__mail=weight)
     weight = {BucketSize.TEN_SECONDS: 1, BucketSize.FIVE_MINUTES: 100, BucketSize.HOUR: 10_000}[step]
 
-    [mail] = line.run(get_type_statistics(line.name, seconds=seconds))
+    [mail] = live_queue.run(get_type_statistics(live_queue.name, seconds=seconds))
 
     assert (mail.type, mail.completed, mail.failed) == ("mail", weight * buckets, 0)
     assert (mail.wait[3], mail.run[15], sum(mail.wait)) == (2 * weight * buckets, weight * buckets, mail.wait[3])
 
 
-def test_what_happens_now_is_seen_at_once_in_a_short_span(line: LiveQueue) -> None:
+def test_what_happens_now_is_seen_at_once_in_a_short_span(live_queue: LiveQueue) -> None:
     for job_type, outcome in (("a:b", Outcome.COMPLETE), ("a:b", Outcome.FAIL), ("c", Outcome.COMPLETE)):
-        line.add(job_type)
-        line.settle(line.claim_one(), outcome, permanent="told_so")
+        live_queue.add(job_type)
+        live_queue.settle(live_queue.claim_one(), outcome, permanent="told_so")
 
-    shapes = {shape.type: shape for shape in line.run(get_type_statistics(line.name, seconds=120))}
+    shapes = {shape.type: shape for shape in live_queue.run(get_type_statistics(live_queue.name, seconds=120))}
 
     assert {name: (shape.completed, shape.failed, shape.dead) for name, shape in shapes.items()} == {
         "a:b": (1, 1, 1),
@@ -60,15 +60,15 @@ def test_what_happens_now_is_seen_at_once_in_a_short_span(line: LiveQueue) -> No
 
 
 @pytest.mark.parametrize("seconds", [0.5, 40, 90, 2 * 3600, 3 * 86_400])
-def test_durations_up_to_days_are_counted_in_their_class(line: LiveQueue, seconds: float) -> None:
+def test_durations_up_to_days_are_counted_in_their_class(live_queue: LiveQueue, seconds: float) -> None:
     for _ in range(2):
-        job_id = line.add("export")
-        line.raw.hincrby(line.record_key(job_id), "ready_at", round(-1000 * seconds))
-        claimed = line.claim_one()
-        line.raw.hincrby(line.record_key(job_id), "started_at", round(-1000 * seconds))
-        line.settle(claimed, Outcome.COMPLETE)
+        job_id = live_queue.add("export")
+        live_queue.raw.hincrby(live_queue.record_key(job_id), "ready_at", round(-1000 * seconds))
+        claimed = live_queue.claim_one()
+        live_queue.raw.hincrby(live_queue.record_key(job_id), "started_at", round(-1000 * seconds))
+        live_queue.settle(claimed, Outcome.COMPLETE)
 
-    [shape] = line.run(get_type_statistics(line.name, seconds=120))
+    [shape] = live_queue.run(get_type_statistics(live_queue.name, seconds=120))
 
     for classes in (shape.wait, shape.run):
         p50 = quantile(classes, 0.5)
@@ -76,37 +76,37 @@ def test_durations_up_to_days_are_counted_in_their_class(line: LiveQueue, second
         assert seconds / 2 <= p50 / 1000 <= 2 * seconds
 
 
-def test_a_queue_where_nothing_happened_has_no_shapes(line: LiveQueue) -> None:
-    nothing: list[TypeStatistics] = line.run(get_type_statistics(line.name))
+def test_a_queue_where_nothing_happened_has_no_shapes(live_queue: LiveQueue) -> None:
+    nothing: list[TypeStatistics] = live_queue.run(get_type_statistics(live_queue.name))
 
     assert nothing == []
 
 
-def test_a_bad_name_is_refused(line: LiveQueue) -> None:
+def test_a_bad_name_is_refused(live_queue: LiveQueue) -> None:
     with pytest.raises(BadInput):
-        line.run(get_type_statistics("no such name"))
+        live_queue.run(get_type_statistics("no such name"))
 
 
 @pytest.mark.parametrize(("idle_hours", "counted_as"), [(23, "other"), (25, "new")])
 def test_a_new_type_takes_the_place_of_the_one_seen_least_recently(
-    line: LiveQueue, idle_hours: int, counted_as: str
+    live_queue: LiveQueue, idle_hours: int, counted_as: str
 ) -> None:
-    now = line.now_ms()
+    now = live_queue.now_ms()
     seen = {f"type-{number}": now for number in range(100)} | {"type-7": now - idle_hours * 3_600_000}
-    line.raw.hset(line.key("types"), mapping=seen)
+    live_queue.raw.hset(live_queue.key("types"), mapping=seen)
 
-    line.add("new")
-    line.settle(line.claim_one(), Outcome.COMPLETE)
+    live_queue.add("new")
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
 
-    assert [shape.type for shape in line.run(get_type_statistics(line.name, seconds=120))] == [counted_as]
-    assert line.raw.hlen(line.key("types")) == 100
-    assert line.raw.hexists(line.key("types"), "type-7") is (counted_as == "other")
+    assert [shape.type for shape in live_queue.run(get_type_statistics(live_queue.name, seconds=120))] == [counted_as]
+    assert live_queue.raw.hlen(live_queue.key("types")) == 100
+    assert live_queue.raw.hexists(live_queue.key("types"), "type-7") is (counted_as == "other")
 
 
-def test_a_type_in_use_keeps_its_place(line: LiveQueue) -> None:
-    line.raw.hset(line.key("types"), "old", line.now_ms() - 30 * 86_400_000)
+def test_a_type_in_use_keeps_its_place(live_queue: LiveQueue) -> None:
+    live_queue.raw.hset(live_queue.key("types"), "old", live_queue.now_ms() - 30 * 86_400_000)
 
-    line.add("old")
-    line.claim_one()
+    live_queue.add("old")
+    live_queue.claim_one()
 
-    assert int(line.raw.hget(line.key("types"), "old") or 0) > line.now_ms() - 3_600_000
+    assert int(live_queue.raw.hget(live_queue.key("types"), "old") or 0) > live_queue.now_ms() - 3_600_000

@@ -2,10 +2,10 @@
 
 from examples.fan_out import note_sent, send_statement, send_statements
 from leaseforge import JobState
-from leaseforge.queries.jobs import get_job_log, list_jobs
-from leaseforge.queries.queues import list_queue_names
+from leaseforge.core.queries.jobs import get_job_log, list_jobs
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.worker.workers import a_worker, all_ended, ended, enqueue, until
 
 

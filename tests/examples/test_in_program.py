@@ -9,7 +9,7 @@ import pytest
 
 from examples.in_program import count_words
 from leaseforge import Client, JobState
-from leaseforge.workers.queries import list_workers
+from leaseforge.features.workers.queries import list_workers
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "in_program.py"
 

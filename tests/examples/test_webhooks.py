@@ -10,8 +10,8 @@ import pytest
 
 from examples.webhooks import Delivered, NotDelivered, Webhook, check_address, deliver_webhook
 from leaseforge import Context, JobState, PermanentFailure
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.support.waiting import free_port
 from tests.worker.builders import Clock, claimed, held
 from tests.worker.workers import a_worker, ended, enqueue

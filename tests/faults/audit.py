@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.limits import MAX_RECOVERIES
-from leaseforge.store.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.limits import MAX_RECOVERIES
 from leaseforge_auth import keys as auth_keys
 from tests.faults.ledger import Ledger, Line
 from tests.faults.produced import Produced

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from leaseforge.store.keys import queue_key
+from leaseforge.model.keys import queue_key
 
 STATES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead")
 FOREIGN_MEMBERS = (b"junk", b"", b"\xff\xfe\x00", b"0" * 16, b"x" * 300)

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import leaseforge_worker.worker as worker_module
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.store.url import parse_redis_url
 from leaseforge_cli.main import main
 
 

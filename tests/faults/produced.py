@@ -7,9 +7,9 @@ from typing import Self
 from uuid import uuid4
 
 from leaseforge.client import Client
-from leaseforge.errors import LeaseforgeError, StoreUnavailable
-from leaseforge.jobs import NewJob
-from leaseforge.validation import new_job
+from leaseforge.model.errors import LeaseforgeError, StoreUnavailable
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.validation import new_job
 
 
 @dataclass

@@ -7,7 +7,7 @@ from typing import Any, Self
 
 import redis
 
-from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.features.embedded.server import EmbeddedServer
 from tests.support.servers import chosen_binary
 from tests.support.waiting import eventually_sync, free_port
 

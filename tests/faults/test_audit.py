@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 import redis
 
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, sweep_call
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call, sweep_call
-from leaseforge.validation import new_job
 from tests.faults.audit import audit, violations
 from tests.faults.ledger import Ledger, Line
 from tests.faults.produced import Produced

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import NewJob
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced, Producer

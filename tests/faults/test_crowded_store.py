@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge.errors import InvalidTransition, JobNotFound
-from leaseforge.queries.jobs import get_job, job_call
+from leaseforge.core.queries.jobs import get_job, job_call
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import cancel_job, retry_job
+from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, retry_job
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced

@@ -6,11 +6,11 @@ from typing import Any
 
 import redis
 
-from leaseforge.jobs import JobState
+from leaseforge.core.transitions.operator import cancel_job, pause_queue, resume_queue
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import QUEUE_KEYS, queue_key, system_key
-from leaseforge.transitions.operator import cancel_job, pause_queue, resume_queue
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.damage import DAMAGES, plant_foreign_members
 from tests.faults.harsh_tasks import harsh

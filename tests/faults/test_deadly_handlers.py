@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import Job
-from leaseforge.limits import MAX_RECOVERIES
+from leaseforge.model.jobs import Job
+from leaseforge.model.limits import MAX_RECOVERIES
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.harsh_tasks import harsh
 from tests.faults.workers import Crew

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreFull
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.faults.disk import ServerOnSmallDisk
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced, Producer

@@ -5,11 +5,11 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge.errors import StoreFull
-from leaseforge.jobs import JobState
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced, Producer
 from tests.faults.servers import FaultyServer

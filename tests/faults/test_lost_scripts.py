@@ -10,8 +10,8 @@ from typing import Any
 import redis
 
 from leaseforge.client import Client
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced, Producer

@@ -13,13 +13,8 @@ from uuid import uuid4
 
 import pytest
 
-from leaseforge.errors import InvalidTransition, JobNotFound
-from leaseforge.jobs import JobState, NewJob, ResultCode
-from leaseforge.queries.queues import get_queue
-from leaseforge.store.async_store import Store
-from leaseforge.store.call import Plan
-from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.operator import (
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.operator import (
     cancel_job,
     delete_job,
     pause_queue,
@@ -28,7 +23,12 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
-from leaseforge.validation import new_job
+from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.validation import new_job
+from leaseforge.store.async_store import Store
+from leaseforge.store.call import Plan
+from leaseforge.store.sync_store import SyncStore, connect_sync
 from tests.faults.audit import audit
 from tests.faults.produced import Produced, Producer
 from tests.faults.workers import Crew

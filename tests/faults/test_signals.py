@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from leaseforge.jobs import JobState
+from leaseforge.core.transitions.operator import pause_queue, resume_queue
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
-from leaseforge.transitions.operator import pause_queue, resume_queue
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger

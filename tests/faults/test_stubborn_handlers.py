@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.harsh_tasks import harsh
 from tests.faults.workers import Crew, log_lines, metric, probe

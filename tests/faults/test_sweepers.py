@@ -5,11 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, exchange_call, sweep_call
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.transitions.worker import Outcome, Settlement, SweepResult, exchange_call, sweep_call
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.workers import Crew

@@ -3,8 +3,8 @@
 import os
 import signal
 
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced

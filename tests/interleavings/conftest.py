@@ -8,7 +8,7 @@ from tests.support.live_queue import LiveQueue
 
 
 @pytest.fixture
-def line(redis_url: str) -> Iterator[LiveQueue]:
+def live_queue(redis_url: str) -> Iterator[LiveQueue]:
     """A queue in an empty database."""
     with LiveQueue(redis_url) as queue:
         yield queue

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping, S
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, overload
 
-from leaseforge.errors import LeaseforgeError, StoreError
+from leaseforge.model.errors import LeaseforgeError, StoreError
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated, Step
 from leaseforge.store.sync_store import SyncStore
 

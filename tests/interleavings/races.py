@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
 from tests.interleavings.explorer import Flow, Run, explore
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue
@@ -30,9 +30,9 @@ def job_number(number: int) -> str:
     return f"00000000-0000-4000-8000-{number:012d}"
 
 
-def picture(line: LiveQueue) -> tuple[Any, ...]:
+def picture(live_queue: LiveQueue) -> tuple[Any, ...]:
     """A queue without what the clock decides: jobs' fields, the order of ready ones, totals, limits, other keys."""
-    seen = line.snapshot()
+    seen = live_queue.snapshot()
     jobs = tuple(
         (job_id, *(record.get(name) for name in _SHOWN), f"{job_id}:in" in seen.parts, f"{job_id}:out" in seen.parts)
         for job_id, record in sorted(seen.records.items())
@@ -104,19 +104,19 @@ class Race:
         return answers, tuple(picture(queue) for queue in self._queues())
 
 
-def work_off(line: LiveQueue, *, rounds: int = 12) -> None:
+def work_off(live_queue: LiveQueue, *, rounds: int = 12) -> None:
     """Lets a healthy worker finish all there is: nothing may be stuck, whatever happened before."""
-    raw = line.raw
-    raw.hdel(line.key("meta"), "paused", "max_running", "rate", "recover_from", "swept_at")
+    raw = live_queue.raw
+    raw.hdel(live_queue.key("meta"), "paused", "max_running", "rate", "recover_from", "swept_at")
     for _ in range(rounds):
         for state in ("scheduled", "retrying", "running"):
-            for member in raw.zrange(line.key(state), 0, -1):
-                raw.zadd(line.key(state), {member: line.now_ms() - 1}, xx=True)
-        line.sweep()
-        for claimed in line.claim(200):
-            line.settle(claimed, Outcome.COMPLETE)
-        if not any(raw.zcard(line.key(state)) for state in LIVE):
+            for member in raw.zrange(live_queue.key(state), 0, -1):
+                raw.zadd(live_queue.key(state), {member: live_queue.now_ms() - 1}, xx=True)
+        live_queue.sweep()
+        for claimed in live_queue.claim(200):
+            live_queue.settle(claimed, Outcome.COMPLETE)
+        if not any(raw.zcard(live_queue.key(state)) for state in LIVE):
             break
-    audit_all(raw, line.name)
-    stuck = {state: raw.zcard(line.key(state)) for state in LIVE}
-    assert not any(stuck.values()), f"after {rounds} rounds of work queue {line.name} still holds {stuck}"
+    audit_all(raw, live_queue.name)
+    stuck = {state: raw.zcard(live_queue.key(state)) for state in LIVE}
+    assert not any(stuck.values()), f"after {rounds} rounds of work queue {live_queue.name} still holds {stuck}"

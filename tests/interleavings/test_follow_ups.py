@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.queries.jobs import get_job_log
-from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.operator import delete_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
+from leaseforge.core.queries.jobs import get_job_log
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker
 from tests.interleavings.races import Race, job_number
@@ -25,39 +25,39 @@ def target(redis_url: str) -> Iterator[LiveQueue]:
         yield queue
 
 
-def complete_with_follow_ups(line: LiveQueue, *ids: str) -> None:
+def complete_with_follow_ups(live_queue: LiveQueue, *ids: str) -> None:
     """A job of `line` completes and asks for further ones in the queue `target`, which has had jobs before."""
-    line.raw.hset("lf:{target}:meta", "seq", 0)
-    line.add(id=PARENT)
+    live_queue.raw.hset("lf:{target}:meta", "seq", 0)
+    live_queue.add(id=PARENT)
     jobs = tuple(new_job("next", id=job_id, queue="target") for job_id in ids)
-    assert line.settle(line.claim_one(), Outcome.COMPLETE, follow_ups=jobs) == "ok"
+    assert live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=jobs) == "ok"
 
 
 async def forwarding(store: TurnStore) -> Any:
     return await store.run(forward_follow_ups("line"))
 
 
-def test_two_workers_forward_one_outbox(line: LiveQueue, target: LiveQueue) -> None:
+def test_two_workers_forward_one_outbox(live_queue: LiveQueue, target: LiveQueue) -> None:
     def judge(run: Run) -> None:
-        assert line.raw.hlen(line.key("outbox")) == 0
-        assert line.count("forwarded") == 2
+        assert live_queue.raw.hlen(live_queue.key("outbox")) == 0
+        assert live_queue.count("forwarded") == 2
         assert target.count("enqueued") == 2
         assert sorted(target.ready()) == [CHILD, OTHER]
 
     Race(
-        line,
-        lambda: complete_with_follow_ups(line, CHILD, OTHER),
+        live_queue,
+        lambda: complete_with_follow_ups(live_queue, CHILD, OTHER),
         {"one": forwarding, "other": forwarding},
         compare="state",
         others=(target,),
     ).check(judge, outcomes=1)
 
 
-def test_a_forwarded_job_that_ran_and_was_deleted_does_not_come_back(line: LiveQueue, target: LiveQueue) -> None:
+def test_a_forwarded_job_that_ran_and_was_deleted_does_not_come_back(live_queue: LiveQueue, target: LiveQueue) -> None:
     """A worker that is slow between reading the outbox and storing what it read repeats nothing."""
 
     def arrange() -> None:
-        complete_with_follow_ups(line, CHILD)
+        complete_with_follow_ups(live_queue, CHILD)
 
     async def swift(store: TurnStore) -> Any:
         await forwarding(store)
@@ -72,31 +72,33 @@ def test_a_forwarded_job_that_ran_and_was_deleted_does_not_come_back(line: LiveQ
         assert not target.snapshot().undeleted
 
     flows = {"slow": forwarding, "swift": swift}
-    Race(line, arrange, flows, compare="none", others=(target,)).check(judge, outcomes=1)
+    Race(live_queue, arrange, flows, compare="none", others=(target,)).check(judge, outcomes=1)
 
 
-def test_a_follow_up_whose_idempotency_key_is_taken_is_refused_and_noted(line: LiveQueue, target: LiveQueue) -> None:
+def test_a_follow_up_whose_idempotency_key_is_taken_is_refused_and_noted(
+    live_queue: LiveQueue, target: LiveQueue
+) -> None:
     """A key used for another job is a refusal for good, whichever queue the follow-up is for."""
     target.add(idempotency_key="order-7")
-    line.add(idempotency_key="order-7", priority=-1)
-    line.add(id=PARENT)
+    live_queue.add(idempotency_key="order-7", priority=-1)
+    live_queue.add(id=PARENT)
     jobs = tuple(
         new_job("next", id=job_id, queue=queue, idempotency_key="order-7")
         for job_id, queue in ((CHILD, "target"), (OTHER, "line"))
     )
-    line.settle(line.claim_one(), Outcome.COMPLETE, follow_ups=jobs)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=jobs)
 
-    forwarded = line.run(forward_follow_ups("line"))
+    forwarded = live_queue.run(forward_follow_ups("line"))
 
     assert (forwarded.moved, forwarded.refused, forwarded.left) == (0, 1, 0)
-    assert line.count("follow_ups_refused") == 2
-    notes = [entry.text for entry in line.run(get_job_log("line", PARENT))]
+    assert live_queue.count("follow_ups_refused") == 2
+    notes = [entry.text for entry in live_queue.run(get_job_log("line", PARENT))]
     assert [note.split(":")[0] for note in notes] == [f"follow-up {OTHER} refused", f"follow-up {CHILD} refused"]
     assert CHILD not in target.snapshot().records
-    assert OTHER not in line.snapshot().records
+    assert OTHER not in live_queue.snapshot().records
 
 
-def test_a_parent_settled_again_writes_its_follow_ups_once(line: LiveQueue, target: LiveQueue) -> None:
+def test_a_parent_settled_again_writes_its_follow_ups_once(live_queue: LiveQueue, target: LiveQueue) -> None:
     """The settlement's reply was lost while another worker already forwards what it wrote."""
     child = new_job("next", id=CHILD, queue="target")
     sibling = new_job("next", id=OTHER, queue="line", delay_ms=60_000)
@@ -108,15 +110,15 @@ def test_a_parent_settled_again_writes_its_follow_ups_once(line: LiveQueue, targ
 
     def judge(run: Run) -> None:
         assert run.answers["worker"] == ["completed", "already_done"]
-        assert target.count("enqueued") + line.raw.hlen(line.key("outbox")) == 1
-        assert line.count("enqueued") == 2
+        assert target.count("enqueued") + live_queue.raw.hlen(live_queue.key("outbox")) == 1
+        assert live_queue.count("enqueued") == 2
 
     flows = {"worker": worker, "forwarder": forwarding}
-    Race(line, lambda: line.add(id=PARENT), flows, others=(target,)).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=PARENT), flows, others=(target,)).check(judge)
 
 
 @pytest.mark.parametrize("by_sweep", [False, True])
-def test_a_fenced_completion_writes_no_follow_ups(line: LiveQueue, target: LiveQueue, by_sweep: bool) -> None:
+def test_a_fenced_completion_writes_no_follow_ups(live_queue: LiveQueue, target: LiveQueue, by_sweep: bool) -> None:
     """Its job was taken back meanwhile, and perhaps given to another worker."""
     child = new_job("next", id=CHILD, queue="target")
 
@@ -125,8 +127,8 @@ def test_a_fenced_completion_writes_no_follow_ups(line: LiveQueue, target: LiveQ
         return [await hands.settle(job, follow_ups=(child,)) for job in await hands.claim()]
 
     async def rest(store: TurnStore) -> Any:
-        await store.befall(lambda: line.expire(PARENT))
-        await store.befall(line.sweep)
+        await store.befall(lambda: live_queue.expire(PARENT))
+        await store.befall(live_queue.sweep)
         if not by_sweep:
             hands = FlowWorker(store, run_id="w2")
             return [await hands.settle(job, Outcome.FAIL, permanent="broken") for job in await hands.claim()]
@@ -134,7 +136,7 @@ def test_a_fenced_completion_writes_no_follow_ups(line: LiveQueue, target: LiveQ
 
     def judge(run: Run) -> None:
         accepted = run.answers["worker"] == ["completed"]
-        assert line.raw.hlen(line.key("outbox")) == accepted
+        assert live_queue.raw.hlen(live_queue.key("outbox")) == accepted
 
     flows = {"worker": worker, "rest": rest}
-    Race(line, lambda: line.add(id=PARENT), flows, others=(target,)).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=PARENT), flows, others=(target,)).check(judge)

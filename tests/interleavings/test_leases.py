@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import ResultCode
-from leaseforge.transitions.worker import Outcome, exchange_call, sweep_call
+from leaseforge.core.transitions.worker import Outcome, exchange_call, sweep_call
+from leaseforge.model.jobs import ResultCode
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker
 from tests.interleavings.races import Race, job_number
@@ -22,21 +22,21 @@ ENDS = {
 }
 
 
-def sweep(line: LiveQueue, *, times: int = 1) -> Any:
+def sweep(live_queue: LiveQueue, *, times: int = 1) -> Any:
     """A flow in which leases end and a tick comes by."""
 
     async def flow(store: TurnStore) -> list[int]:
         recovered = []
         for _ in range(times):
-            await store.befall(lambda: line.expire(JOB))
-            recovered.append((await store.run(sweep_call(line.name))).recovered)
+            await store.befall(lambda: live_queue.expire(JOB))
+            recovered.append((await store.run(sweep_call(live_queue.name))).recovered)
         return recovered
 
     return flow
 
 
 @pytest.mark.parametrize("outcome", list(Outcome))
-def test_a_worker_and_a_tick_settle_or_recover_a_job_but_never_both(line: LiveQueue, outcome: Outcome) -> None:
+def test_a_worker_and_a_tick_settle_or_recover_a_job_but_never_both(live_queue: LiveQueue, outcome: Outcome) -> None:
     async def worker(store: TurnStore) -> Any:
         hands = FlowWorker(store)
         claimed = await hands.claim()
@@ -46,12 +46,12 @@ def test_a_worker_and_a_tick_settle_or_recover_a_job_but_never_both(line: LiveQu
         [settled], recovered = run.answers["worker"], sum(run.answers["sweeper"])
         assert settled in (ENDS[outcome], "fenced")
         assert (settled == "fenced") == (recovered == 1)
-        assert line.count("fenced") == recovered
+        assert live_queue.count("fenced") == recovered
 
-    Race(line, lambda: line.add(id=JOB), {"worker": worker, "sweeper": sweep(line)}).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=JOB), {"worker": worker, "sweeper": sweep(live_queue)}).check(judge)
 
 
-def test_a_renewal_in_time_keeps_the_job_and_one_too_late_is_fenced(line: LiveQueue) -> None:
+def test_a_renewal_in_time_keeps_the_job_and_one_too_late_is_fenced(live_queue: LiveQueue) -> None:
     async def worker(store: TurnStore) -> Any:
         hands = FlowWorker(store)
         [job] = await hands.claim()
@@ -64,29 +64,29 @@ def test_a_renewal_in_time_keeps_the_job_and_one_too_late_is_fenced(line: LiveQu
         if order.index("<lambda>") < order.index("renew") < order.index("sweep"):
             assert settled == "completed" or sum(run.answers["sweeper"]) == 0
 
-    Race(line, lambda: line.add(id=JOB), {"worker": worker, "sweeper": sweep(line)}).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=JOB), {"worker": worker, "sweeper": sweep(live_queue)}).check(judge)
 
 
-def test_two_sweepers_handle_each_expiry_once(line: LiveQueue) -> None:
+def test_two_sweepers_handle_each_expiry_once(live_queue: LiveQueue) -> None:
     def arrange() -> None:
         for number in (1, 2):
-            line.add(id=job_number(number))
-        line.claim(2)
-        line.expire(job_number(1), job_number(2))
+            live_queue.add(id=job_number(number))
+        live_queue.claim(2)
+        live_queue.expire(job_number(1), job_number(2))
 
     async def sweeper(store: TurnStore) -> int:
         recovered = 0
         for _ in range(3):
-            recovered += (await store.run(sweep_call(line.name, limit=1))).recovered
+            recovered += (await store.run(sweep_call(live_queue.name, limit=1))).recovered
         return recovered
 
     def judge(run: Run) -> None:
-        assert run.answers["one"] + run.answers["other"] == 2 == line.count("recovered")
+        assert run.answers["one"] + run.answers["other"] == 2 == live_queue.count("recovered")
 
-    Race(line, arrange, {"one": sweeper, "other": sweeper}, compare="state").check(judge, outcomes=1)
+    Race(live_queue, arrange, {"one": sweeper, "other": sweeper}, compare="state").check(judge, outcomes=1)
 
 
-def test_a_zombie_and_the_new_owner_never_both_complete(line: LiveQueue) -> None:
+def test_a_zombie_and_the_new_owner_never_both_complete(live_queue: LiveQueue) -> None:
     """The first worker falls silent with the job, a second one gets it, the first comes back."""
 
     async def zombie(store: TurnStore) -> Any:
@@ -96,24 +96,24 @@ def test_a_zombie_and_the_new_owner_never_both_complete(line: LiveQueue) -> None
 
     async def heir(store: TurnStore) -> Any:
         hands = FlowWorker(store, run_id="heir")
-        await store.befall(lambda: line.expire(JOB))
-        await store.run(sweep_call(line.name))
+        await store.befall(lambda: live_queue.expire(JOB))
+        await store.run(sweep_call(live_queue.name))
         return [await hands.settle(job) for job in await hands.claim()]
 
     def judge(run: Run) -> None:
         accepted = [ended for _, ended in run.answers["zombie"]] + run.answers["heir"]
         assert accepted.count("completed") <= 1
-        assert line.count("completed") == accepted.count("completed")
+        assert live_queue.count("completed") == accepted.count("completed")
         if "completed" in run.answers["heir"]:
             assert all(ended == "fenced" for _, ended in run.answers["zombie"])
 
-    Race(line, lambda: line.add(id=JOB), {"zombie": zombie, "heir": heir}).check(judge, outcomes=3)
+    Race(live_queue, lambda: live_queue.add(id=JOB), {"zombie": zombie, "heir": heir}).check(judge, outcomes=3)
 
 
-def test_two_workers_share_the_jobs_without_a_double(line: LiveQueue) -> None:
+def test_two_workers_share_the_jobs_without_a_double(live_queue: LiveQueue) -> None:
     def arrange() -> None:
         for number in (1, 2, 3):
-            line.add(id=job_number(number))
+            live_queue.add(id=job_number(number))
 
     def worker(run_id: str) -> Any:
         async def flow(store: TurnStore) -> list[str]:
@@ -127,17 +127,17 @@ def test_two_workers_share_the_jobs_without_a_double(line: LiveQueue) -> None:
     def judge(run: Run) -> None:
         assert sorted(run.answers["a"] + run.answers["b"]) == [job_number(n) for n in (1, 2, 3)]
 
-    Race(line, arrange, {"a": worker("a"), "b": worker("b")}).check(judge)
+    Race(live_queue, arrange, {"a": worker("a"), "b": worker("b")}).check(judge)
 
 
 @pytest.mark.parametrize("want_more", [False, True])
-def test_a_lost_reply_is_asked_for_again_while_the_lease_ends(line: LiveQueue, want_more: bool) -> None:
+def test_a_lost_reply_is_asked_for_again_while_the_lease_ends(live_queue: LiveQueue, want_more: bool) -> None:
     """The claim's answer never arrives; the same number is sent again, before or after the job was taken back."""
 
     def arrange() -> None:
-        line.add(id=JOB)
+        live_queue.add(id=JOB)
         if want_more:
-            line.add(id=job_number(2))
+            live_queue.add(id=job_number(2))
 
     async def worker(store: TurnStore) -> Any:
         hands = FlowWorker(store)
@@ -151,14 +151,14 @@ def test_a_lost_reply_is_asked_for_again_while_the_lease_ends(line: LiveQueue, w
         # The number was used, so nothing new is claimed under it, whatever became of the first claim.
         assert status is ResultCode.ALREADY_DONE
         assert len(ended) <= 1
-        assert line.count("claimed") == 1
+        assert live_queue.count("claimed") == 1
         if sum(run.answers["sweeper"]) == 0:
             assert ended == ["completed"]
 
-    Race(line, arrange, {"worker": worker, "sweeper": sweep(line)}).check(judge)
+    Race(live_queue, arrange, {"worker": worker, "sweeper": sweep(live_queue)}).check(judge)
 
 
-def test_a_lost_reply_to_a_settlement_is_asked_for_again_while_another_worker_works(line: LiveQueue) -> None:
+def test_a_lost_reply_to_a_settlement_is_asked_for_again_while_another_worker_works(live_queue: LiveQueue) -> None:
     async def worker(store: TurnStore) -> Any:
         hands = FlowWorker(store)
         ended = []
@@ -175,17 +175,17 @@ def test_a_lost_reply_to_a_settlement_is_asked_for_again_while_another_worker_wo
     def judge(run: Run) -> None:
         # The second failure of the same attempt is never charged, even when the job has moved on meanwhile.
         assert run.answers["worker"] in ([], ["retrying", "already_done"], ["retrying", "fenced"])
-        assert line.count("failed") == len(run.answers["worker"]) // 2
+        assert live_queue.count("failed") == len(run.answers["worker"]) // 2
 
-    Race(line, lambda: line.add(id=JOB), {"worker": worker, "other": other}).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=JOB), {"worker": worker, "other": other}).check(judge)
 
 
-def test_a_copy_of_an_exchange_that_arrives_late_claims_nothing_that_nobody_holds(line: LiveQueue) -> None:
+def test_a_copy_of_an_exchange_that_arrives_late_claims_nothing_that_nobody_holds(live_queue: LiveQueue) -> None:
     """The connection timed out, but what was sent on it is carried out in the end, whenever that is."""
 
     def arrange() -> None:
         for number in (1, 2, 3):
-            line.add(id=job_number(number))
+            live_queue.add(id=job_number(number))
 
     async def worker(store: TurnStore) -> int:
         hands = FlowWorker(store)
@@ -195,19 +195,19 @@ def test_a_copy_of_an_exchange_that_arrives_late_claims_nothing_that_nobody_hold
         return len(held)
 
     async def network(store: TurnStore) -> Any:
-        copy = exchange_call(line.name, run_id="flow", number=1, lease_ms=LEASE_MS, want=1)
+        copy = exchange_call(live_queue.name, run_id="flow", number=1, lease_ms=LEASE_MS, want=1)
         return len((await store.run(copy)).claimed)
 
     def judge(run: Run) -> None:
         assert run.answers["worker"] == 2
-        assert not line.snapshot().sets["running"]
+        assert not live_queue.snapshot().sets["running"]
 
-    Race(line, arrange, {"worker": worker, "network": network}).check(judge)
+    Race(live_queue, arrange, {"worker": worker, "network": network}).check(judge)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_a_whole_life_of_a_job_against_sweeps_at_every_moment(line: LiveQueue) -> None:
+def test_a_whole_life_of_a_job_against_sweeps_at_every_moment(live_queue: LiveQueue) -> None:
     """Two workers claim, renew and fail or complete what they get while its lease ends again and again."""
 
     async def workers(store: TurnStore) -> list[Any]:
@@ -220,15 +220,15 @@ def test_a_whole_life_of_a_job_against_sweeps_at_every_moment(line: LiveQueue) -
 
     def judge(run: Run) -> None:
         settled = [answer for answer in run.answers["workers"] if isinstance(answer, str)]
-        assert settled.count("completed") == line.count("completed") <= 1
-        assert settled.count("retrying") == line.count("failed") <= 1
+        assert settled.count("completed") == live_queue.count("completed") <= 1
+        assert settled.count("retrying") == live_queue.count("failed") <= 1
         assert settled.count("fenced") + sum(
             renewed == ("fenced",) for renewed in run.answers["workers"]
-        ) == line.count("fenced")
-        assert sum(run.answers["sweeper"]) == line.count("recovered")
+        ) == live_queue.count("fenced")
+        assert sum(run.answers["sweeper"]) == live_queue.count("recovered")
 
-    flows = {"workers": workers, "sweeper": sweep(line, times=3)}
-    race = Race(line, lambda: line.add(id=JOB), flows)
+    flows = {"workers": workers, "sweeper": sweep(live_queue, times=3)}
+    race = Race(live_queue, lambda: live_queue.add(id=JOB), flows)
     race.check(judge, outcomes=5)
 
     assert race.schedules > 400

@@ -4,9 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import get_queue
-from leaseforge.transitions.operator import (
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.operator import (
     cancel_job,
     configure_queue,
     delete_job,
@@ -16,7 +15,8 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import JobState
 from tests.interleavings.explorer import Run, TurnStore
 from tests.interleavings.flow_worker import FlowWorker
 from tests.interleavings.races import Race, job_number
@@ -53,42 +53,42 @@ def acting(*plans: Any) -> Any:
 
 
 @pytest.mark.parametrize("outcome", [Outcome.COMPLETE, Outcome.FAIL, Outcome.RELEASE])
-def test_delete_and_a_worker(line: LiveQueue, outcome: Outcome) -> None:
+def test_delete_and_a_worker(live_queue: LiveQueue, outcome: Outcome) -> None:
     """Deleted before it is claimed or after it has ended; while it runs the operator is refused."""
 
     def judge(run: Run) -> None:
         [deleted], ended = run.answers["operator"], run.answers["worker"]
         assert deleted in ("ok", "InvalidTransition")
         assert "fenced" not in ended
-        assert (JOB in line.snapshot().undeleted) == (deleted != "ok")
+        assert (JOB in live_queue.snapshot().undeleted) == (deleted != "ok")
 
     flows = {"worker": working(outcome), "operator": acting(lambda: delete_job(JOB))}
-    Race(line, lambda: line.add(id=JOB), flows).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=JOB), flows).check(judge)
 
 
-def test_retry_and_a_worker_that_claims(line: LiveQueue) -> None:
+def test_retry_and_a_worker_that_claims(live_queue: LiveQueue) -> None:
     """A dead job put back can be claimed at once; the same click again does nothing."""
 
     def arrange() -> None:
-        line.add(id=JOB)
-        line.kill(JOB)
+        live_queue.add(id=JOB)
+        live_queue.kill(JOB)
 
     def judge(run: Run) -> None:
         assert run.answers["operator"] == ["ok", "already_done"]
-        assert line.count("replayed") == 1
-        assert line.state(JOB) is (JobState.COMPLETED if run.answers["worker"] else JobState.READY)
+        assert live_queue.count("replayed") == 1
+        assert live_queue.state(JOB) is (JobState.COMPLETED if run.answers["worker"] else JobState.READY)
 
     retry = lambda: retry_job(JOB, action_id="op-1")  # noqa: E731 - the same click, twice
-    race = Race(line, arrange, {"worker": working(), "operator": acting(retry, retry)})
+    race = Race(live_queue, arrange, {"worker": working(), "operator": acting(retry, retry)})
     race.check(judge)
 
 
-def test_retry_and_a_worker_that_fails_the_job_again(line: LiveQueue) -> None:
+def test_retry_and_a_worker_that_fails_the_job_again(live_queue: LiveQueue) -> None:
     """Two operators retry while a worker kills the job: each retry meets a dead job, or is refused."""
 
     def arrange() -> None:
-        line.add(id=JOB)
-        line.kill(JOB)
+        live_queue.add(id=JOB)
+        live_queue.kill(JOB)
 
     async def worker(store: TurnStore) -> list[str]:
         hands = FlowWorker(store)
@@ -96,7 +96,7 @@ def test_retry_and_a_worker_that_fails_the_job_again(line: LiveQueue) -> None:
 
     def judge(run: Run) -> None:
         answers = [*run.answers["one"], *run.answers["two"]]
-        assert answers.count("ok") == line.count("replayed")
+        assert answers.count("ok") == live_queue.count("replayed")
         assert set(answers) <= {"ok", "InvalidTransition"}
 
     flows = {
@@ -104,15 +104,15 @@ def test_retry_and_a_worker_that_fails_the_job_again(line: LiveQueue) -> None:
         "one": acting(lambda: retry_job(JOB, action_id="op-1")),
         "two": acting(lambda: retry_job(JOB, action_id="op-2")),
     }
-    Race(line, arrange, flows).check(judge)
+    Race(live_queue, arrange, flows).check(judge)
 
 
-def test_pause_and_a_worker_that_claims(line: LiveQueue) -> None:
+def test_pause_and_a_worker_that_claims(live_queue: LiveQueue) -> None:
     """Once pause has answered, no claim succeeds until resume has begun; what runs is settled meanwhile."""
 
     def arrange() -> None:
         for job_id in (JOB, SECOND, THIRD):
-            line.add(id=job_id)
+            live_queue.add(id=job_id)
 
     async def worker(store: TurnStore) -> list[str]:
         hands = FlowWorker(store)
@@ -134,18 +134,18 @@ def test_pause_and_a_worker_that_claims(line: LiveQueue) -> None:
 
     flows = {
         "worker": worker,
-        "operator": acting(lambda: pause_queue(line.name), lambda: resume_queue(line.name)),
+        "operator": acting(lambda: pause_queue(live_queue.name), lambda: resume_queue(live_queue.name)),
     }
-    Race(line, arrange, flows).check(judge)
+    Race(live_queue, arrange, flows).check(judge)
 
 
 @pytest.mark.parametrize("outcome", list(Outcome))
-def test_cancel_and_a_worker(line: LiveQueue, outcome: Outcome) -> None:
+def test_cancel_and_a_worker(live_queue: LiveQueue, outcome: Outcome) -> None:
     """A running job's worker hears of it; what completed first counts, anything else ends cancelled."""
 
     def judge(run: Run) -> None:
         [cancelled], ended = run.answers["operator"], run.answers["worker"]
-        state = line.state(JOB)
+        state = live_queue.state(JOB)
         if cancelled == "InvalidTransition":
             assert ended[-1] in ("completed", "cancelled")
             assert state == ended[-1]
@@ -154,42 +154,42 @@ def test_cancel_and_a_worker(line: LiveQueue, outcome: Outcome) -> None:
             assert state is (JobState.COMPLETED if "completed" in ended else JobState.CANCELLED)
         if ended[:1] == ["cancelled"]:
             assert ended[1] == ("completed" if outcome is Outcome.COMPLETE else "cancelled")
-        assert line.field(JOB, "cancel_requested") is None
+        assert live_queue.field(JOB, "cancel_requested") is None
 
     flows = {
         "worker": working(outcome, renews=True),
         "operator": acting(lambda: cancel_job(JOB, action_id="op-1")),
     }
-    Race(line, lambda: line.add(id=JOB), flows).check(judge)
+    Race(live_queue, lambda: live_queue.add(id=JOB), flows).check(judge)
 
 
-def test_cancel_and_a_lost_lease(line: LiveQueue) -> None:
+def test_cancel_and_a_lost_lease(live_queue: LiveQueue) -> None:
     """A job that is to stop and whose worker died is cancelled, never run again."""
 
     async def sweeper(store: TurnStore) -> Any:
-        await store.befall(lambda: line.expire(JOB))
-        await store.befall(line.sweep)
+        await store.befall(lambda: live_queue.expire(JOB))
+        await store.befall(live_queue.sweep)
         return None
 
     def judge(run: Run) -> None:
         order = [name for _, name, _ in run.turns]
         if order.index("cancel") < order.index("sweep") and "<lambda>" in order[: order.index("sweep")]:
-            assert line.state(JOB) is JobState.CANCELLED
+            assert live_queue.state(JOB) is JobState.CANCELLED
 
     def arrange() -> None:
-        line.add(id=JOB)
-        line.claim_one()
+        live_queue.add(id=JOB)
+        live_queue.claim_one()
 
     flows = {"sweeper": sweeper, "operator": acting(lambda: cancel_job(JOB, action_id="op-1"))}
-    Race(line, arrange, flows).check(judge)
+    Race(live_queue, arrange, flows).check(judge)
 
 
-def test_a_lowered_cap_and_two_workers(line: LiveQueue) -> None:
+def test_a_lowered_cap_and_two_workers(live_queue: LiveQueue) -> None:
     """Once the cap's change has answered, no claim goes beyond it; what runs already runs on."""
 
     def arrange() -> None:
         for number in range(1, 5):
-            line.add(id=job_number(number))
+            live_queue.add(id=job_number(number))
 
     def judge(run: Run) -> None:
         running, cap = 0, 1_000_000
@@ -214,43 +214,43 @@ def test_a_lowered_cap_and_two_workers(line: LiveQueue) -> None:
     flows = {
         "first": first,
         "second": second,
-        "operator": acting(lambda: configure_queue(line.name, {"max_running": 1})),
+        "operator": acting(lambda: configure_queue(live_queue.name, {"max_running": 1})),
     }
-    Race(line, arrange, flows).check(judge)
+    Race(live_queue, arrange, flows).check(judge)
 
 
-def test_a_raised_cap_wakes_a_worker(line: LiveQueue) -> None:
+def test_a_raised_cap_wakes_a_worker(live_queue: LiveQueue) -> None:
     """Whatever order the claim and the change come in, the job that is left has a token or a worker."""
 
     def arrange() -> None:
         for number in (1, 2):
-            line.add(id=job_number(number))
-        line.run(configure_queue(line.name, {"max_running": 1}))
-        line.take_wake_token()
+            live_queue.add(id=job_number(number))
+        live_queue.run(configure_queue(live_queue.name, {"max_running": 1}))
+        live_queue.take_wake_token()
 
     async def worker(store: TurnStore) -> int:
         return len(await FlowWorker(store).claim(2))
 
     def judge(run: Run) -> None:
-        assert run.answers["worker"] == 2 or line.take_wake_token()
+        assert run.answers["worker"] == 2 or live_queue.take_wake_token()
 
-    flows = {"worker": worker, "operator": acting(lambda: configure_queue(line.name, {"max_running": 2}))}
-    Race(line, arrange, flows).check(judge)
+    flows = {"worker": worker, "operator": acting(lambda: configure_queue(live_queue.name, {"max_running": 2}))}
+    Race(live_queue, arrange, flows).check(judge)
 
 
-def test_purge_and_a_worker_that_gives_a_job_back(line: LiveQueue) -> None:
+def test_purge_and_a_worker_that_gives_a_job_back(live_queue: LiveQueue) -> None:
     """What the operator was shown goes, except what a worker had; nothing that became ready later goes."""
 
     async def operator(store: TurnStore) -> int:
-        seen = await store.run(get_queue(line.name))
+        seen = await store.run(get_queue(live_queue.name))
         # What the operator saw is frozen to the millisecond.
-        eventually_sync(lambda: line.now_ms() > seen.as_of_ms, every_s=0.0005)
-        await store.befall(lambda: line.add(id=THIRD))
-        purged = await store.run(purge_queue(line.name, sequence=seen.sequence, as_of_ms=seen.as_of_ms))
+        eventually_sync(lambda: live_queue.now_ms() > seen.as_of_ms, every_s=0.0005)
+        await store.befall(lambda: live_queue.add(id=THIRD))
+        purged = await store.run(purge_queue(live_queue.name, sequence=seen.sequence, as_of_ms=seen.as_of_ms))
         return purged.removed
 
     def judge(run: Run) -> None:
-        records = line.snapshot().undeleted
+        records = live_queue.snapshot().undeleted
         assert THIRD in records
         assert run.answers["operator"] == 3 - len(records)
         order = [name for _, name, _ in run.turns]
@@ -262,37 +262,37 @@ def test_purge_and_a_worker_that_gives_a_job_back(line: LiveQueue) -> None:
 
     def arrange() -> None:
         for job_id in (JOB, SECOND):
-            line.add(id=job_id)
+            live_queue.add(id=job_id)
 
-    Race(line, arrange, {"worker": working(Outcome.RELEASE), "operator": operator}, compare="none").check(judge)
+    Race(live_queue, arrange, {"worker": working(Outcome.RELEASE), "operator": operator}, compare="none").check(judge)
 
 
-def test_requeue_and_a_sweep_that_trims(line: LiveQueue) -> None:
+def test_requeue_and_a_sweep_that_trims(live_queue: LiveQueue) -> None:
     """A completed job is requeued, or gone for good before: never half of it."""
 
     def arrange() -> None:
-        line.add(id=JOB)
-        line.settle(line.claim_one(), Outcome.COMPLETE, result=b"1")
-        line.age("completed", [JOB], 25 * 3_600_000)
+        live_queue.add(id=JOB)
+        live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"1")
+        live_queue.age("completed", [JOB], 25 * 3_600_000)
 
     async def sweeper(store: TurnStore) -> Any:
-        await store.befall(line.sweep)
+        await store.befall(live_queue.sweep)
         return None
 
     def judge(run: Run) -> None:
         [answer] = run.answers["operator"]
         assert answer in ("ok", "JobNotFound")
-        assert (JOB in line.snapshot().undeleted) == (answer == "ok")
+        assert (JOB in live_queue.snapshot().undeleted) == (answer == "ok")
 
     flows = {"sweeper": sweeper, "operator": acting(lambda: requeue_job(JOB, action_id="op-1"))}
-    Race(line, arrange, flows).check(judge)
+    Race(live_queue, arrange, flows).check(judge)
 
 
 @pytest.mark.parametrize("rival", ["delete", "cancel", "retry", "requeue"])
-def test_two_operators_at_one_dead_job(line: LiveQueue, rival: str) -> None:
+def test_two_operators_at_one_dead_job(live_queue: LiveQueue, rival: str) -> None:
     def arrange() -> None:
-        line.add(id=JOB)
-        line.kill(JOB)
+        live_queue.add(id=JOB)
+        live_queue.kill(JOB)
 
     other = {
         "delete": lambda: delete_job(JOB),
@@ -301,4 +301,4 @@ def test_two_operators_at_one_dead_job(line: LiveQueue, rival: str) -> None:
         "requeue": lambda: requeue_job(JOB, action_id="op-2"),
     }[rival]
     flows = {"one": acting(lambda: retry_job(JOB, action_id="op-1")), "other": acting(other)}
-    Race(line, arrange, flows).check()
+    Race(live_queue, arrange, flows).check()

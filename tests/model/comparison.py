@@ -4,14 +4,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from leaseforge.errors import QueueNotFound
-from leaseforge.jobs import JobState
-from leaseforge.limits import MAX_LEASE_MS
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import get_queue
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.operator import (
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.operator import (
     DeleteOptions,
     cancel_job,
     configure_queue,
@@ -24,9 +20,13 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
-from leaseforge.transitions.restart import restart_job
-from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
-from leaseforge.transitions.worker import sweep_call
+from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
+from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.model.errors import QueueNotFound
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import queue_key
+from leaseforge.model.limits import MAX_LEASE_MS
 from tests.model import actions, queue_model
 from tests.model.actions import APT, LEASES_MS, LINE, Action
 from tests.model.clockwork import GRID_MS, LostStep

@@ -7,13 +7,13 @@ from datetime import UTC, datetime, timedelta
 from hashlib import md5
 from typing import Any, TypeVar
 
-from leaseforge.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
-from leaseforge.jobs import JobState, NewJob
-from leaseforge.journal.changes import enable_journal
-from leaseforge.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.model.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
+from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import register_queue
-from leaseforge.validation import new_job
 from tests.model.actions import LINE, SIDE, Order
 from tests.model.clockwork import GRID_MS, Clockwork
 from tests.model.invariants import broken_rules

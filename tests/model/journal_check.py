@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from leaseforge.store.keys import queue_key
+from leaseforge.model.keys import queue_key
 from tests.model.pictures import ENDED, JobPicture, Seen
 
 WITHOUT_ENTRY = {("scheduled", "ready"), ("retrying", "ready"), ("scheduled", "running"), ("retrying", "running")} | {

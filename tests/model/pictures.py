@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
 from tests.model.clockwork import GRID_MS, Entry
 from tests.support.audit import PARTS, Snapshot
 

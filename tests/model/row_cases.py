@@ -5,10 +5,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.errors import InvalidTransition, JobNotFound
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import (
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import (
     DeleteOptions,
     cancel_job,
     delete_job,
@@ -18,9 +17,10 @@ from leaseforge.transitions.operator import (
     restore_job,
     retry_job,
 )
-from leaseforge.transitions.restart import restart_job
-from leaseforge.transitions.worker import Outcome, Settlement, progress_call, renew_call
-from leaseforge.validation import new_job
+from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
+from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.validation import new_job
 from tests.model.script_calls import script_call
 from tests.model.transition_table import Effect, Event, Row, State, When
 from tests.support.live_queue import LiveQueue
@@ -73,13 +73,13 @@ class Facts:
 class RowCase:
     """A queue with one job that is as the row wants it; another ready job stands behind it."""
 
-    def __init__(self, line: LiveQueue, row: Row) -> None:
-        self._line = line
+    def __init__(self, live_queue: LiveQueue, row: Row) -> None:
+        self._line = live_queue
         self._row = row
         self._operation = "new"
         self._token = STRANGER
         self.job_id = str(uuid.uuid4())
-        line.sweep()
+        live_queue.sweep()
         _BRING[row.source](self)
         self._make_true()
 

@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.batches.producer import create_batch
-from leaseforge.jobs import Members, NewJob
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.batches.producer import create_batch
+from leaseforge.model.jobs import Members, NewJob
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan
-from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from tests.support.live_queue import LiveQueue
 
 OUTCOMES = {

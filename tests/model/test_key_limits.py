@@ -6,11 +6,11 @@ from contextlib import suppress
 
 import pytest
 
-from leaseforge.errors import InvalidTransition, JobNotFound
-from leaseforge.jobs import JobState
-from leaseforge.transitions import operator, waiting
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions import operator, waiting
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.jobs import JobState
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue, replies_lost
 
@@ -18,8 +18,8 @@ OWN_LIMITS = {"a": 1, "b": 2, "c": None}
 
 
 class Scenario:
-    def __init__(self, line: LiveQueue, seed: int) -> None:
-        self.line = line
+    def __init__(self, live_queue: LiveQueue, seed: int) -> None:
+        self.line = live_queue
         self.random = random.Random(seed)
         self.keys: dict[str, str] = {}
         self.running: list[Claim] = []

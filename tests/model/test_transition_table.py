@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.journal.changes import enable_journal, read_changes
-from leaseforge.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.core.queries.journal_changes import enable_journal, read_changes
+from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from tests.model.row_cases import RowCase
 from tests.model.transition_table import TABLE, Effect, Event, Row, State
 from tests.support.live_queue import LiveQueue
@@ -21,7 +21,7 @@ SIDEWAYS = frozenset({Effect.NEW_LEASE, Effect.ASK_STOP})
 
 
 @pytest.fixture
-def line(redis_url: str) -> Iterator[LiveQueue]:
+def live_queue(redis_url: str) -> Iterator[LiveQueue]:
     """A queue in an empty database, whole when the test is over."""
     with LiveQueue(redis_url) as queue:
         yield queue
@@ -71,12 +71,12 @@ def test_the_page_draws_the_arrows_of_the_table() -> None:
 
 
 @pytest.mark.parametrize("row", TABLE, ids=str)
-def test_the_scripts_do_what_the_row_says(row: Row, line: LiveQueue) -> None:
-    case = RowCase(line, row)
+def test_the_scripts_do_what_the_row_says(row: Row, live_queue: LiveQueue) -> None:
+    case = RowCase(live_queue, row)
     before = case.facts()
     assert before.state is row.source
 
-    with untouched(line, row):
+    with untouched(live_queue, row):
         answer = case.fire()
 
     assert answer == row.answer
@@ -87,20 +87,20 @@ def test_the_scripts_do_what_the_row_says(row: Row, line: LiveQueue) -> None:
 
 
 @pytest.mark.parametrize("row", [row for row in TABLE if row.changes], ids=str)
-def test_the_journal_names_the_job_of_every_row_that_must_reach_postgres(row: Row, line: LiveQueue) -> None:
-    line.add(delay_ms=60_000)
-    line.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
-    case = RowCase(line, row)
-    cursor = line.run(read_changes(line.name, "")).cursor
+def test_the_journal_names_the_job_of_every_row_that_must_reach_postgres(row: Row, live_queue: LiveQueue) -> None:
+    live_queue.add(delay_ms=60_000)
+    live_queue.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
+    case = RowCase(live_queue, row)
+    cursor = live_queue.run(read_changes(live_queue.name, "")).cursor
 
     case.fire()
 
-    named = case.job_id in line.run(read_changes(line.name, cursor)).ids
+    named = case.job_id in live_queue.run(read_changes(live_queue.name, cursor)).ids
     assert named == (row.event not in WITHOUT_ENTRY)
 
 
-def untouched(line: LiveQueue, row: Row) -> AbstractContextManager[None]:
+def untouched(live_queue: LiveQueue, row: Row) -> AbstractContextManager[None]:
     """Fails if anything at all changes, for a row that is to do nothing; a refused token alone is counted."""
     if row.changes or row.event is Event.RECOVER or (row.event is Event.PROGRESS and row.answer != "fenced"):
         return nullcontext()
-    return line.unchanged(fenced=1) if row.answer == "fenced" else line.unchanged()
+    return live_queue.unchanged(fenced=1) if row.answer == "fenced" else live_queue.unchanged()

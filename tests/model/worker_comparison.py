@@ -4,12 +4,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from leaseforge.errors import StoreFull
-from leaseforge.jobs import NewJob, ResultCode
-from leaseforge.store.call import Call
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
-from leaseforge.transitions.worker import (
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.follow_ups import FORWARDED_KEY_MS, ForwardResult, forward_follow_ups
+from leaseforge.core.transitions.worker import (
     ExchangeResult,
     Outcome,
     Settlement,
@@ -18,6 +15,9 @@ from leaseforge.transitions.worker import (
     progress_call,
     renew_call,
 )
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.store.call import Call
 from tests.model import actions, attempt_model
 from tests.model.actions import NOWHERE, Ending, Whose
 from tests.model.attempt_model import ClaimedJob

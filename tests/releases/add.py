@@ -19,7 +19,7 @@ from typing import Any
 
 import asyncpg
 
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.releases.dumps import FOLDER, read_keys
 from tests.releases.recording import Recording
 from tests.support import eventually_sync
@@ -29,7 +29,7 @@ from tests.support.raw_client import raw_client
 from tests.support.servers import launch_server, server_binary
 from tests.support.webhook import serve_webhook
 
-PACKAGES = ("engine", "auth", "api", "console", "worker", "cli")
+PACKAGES = ("engine", "auth", "control", "api", "console", "worker", "cli")
 SITECUSTOMIZE = """
 import socket, sys
 socket.gethostname = lambda: "host"
@@ -74,7 +74,7 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
 
 def write_data(commit: str, code: Path, env: Mapping[str, str], target: Path) -> None:
     """Runs the release on Redis 7.0, and saves what it stored."""
-    migrations = sorted(code.glob("engine/leaseforge/journal/migrations/*.sql"))
+    migrations = sorted(code.glob("engine/leaseforge/**/journal/migrations/*.sql"))
     with ExitStack() as stack:
         redis = launch_server(code / "redis", server_binary("redis"))
         stack.callback(redis.stop)

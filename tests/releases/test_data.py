@@ -11,11 +11,11 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.store.sync_store import connect_sync
-from leaseforge_api.alerts.model import AlertRule
-from leaseforge_api.alerts.sender import AlertSender
-from leaseforge_api.alerts.store import list_rules
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.accounts.saved_views import list_views_call
+from leaseforge_control.alerts.model import AlertRule
+from leaseforge_control.alerts.sender import AlertSender
+from leaseforge_control.alerts.store import list_rules
 from tests.cluster.topologies import running_databases
 from tests.releases.dumps import RELEASES, Release
 from tests.support import eventually_sync

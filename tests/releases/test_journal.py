@@ -5,10 +5,10 @@ import json
 import pytest
 
 from leaseforge import AsyncClient
-from leaseforge.journal.history import JobHistory
-from leaseforge.journal.migrate import migrate
-from leaseforge.journal.reconcile import reconcile
-from tests.engine.journal.conftest import empty_dsn  # noqa: F401
+from leaseforge.features.journal.history import JobHistory
+from leaseforge.features.journal.migrate import migrate
+from leaseforge.features.journal.reconcile import reconcile
+from tests.engine.features.journal.conftest import empty_dsn  # noqa: F401
 from tests.releases.dumps import RELEASES
 
 ENDED = ("completed", "dead", "cancelled")

@@ -11,16 +11,16 @@ from itertools import count
 import pytest
 
 from leaseforge import Client
-from leaseforge.errors import StoreUnsuitable
-from leaseforge.migrations.runner import STEPS, Reporter, find_migration, run_migration
-from leaseforge.store.keys import LAYOUT_VERSION, OLD_LAYOUTS
+from leaseforge.features.migrations.runner import STEPS, Reporter, find_migration, run_migration
+from leaseforge.model.errors import StoreUnsuitable
+from leaseforge.model.keys import LAYOUT_VERSION, OLD_LAYOUTS
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands import migrate as command
 from leaseforge_cli.commands.acl import user_rules
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import config_home, run  # noqa: F401
 from tests.cluster.redis_cluster import running_cluster
-from tests.engine.journal.conftest import execute
+from tests.engine.features.journal.conftest import execute
 from tests.releases.dumps import AGE_S, RELEASES, Release, read_keys
 from tests.support.leaseforge_processes import ROOT
 from tests.support.raw_client import raw_client

@@ -7,13 +7,13 @@ import time
 import msgspec
 import pytest
 
-from leaseforge.bulk.fields import operation_from
-from leaseforge.bulk.model import BulkGroup
-from leaseforge.migrations import runner
-from leaseforge.migrations.runner import STEPS, Reporter, find_migration, run_migration
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.features.bulk.fields import operation_from
+from leaseforge.features.bulk.model import BulkGroup
+from leaseforge.features.migrations import runner
+from leaseforge.features.migrations.runner import STEPS, Reporter, find_migration, run_migration
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.follow_ups import forward_follow_ups
 from leaseforge_auth.accounts.saved_views import list_views_call
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url

@@ -13,12 +13,12 @@ from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
 from leaseforge import Client, Schedule
-from leaseforge.errors import ErrorGroupNotFound, JobNotFound, StoreError
-from leaseforge.store import keys
+from leaseforge.model import keys
+from leaseforge.model.errors import ErrorGroupNotFound, JobNotFound, StoreError
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.scripts import ENGINE
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.validation import new_job
 from leaseforge_auth import keys as auth_keys
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import SCRIPTS, create_account, read_token

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.jobs import JobState, NewJob
-from leaseforge.validation import new_job
+from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.validation import new_job
 from tests.faults.audit import audit
 from tests.faults.ledger import Ledger
 from tests.faults.produced import Produced, Producer

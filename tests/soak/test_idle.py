@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from bench.harness.measuring import count_requests
+from leaseforge.features.workers.queries import list_workers
 from leaseforge.store.async_store import Store
-from leaseforge.workers.queries import list_workers
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from tests.faults.workers import metric
 from tests.support.leaseforge_processes import start_worker
 from tests.support.live_queue import LiveQueue

@@ -6,10 +6,10 @@ from statistics import linear_regression
 
 import pytest
 
-from leaseforge.jobs import JobState, NewJob
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import configure_queue
-from leaseforge.validation import new_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.validation import new_job
 from tests.support.leaseforge_processes import start_worker
 from tests.support.live_queue import LiveQueue
 from tests.support.processes import StartProcess

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from bench.harness.measuring import count_requests
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import sweep_call
-from leaseforge.validation import new_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 from tests.support.processes import StartProcess
 from tests.support.waiting import eventually_sync
@@ -86,13 +86,13 @@ def test_every_job_starts_without_a_sweep_when_it_meets_a_worker_that_becomes_id
         assert count_requests(line.raw)["blpop"] > waits, "no job met a waiting worker: WINDOW_S is wrong"
 
 
-def _sweep_until_started(line: LiveQueue, started: StartedJobs, missing: int) -> None:
+def _sweep_until_started(live_queue: LiveQueue, started: StartedJobs, missing: int) -> None:
     """Starts the missed jobs, so that the test can continue."""
 
     def all_started() -> bool:
         nonlocal missing
         for queue in QUEUES:
-            line.run(sweep_call(queue))
+            live_queue.run(sweep_call(queue))
         missing -= started.wait(missing, timeout_s=0.2)
         return missing <= 0
 

@@ -9,8 +9,8 @@ import sys
 from unittest.mock import patch
 
 from leaseforge import Context, task
-from leaseforge.config import read_settings
-from leaseforge.registry import Registry
+from leaseforge.model.config import read_settings
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.main import run_worker
 from leaseforge_worker.settings import WorkerSettings

@@ -6,12 +6,12 @@ from itertools import count
 from typing import Any
 from uuid import uuid4
 
-from leaseforge import limits
-from leaseforge.bulk.actions import create_operation, get_operation, run_operation
-from leaseforge.bulk.calls import LEADER_ROLE, save_progress_call
-from leaseforge.bulk.fields import count_fields, found_fields
-from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
-from leaseforge.bulk.steps import (
+from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.features.bulk.actions import create_operation, get_operation, run_operation
+from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
+from leaseforge.features.bulk.fields import count_fields, found_fields
+from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
+from leaseforge.features.bulk.steps import (
     FINISHED,
     BulkProgress,
     act_on_jobs,
@@ -21,9 +21,9 @@ from leaseforge.bulk.steps import (
     load_progress,
     sample_jobs,
 )
-from leaseforge.search.query import parse_query
+from leaseforge.model import limits
+from leaseforge.model.query import parse_query
 from leaseforge.store.leader import elect_leader
-from leaseforge.transitions.operator import configure_queue
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually_sync
 
@@ -50,9 +50,9 @@ def order(action: str, wanted: Mapping[str, Any], *, created_by: str = "ada", **
 class Runner:
     """One process that carries out bulk operations; `work` holds what it knows of each."""
 
-    def __init__(self, line: LiveQueue, name: str = "one") -> None:
-        self.line = line
-        self.term = line.run(elect_leader(LEADER_ROLE, holder=name, ttl_ms=1))
+    def __init__(self, live_queue: LiveQueue, name: str = "one") -> None:
+        self.line = live_queue
+        self.term = live_queue.run(elect_leader(LEADER_ROLE, holder=name, ttl_ms=1))
         self.works: dict[str, BulkProgress] = {}
         self._people = map("operator-{}".format, count())
 

@@ -10,20 +10,13 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.errors import LeaseforgeError, StoreError
-from leaseforge.jobs import Job, JobState, NewJob
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.jobs import Page, get_job, get_job_log, list_jobs
-from leaseforge.queries.queues import QueueInfo, get_queue
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import parse_query
-from leaseforge.statistics.history import SERIES, get_throughput
-from leaseforge.store.call import Plan
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.operator import (
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.jobs import Page, get_job, get_job_log, list_jobs
+from leaseforge.core.queries.queues import QueueInfo, get_queue
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.operator import (
     cancel_job,
     configure_queue,
     delete_job,
@@ -35,7 +28,7 @@ from leaseforge.transitions.operator import (
     resume_queue,
     retry_job,
 )
-from leaseforge.transitions.worker import (
+from leaseforge.core.transitions.worker import (
     ExchangeResult,
     Outcome,
     Settlement,
@@ -45,10 +38,17 @@ from leaseforge.transitions.worker import (
     renew_call,
     sweep_call,
 )
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerReport, WorkerState
-from leaseforge.workers.queries import get_worker, list_workers
-from leaseforge.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.statistics.history import SERIES, get_throughput
+from leaseforge.features.workers.model import WorkerReport, WorkerState
+from leaseforge.features.workers.queries import get_worker, list_workers
+from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.model.errors import LeaseforgeError, StoreError
+from leaseforge.model.jobs import Job, JobState, NewJob
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
+from leaseforge.store.call import Plan
 
 Transcript = list[tuple[str, Any]]
 SWEEPS = 2000

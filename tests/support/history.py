@@ -4,8 +4,8 @@ import time
 
 import redis
 
-from leaseforge.statistics.history import BucketSize
-from leaseforge.store.keys import SYSTEM, queue_key
+from leaseforge.features.statistics.history import BucketSize
+from leaseforge.model.keys import SYSTEM, queue_key
 
 
 def plant_runs(

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import Any
 
+from leaseforge.core.transitions.enqueue import store_jobs
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
-from leaseforge.transitions.enqueue import store_jobs
-from leaseforge.validation import new_job
 
 _NAMES = ("type", "tags", "unique_key", "created_by")
 

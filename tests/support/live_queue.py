@@ -5,17 +5,11 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Self, TypeVar, cast
 
-from leaseforge import limits
-from leaseforge.jobs import Job, JobState, ResultCode
-from leaseforge.queries.jobs import get_job, list_jobs
-from leaseforge.queries.queues import get_queue
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.keys import queue_key
-from leaseforge.store.scripts import ENGINE
-from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.worker import (
+from leaseforge.core.queries.jobs import get_job, list_jobs
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.worker import (
     ExchangeResult,
     Outcome,
     Settlement,
@@ -24,7 +18,13 @@ from leaseforge.transitions.worker import (
     renew_call,
     sweep_call,
 )
-from leaseforge.validation import new_job
+from leaseforge.model import limits
+from leaseforge.model.jobs import Job, JobState, ResultCode
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
+from leaseforge.store.call import Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+from leaseforge.store.sync_store import connect_sync
 from tests.support.audit import Snapshot, audit, differences, snapshot
 from tests.support.raw_client import raw_client
 

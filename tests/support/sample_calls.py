@@ -3,10 +3,65 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from leaseforge.alerts import calls as alerts
-from leaseforge.batches.producer import add_members_call, producer_call, start_batch_call
-from leaseforge.batches.reports import Report, mark_reported_call, read_reports_call, receive_reports_call
-from leaseforge.bulk.calls import (
+from leaseforge.core.queries.due_times import due_call
+from leaseforge.core.queries.error_groups import error_groups_call, list_error_groups
+from leaseforge.core.queries.held_keys import held_keys_call
+from leaseforge.core.queries.jobs import get_job_log, job_call, list_jobs
+from leaseforge.core.queries.journal_changes import (
+    JobRecord,
+    disable_journal,
+    is_journal_on,
+    list_unfinished_ids,
+    queue_setting_call,
+    read_changes,
+    read_journal_call,
+    read_records,
+    restore_jobs,
+    trim_changes,
+)
+from leaseforge.core.queries.moves import read_move_call
+from leaseforge.core.queries.queues import get_queue, list_queue_names
+from leaseforge.core.queries.restorable import DeletionPeriod, restorable_call
+from leaseforge.core.queries.search_fields import list_search_fields, publish_search_fields
+from leaseforge.core.transitions.batch_reports import (
+    Report,
+    mark_reported_call,
+    read_reports_call,
+    receive_reports_call,
+)
+from leaseforge.core.transitions.enqueue import enqueue_call, enqueue_job
+from leaseforge.core.transitions.follow_ups import expire_forwarded_call, forward_follow_ups, remove_forwarded_call
+from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.operator import (
+    cancel_call,
+    configure_call,
+    delete_call,
+    pause_call,
+    promote_call,
+    purge_call,
+    purge_dead_call,
+    requeue_call,
+    restore_call,
+    resume_call,
+    retry_call,
+)
+from leaseforge.core.transitions.restart import restart_call
+from leaseforge.core.transitions.waiting import reprioritise_call, reschedule_call
+from leaseforge.core.transitions.worker import (
+    HELD_GIL,
+    Outcome,
+    Settlement,
+    check_idle_call,
+    exchange_call,
+    explain_loss,
+    log_call,
+    progress_call,
+    renew_call,
+    sweep_call,
+)
+from leaseforge.features.alerts import calls as alerts
+from leaseforge.features.batches.producer import add_members_call, producer_call, start_batch_call
+from leaseforge.features.bulk.calls import (
     ALL,
     act_call,
     change_state_call,
@@ -21,40 +76,18 @@ from leaseforge.bulk.calls import (
     read_progress_call,
     save_progress_call,
 )
-from leaseforge.incidents import calls as incidents
-from leaseforge.jobs import JobState
-from leaseforge.journal.changes import (
-    JobRecord,
-    disable_journal,
-    is_journal_on,
-    list_unfinished_ids,
-    queue_setting_call,
-    read_changes,
-    read_journal_call,
-    read_records,
-    restore_jobs,
-    trim_changes,
-)
-from leaseforge.leases.running import scan_call
-from leaseforge.leases.stalls import batch_change_call, blocked_schedules_call
-from leaseforge.queries.due_times import due_call
-from leaseforge.queries.error_groups import error_groups_call, list_error_groups
-from leaseforge.queries.held_keys import held_keys_call
-from leaseforge.queries.jobs import get_job_log, job_call, list_jobs
-from leaseforge.queries.moves import read_move_call
-from leaseforge.queries.queues import get_queue, list_queue_names
-from leaseforge.queries.restorable import DeletionPeriod, restorable_call
-from leaseforge.schedules import calls as schedules
-from leaseforge.search import sets
-from leaseforge.search.composition import composition_call
-from leaseforge.search.counts import common_call, counters_call
-from leaseforge.search.fields import list_search_fields, publish_search_fields
-from leaseforge.search.find import matches_call
-from leaseforge.search.matcher import pack_matcher
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge.search.reindex import prune_index, reindex_call
-from leaseforge.search.scanner import SetScanner
-from leaseforge.statistics.history import (
+from leaseforge.features.incidents import calls as incidents
+from leaseforge.features.leases.running import scan_call
+from leaseforge.features.leases.stalls import batch_change_call, blocked_schedules_call
+from leaseforge.features.schedules import calls as schedules
+from leaseforge.features.search import sets
+from leaseforge.features.search.composition import composition_call
+from leaseforge.features.search.counts import common_call, counters_call
+from leaseforge.features.search.find import matches_call
+from leaseforge.features.search.matcher import pack_matcher
+from leaseforge.features.search.reindex import prune_index, reindex_call
+from leaseforge.features.search.scanner import SetScanner
+from leaseforge.features.statistics.history import (
     SERIES,
     BucketSize,
     add_statistics_call,
@@ -64,48 +97,20 @@ from leaseforge.statistics.history import (
     roll_up_call,
     sample_waiting_call,
 )
-from leaseforge.statistics.memory import job_sizes_call
-from leaseforge.statistics.releases import Release, list_releases, record_releases
+from leaseforge.features.statistics.memory import job_sizes_call
+from leaseforge.features.statistics.releases import Release, list_releases, record_releases
+from leaseforge.features.workers.leases import leases_call, lost_call
+from leaseforge.features.workers.model import WorkerReport, WorkerState
+from leaseforge.features.workers.queries import get_worker, list_workers
+from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.features.workers.stacks import read_stack_call, request_stack_call, save_stack_call
+from leaseforge.features.workers.task_info import payload_schema_call, publish_payload_schemas
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery, parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
-from leaseforge.transitions.enqueue import enqueue_call, enqueue_job
-from leaseforge.transitions.follow_ups import expire_forwarded_call, forward_follow_ups, remove_forwarded_call
-from leaseforge.transitions.mark_error_known import mark_error_known
-from leaseforge.transitions.operator import (
-    cancel_call,
-    configure_call,
-    delete_call,
-    pause_call,
-    promote_call,
-    purge_call,
-    purge_dead_call,
-    requeue_call,
-    restore_call,
-    resume_call,
-    retry_call,
-)
-from leaseforge.transitions.restart import restart_call
-from leaseforge.transitions.waiting import reprioritise_call, reschedule_call
-from leaseforge.transitions.worker import (
-    HELD_GIL,
-    Outcome,
-    Settlement,
-    check_idle_call,
-    exchange_call,
-    explain_loss,
-    log_call,
-    progress_call,
-    renew_call,
-    sweep_call,
-)
-from leaseforge.validation import new_job
-from leaseforge.workers.leases import leases_call, lost_call
-from leaseforge.workers.model import WorkerReport, WorkerState
-from leaseforge.workers.queries import get_worker, list_workers
-from leaseforge.workers.registration import command_worker, deregister_worker, register_worker
-from leaseforge.workers.stacks import read_stack_call, request_stack_call, save_stack_call
-from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
 from tests.support.live_queue import trim_call
 
 QUEUE = "line"

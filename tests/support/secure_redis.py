@@ -14,8 +14,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store import async_store, connections, sync_store
-from leaseforge.store.url import RedisUrl, parse_redis_url
 from tests.support.waiting import free_port
 
 IS_SECURE = os.environ.get("LEASEFORGE_TEST_SERVER") == "secure"

@@ -9,8 +9,8 @@ from typing import Protocol
 import pytest
 import redis
 
-from leaseforge.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, find_binary
-from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.features.embedded.binary import BUNDLED, EmbeddedServerError, ServerBinary, find_binary
+from leaseforge.features.embedded.server import EmbeddedServer
 from tests.support.components import unavailable
 from tests.support.programs import require_system_mark
 from tests.support.secure_redis import IS_SECURE, add_users, tls_config

@@ -5,10 +5,10 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from leaseforge.jobs import JobState, Options, ResultCode
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import ExchangeResult
+from leaseforge.model.jobs import JobState, Options, ResultCode
 from leaseforge.store.call import Call
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import ExchangeResult
 from leaseforge_worker.running.job import ClaimedJob
 
 _serial = itertools.count(1)

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.tasks import AnyTask
+from leaseforge.tasks.definition import AnyTask
 from tests.worker.runner import Runner
 
 

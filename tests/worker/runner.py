@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from leaseforge.jobs import Options
-from leaseforge.registry import Registry
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.tasks import AnyTask
-from leaseforge.transitions.worker import Settlement
+from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.jobs import Options
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.job import ClaimedJob

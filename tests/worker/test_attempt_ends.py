@@ -8,14 +8,14 @@ from datetime import datetime
 import pytest
 
 from leaseforge import Client, Worker, task
-from leaseforge.errors import WorkerStuck
-from leaseforge.jobs import JobState
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.validation import new_job
-from leaseforge.workers.stacks import StackStatus, fetch_stack
-from leaseforge.workers.stopping import StopState, get_stop_state
-from leaseforge.workers.task_info import publish_task_defaults
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.features.workers.stacks import StackStatus, fetch_stack
+from leaseforge.features.workers.stopping import StopState, get_stop_state
+from leaseforge.features.workers.task_info import publish_task_defaults
+from leaseforge.model.errors import WorkerStuck
+from leaseforge.model.jobs import JobState
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.validation import new_job
 from leaseforge_worker.demo.tasks import TASKS as DEMO
 from leaseforge_worker.running import attempt
 from tests.support.waiting import eventually

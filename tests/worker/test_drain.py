@@ -3,8 +3,8 @@
 import pytest
 
 from leaseforge import Context, JobState, task
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.support.proxy import proxied
 from tests.worker.workers import a_worker, enqueue, running, the_job
 

@@ -6,13 +6,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job_log, job_call
-from leaseforge.queries.queues import get_queue, list_queue_names
+from leaseforge.core.queries.jobs import get_job_log, job_call
+from leaseforge.core.queries.queues import get_queue, list_queue_names
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.validation import new_job
 from tests.faults.ledger import Ledger
 from tests.faults.workers import Crew, log_lines
 from tests.support.live_queue import LiveQueue

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from leaseforge import App, Client, Context, JobState, LifespanFailed, Worker, task
-from leaseforge.registry import Registry
-from leaseforge.tasks import TaskError
+from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.registry import Registry
 from leaseforge.testing import run_task
 from leaseforge_worker import lifespan
 from leaseforge_worker.isolation import pool

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.registry import Registry
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.tasks import TASKS as DEMO
 from leaseforge_worker.loader import LoadError, load_tasks
 

@@ -10,10 +10,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from leaseforge import Context, Retry, task
-from leaseforge.limits import MAX_MESSAGE_BYTES
+from leaseforge.model.limits import MAX_MESSAGE_BYTES
+from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import JobFilter
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.support import Process
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.worker.workers import a_worker, all_ended, ended, enqueue, many

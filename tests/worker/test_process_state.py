@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from leaseforge import TaskError, Worker
-from leaseforge.validation import new_job
+from leaseforge.model.validation import new_job
 from leaseforge_worker.loader import LoadError, load_tasks
 from tests.support.leaseforge_processes import start_worker
 from tests.worker.workers import ended, enqueue

@@ -11,13 +11,13 @@ import pytest
 import structlog
 
 from leaseforge import Client, Context, JobState, Worker, task
-from leaseforge.errors import SettingsError, StoreUnavailable, WorkerStuck
+from leaseforge.features.workers.task_info import payload_schema_call, task_defaults_call
+from leaseforge.model.errors import SettingsError, StoreUnavailable, WorkerStuck
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import AddressInUse
-from leaseforge.registry import Registry
-from leaseforge.retry_policy import RetryPolicy
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.tasks import TaskError
-from leaseforge.workers.task_info import payload_schema_call, task_defaults_call
+from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.running import attempt

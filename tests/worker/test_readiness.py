@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from leaseforge.context import Context
+from leaseforge.core.transitions.operator import pause_queue
 from leaseforge.observability.health_server import Health
 from leaseforge.store.async_store import Store
-from leaseforge.tasks import task
-from leaseforge.transitions.operator import pause_queue
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import task
 from leaseforge_worker import readiness
 from leaseforge_worker.claiming import wait
 from leaseforge_worker.loops import queue_discovery

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.context import Context
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job_log
+from leaseforge.core.queries.jobs import get_job_log
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.tasks import AnyTask, task
-from leaseforge.validation import new_job
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import AnyTask, task
 from tests.support.raw_client import raw_client
 from tests.worker import isolated_tasks
 from tests.worker.builders import held

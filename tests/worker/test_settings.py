@@ -2,9 +2,9 @@
 
 import pytest
 
-from leaseforge.config import read_settings
-from leaseforge.errors import SettingsError
-from leaseforge.retry_policy import RetryPolicy
+from leaseforge.model.config import read_settings
+from leaseforge.model.errors import SettingsError
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_worker.claiming.queue_order import QueueSelection
 from leaseforge_worker.event_loop import WorkerEventLoop
 from leaseforge_worker.settings import WorkerSettings

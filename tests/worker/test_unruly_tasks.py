@@ -6,8 +6,8 @@ import signal
 
 import pytest
 
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.validation import new_job
 from tests.support.leaseforge_processes import start_worker
 from tests.worker.unruly_tasks import EXPECTED
 from tests.worker.workers import all_ended, counts, ended, enqueue, many, the_job, until

@@ -12,19 +12,19 @@ from typing import Any
 
 import pytest
 
-from leaseforge.context import Context
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.errors import StoreUnavailable, WorkerStuck
-from leaseforge.jobs import JobState
+from leaseforge.core.transitions.operator import cancel_job, configure_queue, pause_queue, resume_queue
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.features.workers.model import WorkerInfo, WorkerState
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.features.workers.registration import command_worker
+from leaseforge.model.errors import StoreUnavailable, WorkerStuck
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.observability.health_server import AddressInUse
-from leaseforge.registry import Registry
 from leaseforge.store.async_store import Store, connect
-from leaseforge.tasks import task
-from leaseforge.transitions.operator import cancel_job, configure_queue, pause_queue, resume_queue
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerInfo, WorkerState
-from leaseforge.workers.queries import list_workers
-from leaseforge.workers.registration import command_worker
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import task
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.tasks import TASKS
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker

@@ -5,16 +5,16 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, TypeVar
 
-from leaseforge.jobs import Job, JobState, NewJob
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import get_queue
-from leaseforge.registry import Registry
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.jobs import Job, JobState, NewJob
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.tasks import AnyTask
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerInfo
-from leaseforge.workers.queries import list_workers
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.queue_order import parse_queues
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker

@@ -7,10 +7,10 @@ from typing import Any, Self
 
 from leaseforge.compat import warn
 from leaseforge.compat.names import with_middleware
-from leaseforge.middleware import Middleware
 from leaseforge.observability import log_events
-from leaseforge.registry import Registry
-from leaseforge.tasks import AnyTask
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.middleware import Middleware
+from leaseforge.tasks.registry import Registry
 
 OLD_CALLS = {"progress": "words"}
 """The old names of the metrics `leaseforge_redis_<call>_seconds`."""

@@ -7,10 +7,10 @@ from typing import NoReturn
 
 import structlog
 
-from leaseforge.app import App
-from leaseforge.context import NO_STATE
-from leaseforge.errors import LifespanFailed
+from leaseforge.model.errors import LifespanFailed
 from leaseforge.observability import log_events
+from leaseforge.tasks.app import App
+from leaseforge.tasks.context import NO_STATE
 from leaseforge_worker.running.outcomes import failure_from
 
 log = structlog.get_logger()

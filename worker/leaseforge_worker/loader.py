@@ -9,10 +9,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from leaseforge.app import App
-from leaseforge.errors import LeaseforgeError
-from leaseforge.registry import Registry
-from leaseforge.tasks import AnyTask, Task, TaskError
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.tasks.app import App
+from leaseforge.tasks.definition import AnyTask, Task, TaskError
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker import compat
 
 

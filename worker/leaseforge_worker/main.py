@@ -12,10 +12,10 @@ from types import FrameType
 
 import structlog
 
-from leaseforge.errors import LeaseforgeError, LifespanFailed, WorkerStuck
+from leaseforge.model.errors import LeaseforgeError, LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
-from leaseforge.registry import Registry
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker import forks
 from leaseforge_worker.event_loop import WorkerEventLoop
 from leaseforge_worker.loops.registration import new_run_id

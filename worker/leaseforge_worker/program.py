@@ -5,17 +5,17 @@ import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext
 
-from leaseforge.app import App
 from leaseforge.client.url import find_redis_url
-from leaseforge.jobs import JobState, Seconds, to_ms
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import QueueInfo, get_queues, list_queues
-from leaseforge.registry import Registry
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import QueueInfo, get_queues, list_queues
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.operator import promote_call
+from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.model.jobs import JobState, Seconds, to_ms
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.tasks import AnyTask, TaskError
-from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.operator import promote_call
-from leaseforge.transitions.worker import sweep_call
+from leaseforge.tasks.app import App
+from leaseforge.tasks.definition import AnyTask, TaskError
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loader import check_runtime
 from leaseforge_worker.settings import program_settings
 from leaseforge_worker.worker import BaseWorker

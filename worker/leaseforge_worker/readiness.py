@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from leaseforge.features.workers.model import WorkerState
 from leaseforge.observability.health_server import Health
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.workers.model import WorkerState
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WAIT_S
 from leaseforge_worker.metrics import WorkerMetrics

@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 
-from leaseforge.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
-from leaseforge.errors import BadInput, FieldProblem, SettingsError
-from leaseforge.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEMORY_MB, MIN_LEASE_MS
+from leaseforge.model.config import boolean, declared_settings, redis_url_setting, seconds, setting, whole_number
+from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
+from leaseforge.model.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEMORY_MB, MIN_LEASE_MS
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
-from leaseforge.retry_policy import RetryPolicy
 from leaseforge_worker.claiming.queue_order import QueueSelection, parse_queues
 
 

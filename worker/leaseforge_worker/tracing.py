@@ -14,7 +14,10 @@ from typing import Any, Final
 from opentelemetry.context import Context, attach
 from opentelemetry.trace import Link, Span, SpanContext, SpanKind, Tracer, set_span_in_context
 
-from leaseforge.jobs import JobState, ResultCode
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.decoding import TracedTransition
+from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.observability.tracing.sdk import Recording, trace_of_job
 from leaseforge.observability.tracing.spans import (
     MAX_LINKS,
@@ -28,9 +31,6 @@ from leaseforge.observability.tracing.spans import (
     record_transitions,
     remote,
 )
-from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import Outcome, Settlement
 from leaseforge_worker.running.job import ClaimedJob, Stop
 
 _NOTHING: Final = Context()

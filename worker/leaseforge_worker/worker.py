@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from leaseforge.errors import WorkerStuck
-from leaseforge.loop_supervisor import supervise
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.model.errors import WorkerStuck
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.logging import level_of
-from leaseforge.registry import Registry
+from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.workers.model import WorkerState
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker import compat
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.loop import LANES

@@ -6,17 +6,17 @@ from litestar.params import FromPath, JSONBody
 from msgspec import Struct, field
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import alerts as actions
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.alerts.model import AlertFilter, AlertRule
-from leaseforge_api.alerts.sender import AlertSender
-from leaseforge_api.alerts.store import list_rules
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import alerts as actions
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
+from leaseforge_control.alerts.sender import AlertSender
+from leaseforge_control.alerts.store import list_rules
 
 
 class AlertRuleRequest(Struct, frozen=True, forbid_unknown_fields=True):

@@ -7,7 +7,7 @@ from litestar import Request, Router, get, post
 from litestar.di import NamedDependency
 from litestar.params import JSONBody
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_api.auth.schemas import (
     LoginAnswer,
     LoginMethods,

@@ -8,12 +8,12 @@ from litestar import Request, Response, Router, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 
-from leaseforge.batches.producer import add_to_batch, create_batch
-from leaseforge.errors import BadInput, FieldProblem, JobNotFound
-from leaseforge.jobs import Job, NewJob, ResultCode
-from leaseforge.queries.jobs import get_job, get_job_summary
+from leaseforge.core.queries.jobs import get_job, get_job_summary
+from leaseforge.core.transitions.idempotency import body_hash
+from leaseforge.features.batches.producer import add_to_batch, create_batch
+from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
+from leaseforge.model.jobs import Job, NewJob, ResultCode
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.idempotency import body_hash
 from leaseforge_api.batches.schemas import BatchRequest, MembersRequest
 from leaseforge_api.jobs.requests import IdempotencyKey, JobRequest, convert_jobs, job_from
 from leaseforge_api.jobs.routes import check_readable, trace_of

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from leaseforge.batches.producer import DEFAULT_WITHIN_MS, MAX_WITHIN_MS
+from leaseforge.features.batches.producer import DEFAULT_WITHIN_MS, MAX_WITHIN_MS
 from leaseforge_api.jobs.requests import JobRequest
 
 MAX_MEMBERS_PER_REQUEST = 10_000

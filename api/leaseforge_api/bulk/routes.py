@@ -7,11 +7,8 @@ from litestar import Request, Response, Router, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 
-from leaseforge.bulk.actions import get_operation, list_operations
+from leaseforge.features.bulk.actions import get_operation, list_operations
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions.bulk import abort_operation, create_operation, pause_operation, run_operation
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.background.wakeup import WakeupEvent
 from leaseforge_api.bulk.schemas import (
     BulkOperationRequest,
     BulkOperationShown,
@@ -28,6 +25,9 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.bulk import BULK_PERMISSIONS
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.bulk import abort_operation, create_operation, pause_operation, run_operation
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.background.wakeup import WakeupEvent
 
 
 @post(

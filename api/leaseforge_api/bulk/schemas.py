@@ -5,10 +5,10 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
-from leaseforge import limits
-from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery
+from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkPace, BulkRequest, BulkState
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.query import MAX_QUERY_LENGTH, JobQuery
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, Reason, instant_or_none
 from leaseforge_auth.access.identity import Identity

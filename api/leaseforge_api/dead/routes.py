@@ -7,15 +7,12 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
-from leaseforge.jobs import JobState
-from leaseforge.limits import MAX_SEEN_WITHIN_S
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.queues import get_queue
-from leaseforge.search.query import JobQuery
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.model.jobs import JobState
+from leaseforge.model.limits import MAX_SEEN_WITHIN_S
+from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.jobs import delete_job
-from leaseforge_api.actions.queues import mark_error_group, purge_dead_jobs
 from leaseforge_api.dead.schemas import ErrorGroupShown, MarkKnownRequest, PurgeDeadRequest, error_group_shown
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
@@ -27,6 +24,9 @@ from leaseforge_api.queues.schemas import PurgeAnswer
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.jobs import delete_job
+from leaseforge_control.actions.queues import mark_error_group, purge_dead_jobs
 
 SeenWithin = Annotated[
     int,

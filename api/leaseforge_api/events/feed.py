@@ -13,11 +13,11 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.bulk.actions import list_operations
-from leaseforge.jobs import JobState
-from leaseforge.limits import MAX_PAGE
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import QueueInfo
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.model.jobs import JobState
+from leaseforge.model.limits import MAX_PAGE
 from leaseforge.store.async_store import Store
 from leaseforge_api.compat import list_notices
 from leaseforge_api.events.schemas import (
@@ -31,8 +31,8 @@ from leaseforge_api.events.schemas import (
 )
 from leaseforge_api.field_types import instant
 from leaseforge_api.incidents.schemas import incident_shown
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_KEPT = 1_000
 """Events that happen once (`job`, `gone`) and are kept for streams that reconnect."""

@@ -4,14 +4,14 @@ import time
 from collections.abc import AsyncIterator
 from typing import Any
 
-from leaseforge.jobs import ENDED, Job
-from leaseforge.queries.jobs import get_job_summary
+from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.model.jobs import ENDED, Job
 from leaseforge.store.async_store import Store
 from leaseforge_api.events.feed import event_text
 from leaseforge_api.events.schemas import EndEvent, EventTopic, GoneEvent, StartEvent, TroubleEvent, followed_job_event
 from leaseforge_api.events.stream import CHECK_S, HEARTBEAT_S, RETRY_MS, Bearer, TokenValidity
-from leaseforge_api.live.poller import Listener, Topic
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_control.live.poller import Listener, Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 _TOPICS = (EventTopic.JOBS,)
 

@@ -8,21 +8,21 @@ from litestar.di import NamedDependency
 from litestar.params import HeaderParameter, QueryParameter
 from litestar.response import Stream
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Job
-from leaseforge.queries.jobs import get_job_summary
+from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
 from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.job_stream import follow_job, topic_of
 from leaseforge_api.events.schemas import EventTopic
 from leaseforge_api.events.stream import Bearer, TokenValidity, stream_events
-from leaseforge_api.live.poller import Live
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.tokens.api_tokens import VerifiedToken
 from leaseforge_auth.tokens.jwt import Claims
+from leaseforge_control.live.poller import Live
 
 Topics = Annotated[
     str | None,

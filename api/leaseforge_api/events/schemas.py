@@ -4,10 +4,10 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from leaseforge.bulk.model import BulkAction, BulkOperation, BulkState
-from leaseforge.jobs import Job, Members
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.workers.model import WorkerInfo
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.bulk.model import BulkAction, BulkOperation, BulkState
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.model.jobs import Job, Members
 from leaseforge_api.bulk.schemas import BulkCountsShown, OutcomesShown, operation_shown
 from leaseforge_api.field_types import Instant, instant, instant_or_none
 from leaseforge_api.jobs.schemas import Error, ProgressShown

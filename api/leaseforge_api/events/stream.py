@@ -6,14 +6,14 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
-from leaseforge.errors import LeaseforgeError
+from leaseforge.model.errors import LeaseforgeError
 from leaseforge_api.events.feed import EventFeed, event_text
 from leaseforge_api.events.schemas import EndEvent, EventTopic, StartEvent, TroubleEvent
-from leaseforge_api.live.poller import Listener
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.errors import AuthError
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import PREFIX, ApiTokens
+from leaseforge_control.live.poller import Listener
 
 RETRY_MS = 3_000
 CHECK_S = 2.0

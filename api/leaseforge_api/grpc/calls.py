@@ -14,9 +14,9 @@ from google.protobuf.message import DecodeError
 from grpc_health.v1 import health
 from grpc_reflection.v1alpha import reflection
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.trace_context import TraceContext, read_headers
 from leaseforge.observability import log_events
-from leaseforge.observability.trace_context import TraceContext, read_headers
 from leaseforge_api.grpc.access import Access, with_certificate
 from leaseforge_api.grpc.errors import code_of, status_of
 from leaseforge_api.grpc.field_limits import check_field_limits

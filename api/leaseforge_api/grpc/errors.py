@@ -10,7 +10,7 @@ from google.rpc.error_details_pb2 import BadRequest, RequestInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc_status import rpc_status
 
-from leaseforge.errors import BadInput, IdempotencyConflict, JournalFull, StoreFull, TooManyQueues
+from leaseforge.model.errors import BadInput, IdempotencyConflict, JournalFull, StoreFull, TooManyQueues
 from leaseforge_api.errors import error_message, kind_of
 from leaseforge_auth.errors import TryAgainLater
 

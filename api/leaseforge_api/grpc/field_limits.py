@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.limits import MAX_BULK, MAX_TAGS
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.limits import MAX_BULK, MAX_TAGS
 
 _SMALL_BYTES = 64 * 1024
 _MAX_FIELDS = 100

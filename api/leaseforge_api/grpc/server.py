@@ -13,11 +13,11 @@ import structlog
 from grpc_health.v1 import health
 from grpc_reflection.v1alpha import reflection
 
-from leaseforge.errors import StoreError
-from leaseforge.loop_supervisor import supervise
+from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.health_server import serve_health
 from leaseforge.observability.logging import configure_logging
+from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.observability.metrics import render_metrics
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start

@@ -7,13 +7,13 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import ENDED, Job, NewJob, ResultCode
-from leaseforge.limits import MAX_BULK
-from leaseforge.observability.masking import shown
-from leaseforge.queries.jobs import get_job_summary
+from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ENDED, Job, NewJob, ResultCode
+from leaseforge.model.limits import MAX_BULK
+from leaseforge.model.masking import shown
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge_api.errors import TooBusy, error_message
 from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.access import Access
@@ -26,9 +26,9 @@ from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import readable
 from leaseforge_api.jobs.schemas import is_foreign, may_read_payload
-from leaseforge_api.live.poller import TooManyStreams
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.identity import Identity
+from leaseforge_control.live.poller import TooManyStreams
 
 QUEUED = "QUEUED"
 MAX_STREAMS = 500

@@ -7,16 +7,16 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import incidents as actions
-from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.incidents.schemas import AssignRequest, IncidentShown, MuteRequest, incident_shown
-from leaseforge_api.incidents.store import list_incidents
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
+from leaseforge_control.actions import incidents as actions
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.incidents.store import list_incidents
 
 InState = Annotated[Literal["open", "closed"], QueryParameter(name="state", description="Which incidents to list.")]
 

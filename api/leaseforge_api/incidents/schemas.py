@@ -5,7 +5,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none
-from leaseforge_api.incidents.model import IncidentRecord
+from leaseforge_control.incidents.model import IncidentRecord
 
 MAX_MUTE_S = 30 * 86_400
 

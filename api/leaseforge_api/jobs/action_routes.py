@@ -7,17 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
-from leaseforge.validation import check_json_depth
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.jobs import (
-    cancel_job,
-    delete_kept_job,
-    reprioritise_job,
-    requeue_job,
-    reschedule_job,
-    restore_job,
-    retry_job,
-)
+from leaseforge.model.validation import check_json_depth
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import (
@@ -33,6 +23,16 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.jobs import (
+    cancel_job,
+    delete_kept_job,
+    reprioritise_job,
+    requeue_job,
+    reschedule_job,
+    restore_job,
+    retry_job,
+)
 
 
 @post(

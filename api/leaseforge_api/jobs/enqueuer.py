@@ -8,11 +8,11 @@ import structlog
 from msgspec import Struct
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
-from leaseforge.errors import IdempotencyConflict
-from leaseforge.jobs import Durability, Job, NewJob, ResultCode
-from leaseforge.journal.confirmation import check_journal_is_on, wait_for_postgres
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.transitions.journal_confirmation import check_journal_is_on, wait_for_postgres
+from leaseforge.model.errors import IdempotencyConflict
+from leaseforge.model.jobs import Durability, Job, NewJob, ResultCode
 from leaseforge.observability import log_events, tracing
-from leaseforge.queries.jobs import job_call
 from leaseforge.store.async_store import Store
 from leaseforge_api.errors import TooBusy
 

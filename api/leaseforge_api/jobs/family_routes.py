@@ -5,8 +5,8 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 from msgspec import Struct
 
-from leaseforge.search.family import get_family
-from leaseforge.search.fields import list_search_fields
+from leaseforge.core.queries.search_fields import list_search_fields
+from leaseforge.features.search.family import get_family
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import Instant, instant
 from leaseforge_api.jobs.reader import JobReader

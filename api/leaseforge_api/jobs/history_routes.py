@@ -8,7 +8,7 @@ from litestar.di import NamedDependency
 from litestar.params import QueryParameter
 from msgspec import Struct
 
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.schemas import JobShown, job_shown

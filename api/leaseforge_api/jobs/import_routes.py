@@ -9,12 +9,12 @@ from litestar.di import NamedDependency
 from litestar.params import JSONBody
 from msgspec import Meta, Struct
 
-from leaseforge import limits
-from leaseforge.exported_job import ExportedJob, import_job
-from leaseforge.jobs import Enqueued, NewJob, ResultCode
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model import limits
+from leaseforge.model.exported_job import ExportedJob, import_job
+from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge_api.jobs.requests import BulkAnswer, BulkResult, convert_jobs
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_auth.access.identity import Identity

@@ -8,12 +8,12 @@ from litestar.di import NamedDependency, Provide
 from litestar.params import FromPath
 from msgspec import structs
 
-from leaseforge.errors import JobNotFound
-from leaseforge.jobs import ResultCode
-from leaseforge.queries.jobs import get_job
-from leaseforge_api.actions.context import ActionContext
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.errors import JobNotFound
+from leaseforge.model.jobs import ResultCode
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobShown, changed_job_shown
+from leaseforge_control.actions.context import ActionContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class JobAction:
     key: str | None
 
     async def run(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> None:
-        """Runs an action of `leaseforge_api.actions.jobs`. Raises what it raises.
+        """Runs an action of `leaseforge_control.actions.jobs`. Raises what it raises.
 
         The same key again changes nothing. It counts only for this caller, this job and this `name`.
         """

@@ -4,7 +4,7 @@ from litestar import Router, get
 from litestar.di import NamedDependency
 from msgspec import UNSET, structs
 
-from leaseforge.search.query import JobQuery
+from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.paging import PageRequest

@@ -8,13 +8,13 @@ from litestar.di import NamedDependency, Provide
 from litestar.params import QueryParameter
 from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobState
-from leaseforge.search.counts import JobCounts, count_jobs
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge.search.spelling import resolve_query
+from leaseforge.features.search.counts import JobCounts, count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobShown, job_shown

@@ -4,14 +4,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from leaseforge.errors import JobNotFound
-from leaseforge.jobs import Job
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.errors import JobNotFound
+from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
 from leaseforge_api.settings import ServerSettings
 
 if TYPE_CHECKING:
-    from leaseforge.journal.history import JobHistory
+    from leaseforge.features.journal.history import JobHistory
 
 
 class JobReader:
@@ -41,6 +41,6 @@ class JobReader:
 
 
 def _history(store: Store, dsn: str) -> "JobHistory":
-    from leaseforge.journal.history import JobHistory  # needs the extra `postgres`
+    from leaseforge.features.journal.history import JobHistory  # needs the extra `postgres`
 
     return JobHistory(store, dsn)

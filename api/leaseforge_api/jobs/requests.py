@@ -7,12 +7,12 @@ from typing import Annotated, Literal, TypeVar
 from litestar.params import HeaderParameter
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge import limits
 from leaseforge.compat import note_backoff
-from leaseforge.errors import BadInput, FieldProblem, PayloadTooLarge
-from leaseforge.jobs import NewJob
-from leaseforge.observability.trace_context import TraceContext
-from leaseforge.validation import check_json_depth, new_job
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem, PayloadTooLarge
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.trace_context import TraceContext
+from leaseforge.model.validation import check_json_depth, new_job
 from leaseforge_api import compat
 from leaseforge_api.field_types import Reason
 from leaseforge_api.server.bodies import MAX_PROBLEMS

@@ -13,13 +13,13 @@ from litestar.openapi import ResponseSpec
 from litestar.params import FromPath, JSONBody
 from litestar.types import ASGIApp, Receive, Scope, Send
 
-from leaseforge.errors import JobNotFound
-from leaseforge.jobs import Job, NewJob, ResultCode
+from leaseforge.core.queries.jobs import get_job, get_job_log
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.errors import JobNotFound
+from leaseforge.model.jobs import Job, NewJob, ResultCode
+from leaseforge.model.trace_context import TraceContext, read_headers
 from leaseforge.observability import log_events, tracing
-from leaseforge.observability.trace_context import TraceContext, read_headers
-from leaseforge.queries.jobs import get_job, get_job_log
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
 from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.reader import JobReader

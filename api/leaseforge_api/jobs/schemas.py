@@ -5,9 +5,9 @@ from typing import Any
 from msgspec import UNSET, Raw, Struct, UnsetType, structs
 from msgspec.structs import replace
 
-from leaseforge.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
-from leaseforge.observability.masking import MaskedText, shown
-from leaseforge.transitions.enqueue import due_ms
+from leaseforge.core.transitions.enqueue import due_ms
+from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
+from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
 from leaseforge_api.server.offload import content_size, run_sized

@@ -7,7 +7,7 @@ from typing import Any
 from litestar import Litestar, Request
 from litestar.types import ASGIApp, Receive, Scope, Send
 
-from leaseforge.limits import MAX_KEY_BYTES
+from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge_api.errors import answer_problem
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.routes import answer_enqueue

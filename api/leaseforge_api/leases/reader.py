@@ -3,13 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from leaseforge.workers.stopping import StopState, running_stop_state
-
-from leaseforge.jobs import Job, Progress
-from leaseforge.leases.running import RunningJob, UsualTime, get_usual_times, read_running_jobs, stuck_after_s
+from leaseforge.features.leases.running import RunningJob, UsualTime, get_usual_times, read_running_jobs, stuck_after_s
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.features.workers.stopping import StopState, running_stop_state
+from leaseforge.model.jobs import Job, Progress
 from leaseforge.store.call import Plan
-from leaseforge.workers.model import WorkerInfo
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True)

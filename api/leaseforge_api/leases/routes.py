@@ -7,22 +7,22 @@ from litestar import Router, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 
-from leaseforge.leases.running import list_running
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.features.leases.running import list_running
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.leases import inspect_job, restart_job
 from leaseforge_api.field_types import instant_or_none
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.schemas import JobShown
 from leaseforge_api.leases.reader import LeaseFilter, read_leases
 from leaseforge_api.leases.schemas import RestartRequest, RunningLease, StackShown, lease_shown
-from leaseforge_api.live.poller import read_snapshot
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.leases import inspect_job, restart_job
+from leaseforge_control.live.poller import read_snapshot
 
 TypeFilter = Annotated[str | None, QueryParameter(name="type", max_length=256, description="Only this job type.")]
 WorkerFilter = Annotated[str | None, QueryParameter(max_length=256, description="A worker's id, host or `host:pid`.")]

@@ -2,10 +2,10 @@
 
 from typing import Annotated
 
-from leaseforge.workers.stacks import StackStatus
-from leaseforge.workers.stopping import StopState
 from msgspec import Meta, Struct
 
+from leaseforge.features.workers.stacks import StackStatus
+from leaseforge.features.workers.stopping import StopState
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.leases.reader import LeaseInfo

@@ -7,15 +7,15 @@ from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from leaseforge.errors import ScriptFault, StoreError
-from leaseforge.jobs import JobState
-from leaseforge.journal.lag import JournalLag, read_journal_lag
-from leaseforge.queries.queues import QueueInfo, list_queues
+from leaseforge.core.queries.queues import QueueInfo, list_queues
+from leaseforge.features.journal.lag import JournalLag, read_journal_lag
+from leaseforge.features.workers.model import WorkerInfo, WorkerState
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.errors import ScriptFault, StoreError
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
-from leaseforge.workers.model import WorkerInfo, WorkerState
-from leaseforge.workers.queries import list_all_workers
-from leaseforge_api.incidents.model import IncidentRecord
-from leaseforge_api.incidents.store import list_open
+from leaseforge_control.incidents.model import IncidentRecord
+from leaseforge_control.incidents.store import list_open
 
 TOTALS = {
     "enqueued": ("leaseforge_tasks_enqueued", "Jobs accepted"),

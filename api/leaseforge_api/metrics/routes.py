@@ -9,9 +9,8 @@ from litestar import Router, get
 from litestar.di import NamedDependency
 from litestar.params import QueryParameter
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.queries.queues import get_queue, list_queue_names
-from leaseforge.statistics.history import (
+from leaseforge.core.queries.queues import get_queue, list_queue_names
+from leaseforge.features.statistics.history import (
     DAY_S,
     WEEK_S,
     BucketSize,
@@ -20,8 +19,9 @@ from leaseforge.statistics.history import (
     step_for,
     sum_type_statistics,
 )
-from leaseforge.statistics.releases import list_releases
-from leaseforge.statistics.trends import MAX_HISTORY_S, compare_types, get_history
+from leaseforge.features.statistics.releases import list_releases
+from leaseforge.features.statistics.trends import MAX_HISTORY_S, compare_types, get_history
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import instant, unix_s
 from leaseforge_api.metrics.schemas import (

@@ -2,8 +2,8 @@
 
 from msgspec import Struct
 
-from leaseforge.statistics.history import Point, TypeStatistics, quantile
-from leaseforge.statistics.trends import Summary
+from leaseforge.features.statistics.history import Point, TypeStatistics, quantile
+from leaseforge.features.statistics.trends import Summary
 from leaseforge_api.field_types import Instant, instant
 
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import structlog
 from prometheus_client.core import Metric
 
-from leaseforge.errors import StoreError
-from leaseforge.journal.metrics import journal_metrics
+from leaseforge.features.journal.metrics import journal_metrics
+from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.metrics import CONTENT_TYPE, gauge, process_metrics, render_metrics
@@ -17,7 +17,7 @@ from leaseforge_api.metrics.http_metrics import HttpMeters
 from leaseforge_api.metrics.installation import read_installation
 
 if TYPE_CHECKING:
-    from leaseforge.journal.writer import JournalProgress  # needs the extra `postgres`
+    from leaseforge.features.journal.writer import JournalProgress  # needs the extra `postgres`
 
 __all__ = ["CONTENT_TYPE", "Scrapes", "ServerMeters"]
 

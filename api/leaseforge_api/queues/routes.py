@@ -7,18 +7,15 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.held_keys import HeldKey, list_held_keys
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import get_queue, list_queues
-from leaseforge.search.composition import Composition, get_composition
-from leaseforge.statistics.history import get_rates
+from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import get_queue, list_queues
+from leaseforge.features.search.composition import Composition, get_composition
+from leaseforge.features.statistics.history import get_rates
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
-from leaseforge.workers.queries import list_all_workers
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge_api.jobs.schemas import JobShown, job_shown
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.queues.schemas import (
     ConfigureRequest,
@@ -33,6 +30,9 @@ from leaseforge_api.queues.schemas import (
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
+from leaseforge_control.live.snapshot import Snapshot
 
 State = Annotated[JobState, QueryParameter(name="state", description="Jobs in this state.")]
 

@@ -5,12 +5,12 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from leaseforge.queries.queues import QueueInfo, QueueLimits
-from leaseforge.statistics.history import Rate
-from leaseforge.validation import LIMIT_BOUNDS
+from leaseforge.core.queries.queues import QueueInfo, QueueLimits
+from leaseforge.features.statistics.history import Rate
+from leaseforge.model.validation import LIMIT_BOUNDS
 from leaseforge_api.field_types import Instant, Reason, instant_or_none, seconds
-from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_api.queues.diagnosis import Diagnosis, diagnose
+from leaseforge_control.diagnosis import Diagnosis, diagnose
+from leaseforge_control.live.snapshot import Snapshot
 
 
 def _bounds(name: str, *, per: int = 1) -> Meta:

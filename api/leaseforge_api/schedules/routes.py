@@ -9,15 +9,13 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, HeaderParameter, JSONBody, QueryParameter
 from msgspec import UNSET
 
-from leaseforge.errors import BadInput, FieldProblem, ScheduleNotFound
-from leaseforge.jobs import NewJob
-from leaseforge.limits import MAX_KEY_BYTES
-from leaseforge.schedules.actions import get_schedule, list_schedules
-from leaseforge.schedules.model import ScheduleInfo
-from leaseforge.schedules.timing import MAX_PREVIEW, build_schedule
+from leaseforge.features.schedules.actions import get_schedule, list_schedules
+from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.model.errors import BadInput, FieldProblem, ScheduleNotFound
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.limits import MAX_KEY_BYTES
+from leaseforge.model.schedule import MAX_PREVIEW, build_schedule
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import schedules as actions
-from leaseforge_api.actions.context import ActionContext
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
@@ -37,6 +35,8 @@ from leaseforge_api.server.offload import run_sized
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import schedules as actions
+from leaseforge_control.actions.context import ActionContext
 
 InQueue = Annotated[str | None, QueryParameter(description="Needed if several queues have a schedule of this name.")]
 ActionKey = Annotated[

@@ -8,11 +8,11 @@ from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import NewJob, to_ms
-from leaseforge.observability.masking import MaskedText, shown
-from leaseforge.schedules.model import RunOutcome, ScheduleInfo, ScheduleRun
-from leaseforge.schedules.timing import Missed, Overlap, Schedule, build_schedule, due_times, from_unix_ms
+from leaseforge.features.schedules.model import RunOutcome, ScheduleInfo, ScheduleRun
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import NewJob, to_ms
+from leaseforge.model.masking import MaskedText, shown
+from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule, due_times, from_unix_ms
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64

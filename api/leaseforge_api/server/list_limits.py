@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.limits import MAX_TAGS
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.limits import MAX_TAGS
 
 _SMALL_BYTES = 64 * 1024
 """Smaller bodies are cheap to decode. Their errors are then reported together."""

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
-from leaseforge.jobs import Job
+from leaseforge.model.jobs import Job
 
 _SMALL_BYTES = 16 * 1024
 """Masking takes up to 1.5 µs per byte, so 25 ms for this size."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from litestar import Litestar, Request
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.route_access import PUBLIC
 from leaseforge_auth.audit.entries import MAX_REASON
 

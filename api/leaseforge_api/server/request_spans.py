@@ -11,7 +11,7 @@ from litestar.types import ASGIApp, Receive, Scope, Send
 from opentelemetry.context import attach, detach
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode, Tracer, set_span_in_context
 
-from leaseforge.observability.trace_context import read_headers
+from leaseforge.model.trace_context import read_headers
 from leaseforge.observability.tracing.spans import context_with_parent, remote
 
 _KEY: Final = "leaseforge.span"

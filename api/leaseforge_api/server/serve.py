@@ -12,10 +12,10 @@ import structlog
 import uvicorn
 from litestar import Litestar
 
-from leaseforge.errors import LeaseforgeError
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.sockets import format_address, open_listener
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
-from leaseforge.sockets import format_address, open_listener
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
 from leaseforge_api.app import STORE_PATIENCE_S

@@ -7,7 +7,7 @@ from litestar import Request, Response, Router, get
 from litestar.di import NamedDependency
 from litestar.params import SkipValidation
 
-from leaseforge.errors import StoreError
+from leaseforge.model.errors import StoreError
 from leaseforge.observability.metrics import has_bearer_token
 from leaseforge.store.async_store import Store
 from leaseforge_api.metrics.server_metrics import CONTENT_TYPE, Scrapes

@@ -8,19 +8,19 @@ from litestar import Request, Router, get
 from litestar.di import NamedDependency
 from litestar.params import SkipValidation
 
-from leaseforge.jobs import JobState
-from leaseforge.journal.lag import read_journal_lag
-from leaseforge.queries.queues import list_queues, sum_totals
+from leaseforge.core.queries.queues import list_queues, sum_totals
+from leaseforge.features.journal.lag import read_journal_lag
+from leaseforge.features.workers.model import WorkerState, separate_claimed_ahead
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
-from leaseforge.workers.model import WorkerState, separate_claimed_ahead
-from leaseforge.workers.queries import list_all_workers
 from leaseforge_api.compat import repeat_with_old_kinds
-from leaseforge_api.live.poller import Live
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health
 from leaseforge_api.version import VERSION
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.live.poller import Live
 
 _MAX_FINDINGS = 100
 

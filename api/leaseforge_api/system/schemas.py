@@ -5,8 +5,8 @@ from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
-from leaseforge.journal.lag import JournalLag
-from leaseforge_api.incidents.model import Incident
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge_control.incidents.model import Incident
 
 
 class Version(Struct, frozen=True):

@@ -10,15 +10,14 @@ from litestar import Request, Response, Router, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 
-from leaseforge.errors import BadInput, FieldProblem, JobNotFound
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job, job_call
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.jobs import get_job, job_call
+from leaseforge.features.search.find import find_jobs
+from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
-from leaseforge.validation import is_job_id
-from leaseforge_api.actions.jobs import retry_job
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
@@ -30,6 +29,7 @@ from leaseforge_api.taskforge.schemas import STATUS, TaskForgeEnqueue, TaskForge
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
+from leaseforge_control.actions.jobs import retry_job
 
 MAX_BODY_BYTES = 1024 * 1024
 MAX_LISTED = 100

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge import limits
-from leaseforge.jobs import Job, JobState
-from leaseforge.observability.masking import shown
+from leaseforge.model import limits
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.masking import shown
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64, may_read_payload

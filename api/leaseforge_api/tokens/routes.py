@@ -7,8 +7,6 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.tokens import create_token
 from leaseforge_api.field_types import instant_of
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
@@ -18,6 +16,8 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.tokens.api_tokens import ApiTokens
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.tokens import create_token
 
 Of = Annotated[
     str, QueryParameter(name="user", max_length=64, description="Another account's tokens, or `*` for all of them.")

@@ -7,9 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.users import change_user, create_user
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
@@ -18,6 +16,8 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.users import change_user, create_user
 
 
 @get("/", summary="List users", **permission(Permission.USERS_READ))

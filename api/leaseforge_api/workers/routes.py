@@ -4,17 +4,17 @@ from litestar import Router, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 
+from leaseforge.features.workers.model import Command
+from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.store.async_store import Store
-from leaseforge.workers.model import Command
-from leaseforge.workers.queries import get_worker, list_workers
-from leaseforge_api.actions.context import ActionContext
-from leaseforge_api.actions.workers import send_command
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.workers.schemas import Worker, worker
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.workers import send_command
 
 
 @get("/", summary="List workers", **permission(Permission.WORKERS_READ))

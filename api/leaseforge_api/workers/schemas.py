@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from leaseforge.workers.model import WorkerInfo
+from leaseforge.features.workers.model import WorkerInfo
 from leaseforge_api.field_types import Instant, instant
 
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from leaseforge.bulk.model import BulkAction, BulkRequest
-from leaseforge.jobs import JobState
+from leaseforge.features.bulk.model import BulkAction, BulkRequest
+from leaseforge.model.jobs import JobState
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted

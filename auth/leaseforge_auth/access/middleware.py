@@ -10,7 +10,7 @@ from litestar.enums import ScopeType
 from litestar.exceptions import HTTPException, NotFoundException
 from litestar.types import ASGIApp, Receive, Scope, Send
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access import route_access
 from leaseforge_auth.access.addresses import Network, request_address
 from leaseforge_auth.access.headers import first_header

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from leaseforge.jobs import ResultCode
+from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.addresses import is_loopback

@@ -5,8 +5,8 @@ import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import ResultCode
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys

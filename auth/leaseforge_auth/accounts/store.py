@@ -6,7 +6,7 @@ from functools import lru_cache
 from importlib.resources import files
 from typing import Any, Literal
 
-from leaseforge.jobs import ResultCode
+from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge.store.scripts import ENGINE, ScriptLibrary
 from leaseforge_auth import keys

@@ -8,8 +8,8 @@ import secrets
 from collections.abc import Sequence
 from datetime import datetime
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import ResultCode
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
 from leaseforge_auth.access.identity import Identity

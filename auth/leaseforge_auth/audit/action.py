@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import structlog
 
-from leaseforge.errors import StoreError
+from leaseforge.model.errors import StoreError
+from leaseforge.model.validation import truncate
 from leaseforge.observability import log_events
-from leaseforge.validation import truncate
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.audit.entries import MAX_DETAIL_BYTES, MAX_REASON, MAX_TARGET, Entry, Result, Step, encode
 from leaseforge_auth.audit.trail import AuditTrail

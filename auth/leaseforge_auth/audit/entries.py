@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge import limits
+from leaseforge.model import limits
 
 MAX_TARGET = 200
 MAX_REASON = limits.MAX_REASON

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.oidc.errors import SsoDenied
 from leaseforge_auth.oidc.id_tokens import LEEWAY_S, FindKey, verify_signature
 from leaseforge_auth.oidc.metadata import Metadata

@@ -6,9 +6,9 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from leaseforge.config import boolean, seconds, setting
-from leaseforge.errors import FieldProblem, SettingsError
-from leaseforge.typed_text import lower_scheme, split_list
+from leaseforge.model.config import boolean, seconds, setting
+from leaseforge.model.errors import FieldProblem, SettingsError
+from leaseforge.model.typed_text import lower_scheme, split_list
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.oidc.return_url import normalized_return_url

@@ -4,9 +4,9 @@ import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from leaseforge.jobs import ResultCode
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.validation import truncate
 from leaseforge.store.async_store import Store
-from leaseforge.validation import truncate
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import permissions_of
 from leaseforge_auth.accounts.store import Account

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 
-from leaseforge.jobs import ResultCode
+from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth.access.identity import Identity

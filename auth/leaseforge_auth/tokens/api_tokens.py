@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Literal
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import ResultCode
-from leaseforge.limits import MAX_PAGE
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.limits import MAX_PAGE
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge.store.shared_reads import SharedReads

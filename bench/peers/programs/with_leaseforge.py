@@ -10,7 +10,7 @@ import structlog
 from bench.peers.programs import protocol
 from bench.peers.programs.protocol import Command, Payload
 from leaseforge import App, AsyncClient, Client, Context, JobOptions, named_job, task
-from leaseforge.registry import Registry
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.main import run_worker
 from leaseforge_worker.settings import program_settings
 

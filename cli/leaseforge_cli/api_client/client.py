@@ -10,8 +10,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from leaseforge.config import read_settings
-from leaseforge.retry_delays import RetryDelays
+from leaseforge.model.config import read_settings
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_cli.api_client.saved_login import ApiCredentials, load_credentials
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode

@@ -11,9 +11,9 @@ from typing import cast
 
 import msgspec
 
-from leaseforge import limits
-from leaseforge.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
-from leaseforge.validation import MAX_JSON_DEPTH, is_too_deep
+from leaseforge.model import limits
+from leaseforge.model.typed_text import NOT_TEXT, decode_text, detect_encoding, trim
+from leaseforge.model.validation import MAX_JSON_DEPTH, is_too_deep
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 MAX_SECRET_LENGTH = 65_536

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from leaseforge.config import setting
+from leaseforge.model.config import setting
 
 
 def api_url(text: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import asdict
 import click
 
 from leaseforge.client.url import find_redis_url
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.async_store import connect
 from leaseforge.store.inspection import inspect_store
 from leaseforge.store.retry import advise_on_certificate

@@ -4,8 +4,8 @@ import uuid
 
 import click
 
-from leaseforge import limits
-from leaseforge.search.query import JobQuery
+from leaseforge.model import limits
+from leaseforge.model.query import JobQuery
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (

@@ -5,9 +5,9 @@ from typing import Any
 
 import click
 
-from leaseforge import limits
-from leaseforge.bulk.model import BulkAction
-from leaseforge.jobs import JobState
+from leaseforge.features.bulk.model import BulkAction
+from leaseforge.model import limits
+from leaseforge.model.jobs import JobState
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (

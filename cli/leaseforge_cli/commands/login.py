@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from leaseforge.config import read_settings
-from leaseforge.typed_text import trim, unquote
+from leaseforge.model.config import read_settings
+from leaseforge.model.typed_text import trim, unquote
 from leaseforge_cli.api_client.client import ApiClient, Refused
 from leaseforge_cli.api_client.files import read_secret_line
 from leaseforge_cli.api_client.output import SettingType

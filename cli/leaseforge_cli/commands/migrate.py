@@ -9,11 +9,17 @@ from collections.abc import Callable
 
 import click
 
-from leaseforge.config import EngineSettings, read_settings, seconds
-from leaseforge.journal.settings import JournalSettings
-from leaseforge.migrations.runner import Migration, Reporter, find_live_processes, find_migration, run_migration
-from leaseforge.migrations.step import MigrationFailed, MigrationStep
-from leaseforge.store.keys import LAYOUT_VERSION
+from leaseforge.features.journal.settings import JournalSettings
+from leaseforge.features.migrations.runner import (
+    Migration,
+    Reporter,
+    find_live_processes,
+    find_migration,
+    run_migration,
+)
+from leaseforge.features.migrations.step import MigrationFailed, MigrationStep
+from leaseforge.model.config import EngineSettings, read_settings, seconds
+from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge_cli.api_client.output import SettingType, confirm, count_of, is_interactive
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
@@ -61,7 +67,7 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
             wait_for_processes(store, wait, click.echo)
             convert_data(store, migration, click.echo)
     if journal_steps:
-        from leaseforge.journal.migrate import migrate as migrate_journal
+        from leaseforge.features.journal.migrate import migrate as migrate_journal
 
         asyncio.run(migrate_journal(dsn))
         click.echo("The journal's tables are current.")
@@ -115,7 +121,7 @@ class _Progress:
 def _find_journal_steps(dsn: str) -> list[str]:
     if not dsn:
         return []
-    from leaseforge.journal.migrate import list_pending  # needs the extra `postgres`
+    from leaseforge.features.journal.migrate import list_pending  # needs the extra `postgres`
 
     return asyncio.run(list_pending(dsn))
 

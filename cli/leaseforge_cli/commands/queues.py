@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from leaseforge.config import seconds
-from leaseforge.jobs import JobState
-from leaseforge.validation import LIMIT_BOUNDS
+from leaseforge.model.config import seconds
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,

@@ -6,9 +6,9 @@ from typing import Any, get_args
 import click
 import msgspec
 
-from leaseforge.config import seconds
-from leaseforge.errors import BadInput
-from leaseforge.schedules.timing import MAX_PREVIEW, Missed, Overlap, build_schedule
+from leaseforge.model.config import seconds
+from leaseforge.model.errors import BadInput
+from leaseforge.model.schedule import MAX_PREVIEW, Missed, Overlap, build_schedule
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_payload
 from leaseforge_cli.api_client.output import (

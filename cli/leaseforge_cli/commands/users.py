@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from leaseforge.typed_text import trim
+from leaseforge.model.typed_text import trim
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import Passwords

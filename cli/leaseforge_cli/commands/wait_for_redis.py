@@ -7,8 +7,8 @@ import time
 
 import click
 
-from leaseforge.config import EngineSettings, read_settings, seconds
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.config import EngineSettings, read_settings, seconds
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.api_client.output import SettingType
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode

@@ -9,10 +9,10 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from leaseforge.config import declared_settings, read_settings
+from leaseforge.model.config import declared_settings, read_settings
 from leaseforge.observability.health_server import AddressInUse
-from leaseforge.registry import Registry
-from leaseforge.tasks import TaskError
+from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.registry import Registry
 from leaseforge_cli.api_client.output import SettingType
 from leaseforge_cli.exit_codes import PERMANENT_ERRORS, CommandFailed, ExitCode
 from leaseforge_worker.demo.tasks import TASKS as DEMO_TASKS

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import click
 
-from leaseforge.config import read_settings
-from leaseforge.embedded.binary import EmbeddedServerError
-from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.features.embedded.binary import EmbeddedServerError
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.config import read_settings
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.settings import HttpSettings, ServerSettings
 from leaseforge_cli.dev import shop

@@ -5,7 +5,7 @@ import secrets
 import shutil
 from pathlib import Path
 
-from leaseforge.typed_text import decode_text
+from leaseforge.model.typed_text import decode_text
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 

@@ -8,17 +8,18 @@ import contextlib
 import random
 from typing import Any
 
-from leaseforge import Schedule, limits
-from leaseforge.batches.producer import create_batch
-from leaseforge.errors import LeaseforgeError, ScheduleNotFound
-from leaseforge.jobs import JobState, NewJob
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import get_queues
-from leaseforge.schedules.actions import delete_schedule, save_schedule
+from leaseforge import Schedule
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import get_queues
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import cancel_call, configure_queue
+from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.schedules.actions import delete_schedule, save_schedule
+from leaseforge.model import limits
+from leaseforge.model.errors import LeaseforgeError, ScheduleNotFound
+from leaseforge.model.jobs import JobState, NewJob
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import cancel_call, configure_queue
 from leaseforge_cli.dev import shop
 
 CREATOR = "demo-load"

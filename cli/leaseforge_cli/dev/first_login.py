@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from leaseforge.model.typed_text import unquote
 from leaseforge.store.async_store import Store
-from leaseforge.typed_text import unquote
 from leaseforge_auth.accounts.store import read_account
 from leaseforge_cli.dev.data_folder import DataFolder
 from leaseforge_worker.claiming import recorder

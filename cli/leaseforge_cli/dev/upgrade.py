@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.migrations.runner import find_migration
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.features.migrations.runner import find_migration
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.migrate import convert_data, wait_for_processes
 from leaseforge_cli.dev.data_folder import DataFolder

@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 
 import click
 
-from leaseforge import limits
-from leaseforge.config import read_settings
-from leaseforge.errors import FieldProblem, SettingsError
+from leaseforge.model import limits
+from leaseforge.model.config import read_settings
+from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.store.async_store import Store, connect
 from leaseforge_cli.api_client.output import count_of, duration, json_option, print_fields, print_json, print_table
 from leaseforge_cli.exit_codes import ExitCode
@@ -35,7 +35,7 @@ def migrate() -> None:
 
     Run it before the first start and after each upgrade. Safe to repeat.
     """
-    from leaseforge.journal.migrate import migrate as apply_migrations  # needs the extra `postgres`
+    from leaseforge.features.journal.migrate import migrate as apply_migrations  # needs the extra `postgres`
 
     applied = asyncio.run(apply_migrations(_settings().journal.pg_dsn))
     click.echo(f"applied {', '.join(applied)}" if applied else "the tables are up to date")
@@ -62,9 +62,9 @@ def enable(when_full: str, max_entries: int) -> None:
 
     Jobs that exist already are copied, too.
     """
-    from leaseforge.journal.changes import enable_journal
-    from leaseforge.journal.migrate import check_schema  # needs the extra `postgres`
-    from leaseforge.journal.postgres import connect as connect_postgres
+    from leaseforge.core.queries.journal_changes import enable_journal
+    from leaseforge.features.journal.migrate import check_schema  # needs the extra `postgres`
+    from leaseforge.features.journal.postgres import connect as connect_postgres
 
     async def work(store: Store, dsn: str) -> None:
         async with connect_postgres(dsn) as connection:
@@ -81,7 +81,7 @@ def disable() -> None:
 
     Jobs that were copied stay in Postgres.
     """
-    from leaseforge.journal.changes import disable_journal
+    from leaseforge.core.queries.journal_changes import disable_journal
 
     async def work(store: Store, _dsn: str) -> None:
         await store.run(disable_journal())
@@ -108,7 +108,7 @@ def status(as_json: bool) -> int:
 
     Exits with 4 if Postgres cannot be used.
     """
-    from leaseforge.journal.status import journal_status  # needs the extra `postgres`
+    from leaseforge.features.journal.status import journal_status  # needs the extra `postgres`
 
     state = _run(journal_status)
     waiting = {name: queue for name, queue in state.queues.items() if queue.waiting or queue.has_lost_jobs}
@@ -146,7 +146,7 @@ def reconcile() -> None:
     The process that copies jobs does this by itself. Use this command to be sure, for example after a restore drill.
     Safe at any time: it never restores jobs that ended or were deleted.
     """
-    from leaseforge.journal.reconcile import reconcile as restore_lost_jobs  # needs the extra `postgres`
+    from leaseforge.features.journal.reconcile import reconcile as restore_lost_jobs  # needs the extra `postgres`
 
     result = _run(restore_lost_jobs)
     click.echo(f"restored {count_of(result.restored, 'job')}, compared {count_of(result.queues, 'queue')}")

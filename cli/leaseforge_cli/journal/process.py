@@ -5,8 +5,8 @@ import signal
 
 import structlog
 
-from leaseforge.journal.metrics import journal_metrics
-from leaseforge.journal.writer import JournalProgress, run_journal
+from leaseforge.features.journal.metrics import journal_metrics
+from leaseforge.features.journal.writer import JournalProgress, run_journal
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, serve_health
 from leaseforge.observability.heartbeats import LoopHeartbeats

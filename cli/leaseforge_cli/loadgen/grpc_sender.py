@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import grpc
 import msgspec
 
-from leaseforge.config import read_settings
-from leaseforge.retry_delays import RetryDelays
-from leaseforge.retry_policy import RetryPolicy
+from leaseforge.model.config import read_settings
+from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTaskResponse
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_cli.api_client.client import MAX_ATTEMPTS, MAX_RETRY_DELAY_S, TIMEOUT_S, printable

@@ -7,7 +7,7 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import BadInput
+from leaseforge.model.errors import BadInput
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.users import Users

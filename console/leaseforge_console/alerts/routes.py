@@ -8,12 +8,8 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import BadInput
+from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import alerts as actions
-from leaseforge_api.alerts.model import AlertFilter, QuietHours
-from leaseforge_api.alerts.sender import AlertSender
-from leaseforge_api.alerts.store import get_rule, list_rules
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import edits
@@ -22,6 +18,10 @@ from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
+from leaseforge_control.actions import alerts as actions
+from leaseforge_control.alerts.model import AlertFilter, QuietHours
+from leaseforge_control.alerts.sender import AlertSender
+from leaseforge_control.alerts.store import get_rule, list_rules
 
 ALERTS = f"{HOME}/alerts"
 

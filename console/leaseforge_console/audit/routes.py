@@ -8,9 +8,9 @@ from litestar.di import NamedDependency
 from litestar.params import QueryParameter
 from litestar.response import Stream
 
-from leaseforge.errors import BadInput
-from leaseforge.queries.queues import list_queue_names
-from leaseforge.queries.restorable import find_restorable
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.restorable import find_restorable
+from leaseforge.model.errors import BadInput
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line

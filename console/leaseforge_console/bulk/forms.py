@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from leaseforge import limits
-from leaseforge.bulk.model import (
+from leaseforge.features.bulk.model import (
     REPLAY_ACTIONS,
     WATCHED_ACTIONS,
     BulkAction,
@@ -14,9 +13,10 @@ from leaseforge.bulk.model import (
     BulkPace,
     BulkRequest,
 )
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.search.query import MAX_QUERY_LENGTH, JobQuery, Term, parse_query
-from leaseforge.times import parse_local_time
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.query import MAX_QUERY_LENGTH, JobQuery, Term, parse_query
+from leaseforge.model.times import parse_local_time
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 

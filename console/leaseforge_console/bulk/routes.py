@@ -11,20 +11,16 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, QueryParameter
 from litestar.response import Redirect
 
-from leaseforge import limits
-from leaseforge.bulk.actions import check_request, get_operation, list_operations
-from leaseforge.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
-from leaseforge.bulk.results import count_results, count_trial_results, list_examples
-from leaseforge.errors import BadInput, FieldProblem, TooManyOwnOperations
-from leaseforge.queries.error_groups import get_error_group
-from leaseforge.queries.jobs import Page
-from leaseforge.queries.restorable import DeletionPeriod, find_restorable
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.error_groups import get_error_group
+from leaseforge.core.queries.jobs import Page
+from leaseforge.core.queries.restorable import DeletionPeriod, find_restorable
+from leaseforge.features.bulk.actions import check_request, get_operation, list_operations
+from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
+from leaseforge.features.bulk.results import count_results, count_trial_results, list_examples
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem, TooManyOwnOperations
+from leaseforge.model.query import parse_query
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import bulk as actions
-from leaseforge_api.background.wakeup import WakeupEvent
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission, limit_restore
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -38,6 +34,10 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import offset_pager
+from leaseforge_control.actions import bulk as actions
+from leaseforge_control.background.wakeup import WakeupEvent
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 PAGE_SIZE = 50
 COUNT_WAIT_S = 2.5

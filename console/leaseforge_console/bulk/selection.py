@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from leaseforge.bulk.model import ACTION_STATES, BulkAction, BulkRequest
-from leaseforge.jobs import JobState
-from leaseforge.search.query import JobQuery
+from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkRequest
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import urlencode
 
-from leaseforge.bulk.calls import DROPPED
-from leaseforge.bulk.model import (
+from leaseforge.features.bulk.calls import DROPPED
+from leaseforge.features.bulk.model import (
     REPLAY_ACTIONS,
     TRIAL_PER_ERROR,
     BulkAction,
@@ -15,7 +15,7 @@ from leaseforge.bulk.model import (
     BulkRequest,
     BulkState,
 )
-from leaseforge.jobs import ErrorGroup, Job, JobState
+from leaseforge.model.jobs import ErrorGroup, Job, JobState
 from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE

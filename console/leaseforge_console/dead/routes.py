@@ -6,15 +6,12 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge.bulk.actions import list_operations
-from leaseforge.bulk.model import BulkState
-from leaseforge.jobs import ErrorGroup
-from leaseforge.queries.error_groups import read_largest_groups
-from leaseforge.queries.jobs import Page
+from leaseforge.core.queries.error_groups import read_largest_groups
+from leaseforge.core.queries.jobs import Page
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.features.bulk.model import BulkState
+from leaseforge.model.jobs import ErrorGroup
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions.queues import mark_error_group
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.bulk.routes import read_results
@@ -24,6 +21,9 @@ from leaseforge_console.dead import views
 from leaseforge_console.forms import MAX_TEXT
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.actions.queues import mark_error_group
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_GROUPS = 1_000
 MAX_TRIALS = 3

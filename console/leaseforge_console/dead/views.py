@@ -5,10 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-from leaseforge.errors import BadInput
-from leaseforge.jobs import ErrorGroup, JobState
-from leaseforge.queries.jobs import Page
-from leaseforge.search.query import JobQuery
+from leaseforge.core.queries.jobs import Page
+from leaseforge.model.errors import BadInput
+from leaseforge.model.jobs import ErrorGroup, JobState
+from leaseforge.model.query import JobQuery
 from leaseforge_console.bulk.selection import SelectionBar
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.charts import Drawing, spark_bars

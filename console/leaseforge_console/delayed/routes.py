@@ -7,13 +7,11 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge.errors import BadInput, QueueNotFound
-from leaseforge.queries.due_times import count_due
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge.search.spelling import resolve_query
+from leaseforge.core.queries.due_times import count_due
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model.errors import BadInput, QueueNotFound
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -22,6 +20,8 @@ from leaseforge_console.jobs.routes import describe_search_error, is_search, loa
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 INFO = PageInfo("Delayed", "delayed")
 _Data = tuple[JobList, DueTimes]

@@ -6,9 +6,9 @@ from datetime import datetime
 from itertools import pairwise
 from urllib.parse import urlencode
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.due_times import DueCounts
-from leaseforge.search.query import JobQuery
+from leaseforge.core.queries.due_times import DueCounts
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery
 from leaseforge_console import charts
 from leaseforge_console.filters import number
 from leaseforge_console.jobs.views import JobList

@@ -7,13 +7,8 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, QueryParameter
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import incidents as actions
-from leaseforge_api.incidents.model import Incident, IncidentRecord
-from leaseforge_api.incidents.store import get_incident, list_incidents
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
@@ -23,6 +18,11 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.actions import incidents as actions
+from leaseforge_control.incidents.model import Incident, IncidentRecord
+from leaseforge_control.incidents.store import get_incident, list_incidents
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 PAGE_SIZE = 50
 _MUTE_S = {"hour": 3600, "day": 86_400, "week": 7 * 86_400, "doubled": None}

@@ -9,10 +9,9 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import InvalidTransition, JobNotFound
-from leaseforge.jobs import ENDED, Job, JobState, ResultCode
-from leaseforge.queries.jobs import get_job
-from leaseforge_api.actions import jobs as actions
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.jobs import ENDED, Job, JobState, ResultCode
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -24,6 +23,7 @@ from leaseforge_console.job_detail.views import STATE_LABELS
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
+from leaseforge_control.actions import jobs as actions
 
 _WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
 _ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {

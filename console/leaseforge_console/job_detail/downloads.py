@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import msgspec
 
-from leaseforge.observability.masking import is_json
-from leaseforge.observability.redaction import MASK
+from leaseforge.model.masking import is_json
+from leaseforge.model.redaction import MASK
 from leaseforge_console.job_detail.json_text import without_secrets
 from leaseforge_console.payloads import mask_text
 

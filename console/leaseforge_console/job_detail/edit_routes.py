@@ -8,9 +8,8 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge_api.actions.jobs import retry_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.jobs import Job, JobState
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
@@ -19,6 +18,7 @@ from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
 from leaseforge_console.job_detail.json_text import Fault
 from leaseforge_console.layout import PageInfo
+from leaseforge_control.actions.jobs import retry_job
 
 _INFO = PageInfo("Edit and retry", "jobs")
 

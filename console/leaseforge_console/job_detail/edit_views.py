@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.observability.masking import is_json
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.masking import is_json
 from leaseforge_console.filters import size
 from leaseforge_console.job_detail.diff import Changes, changes
 from leaseforge_console.job_detail.json_text import (

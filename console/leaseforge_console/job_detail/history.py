@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from leaseforge.jobs import Attempt, Job, JobError, JobState, LogLine
-from leaseforge.limits import MAX_LOG_LINES
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.workers.stopping import StopState
+from leaseforge.features.workers.stopping import StopState
+from leaseforge.model.jobs import Attempt, Job, JobError, JobState, LogLine
+from leaseforge.model.limits import MAX_LOG_LINES
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_console.filters import duration, plural, relative
 
 FAILURES = {"failed": "failed", "timeout": "timed out"}

@@ -7,14 +7,14 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, IdempotencyConflict, TooManyQueues
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import JobQuery
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.workers.task_info import payload_schema_call
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, IdempotencyConflict, TooManyQueues
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge.workers.task_info import payload_schema_call
 from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission

@@ -6,17 +6,17 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Job, NewJob
-from leaseforge.observability.masking import is_json
-from leaseforge.times import parse_duration, parse_local_time
-from leaseforge.validation import JSON, is_job_id, new_job
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job, NewJob
+from leaseforge.model.masking import is_json
+from leaseforge.model.times import parse_duration, parse_local_time
+from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_console.filters import TIME_ZONE, size
 from leaseforge_console.job_detail.edit_views import MAX_BYTES
 from leaseforge_console.job_detail.json_text import Fault, find_json_error, pretty, restored, without_secrets
 from leaseforge_console.job_detail.payload_form import PayloadForm
 from leaseforge_console.payloads import MASK
+from leaseforge_control.live.snapshot import Snapshot
 
 TEXTS = (
     "queue",

@@ -8,18 +8,16 @@ from litestar.di import NamedDependency
 from litestar.exceptions import NotFoundException
 from litestar.params import FromPath
 
-from leaseforge.errors import JobNotFound
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.error_groups import get_error_group
-from leaseforge.queries.jobs import get_job, get_job_log
-from leaseforge.search.family import get_family
+from leaseforge.core.queries.error_groups import get_error_group
+from leaseforge.core.queries.jobs import get_job, get_job_log
+from leaseforge.features.search.family import get_family
+from leaseforge.features.workers.task_info import task_defaults_call
+from leaseforge.model.errors import JobNotFound
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
-from leaseforge.validation import JSON
-from leaseforge.workers.task_info import task_defaults_call
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.leases.reader import describe_leases
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -30,6 +28,8 @@ from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.views import JobData, build_page, format_contents
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 _REVEAL = PageInfo("Reveal masked values", "jobs")
 

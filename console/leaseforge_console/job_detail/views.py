@@ -5,20 +5,20 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from leaseforge.jobs import ENDED, ErrorGroup, Job, JobState, LogLine
-from leaseforge.observability.trace_context import TraceContext, is_traceparent
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.search.family import Family, FamilyMember
-from leaseforge.search.query import JobQuery
-from leaseforge.validation import JSON
-from leaseforge.workers.stopping import StopState
+from leaseforge.features.search.family import Family, FamilyMember
+from leaseforge.features.workers.stopping import StopState
+from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobState, LogLine
+from leaseforge.model.query import JobQuery
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.trace_context import TraceContext, is_traceparent
+from leaseforge.model.validation import JSON
 from leaseforge_api.leases.reader import LeaseInfo
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console import payloads
 from leaseforge_console.filters import clock, day, duration, exact, plural, relative
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
 from leaseforge_console.workers.views import Worker
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_RELATED = 40
 STATE_LABELS = {"ready": "waiting", "dead": "failed"}

@@ -9,10 +9,10 @@ from litestar.di import NamedDependency
 from litestar.params import FromQuery
 from litestar.response import Stream
 
+from leaseforge.features.search.sets import select_queues
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model.query import parse_query
 from leaseforge.observability import log_events
-from leaseforge.search.query import parse_query
-from leaseforge.search.sets import select_queues
-from leaseforge.search.spelling import resolve_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.action import action_of

@@ -18,11 +18,11 @@ from typing import Any, Literal
 
 import msgspec
 
-from leaseforge.exported_job import export_options
-from leaseforge.jobs import Job
-from leaseforge.observability.masking import MaskedText, shown
-from leaseforge.search.export import export_jobs
-from leaseforge.search.query import JobQuery
+from leaseforge.features.search.export import export_jobs
+from leaseforge.model.exported_job import export_options
+from leaseforge.model.jobs import Job
+from leaseforge.model.masking import MaskedText, shown
+from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_console.filters import iso

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
 from leaseforge_api.errors import TooBusy
-from leaseforge_api.live.reservation import Reservation
+from leaseforge_control.live.reservation import Reservation
 
 MAX_EXPORTS = 12
 MAX_EXPORTS_PER_USER = 3

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 from litestar import Response, get
 from litestar.di import NamedDependency
 
-from leaseforge.jobs import ENDED, Job
+from leaseforge.model.jobs import ENDED, Job
 from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.paging import PageRequest
 from leaseforge_auth.access.permissions import Permission

@@ -7,16 +7,14 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, QueueNotFound
-from leaseforge.jobs import JobState
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge.search.spelling import resolve_query
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, QueueNotFound
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.saved_views import list_views
@@ -26,6 +24,8 @@ from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_pat
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 INFO = PageInfo("Jobs", "jobs")
 _MAX_EMPTY_PAGES = 10

@@ -7,8 +7,8 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery
 
-from leaseforge.errors import BadInput
-from leaseforge.search.query import parse_query
+from leaseforge.model.errors import BadInput
+from leaseforge.model.query import parse_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts import saved_views

@@ -8,12 +8,12 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge.errors import BadInput, QueueNotFound
-from leaseforge.jobs import JobState
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.fields import list_search_fields
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import WORD, JobQuery, Term, parse_query
+from leaseforge.core.queries.search_fields import list_search_fields
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.model.errors import BadInput, QueueNotFound
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import WORD, JobQuery, Term, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission

@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-from leaseforge.jobs import JobState
-from leaseforge.search.counts import JobCounts
-from leaseforge.search.find import JobPage
-from leaseforge.search.query import WORD, JobQuery, Term
-from leaseforge.search.ranges import RANGE_NAMES
+from leaseforge.features.search.counts import JobCounts
+from leaseforge.features.search.find import JobPage
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import WORD, JobQuery, Term
+from leaseforge.model.ranges import RANGE_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
 from leaseforge_console.filters import plural

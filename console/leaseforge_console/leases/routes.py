@@ -8,13 +8,10 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, QueryParameter
 
-from leaseforge.leases.running import list_running
-from leaseforge.queries.jobs import get_job_summary
+from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.features.leases.running import list_running
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import leases as actions
 from leaseforge_api.leases.reader import LeaseFilter, read_leases
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -23,6 +20,9 @@ from leaseforge_console.job_detail.action_routes import confirm_action, run_acti
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
 from leaseforge_console.live import LivePage
+from leaseforge_control.actions import leases as actions
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,14 +5,13 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from urllib.parse import urlencode
 
-from leaseforge.workers.stopping import StopState, ended_stop_state
-
-from leaseforge.jobs import Job
-from leaseforge.leases.running import MAX_RUNNING, RunningJob
-from leaseforge.workers.model import ReportedJob, WorkerInfo
+from leaseforge.features.leases.running import MAX_RUNNING, RunningJob
+from leaseforge.features.workers.model import ReportedJob, WorkerInfo
+from leaseforge.features.workers.stopping import StopState, ended_stop_state
+from leaseforge.model.jobs import Job
 from leaseforge_api.leases.reader import LeaseFilter, LeaseInfo
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.live.snapshot import Snapshot
 
 PAGE_SIZE = 25
 MAX_OPTIONS = 500

@@ -7,13 +7,11 @@ from litestar import Response, get
 from litestar.di import NamedDependency, Provide
 from litestar.params import FromQuery, QueryParameter
 
-from leaseforge.errors import QueueNotFound
-from leaseforge.statistics.history import DAY_S, BucketSize, find_data_age, redis_time_s
-from leaseforge.statistics.releases import list_releases
-from leaseforge.statistics.trends import History, get_history, get_recent_history
+from leaseforge.features.statistics.history import DAY_S, BucketSize, find_data_age, redis_time_s
+from leaseforge.features.statistics.releases import list_releases
+from leaseforge.features.statistics.trends import History, get_history, get_recent_history
+from leaseforge.model.errors import QueueNotFound
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
@@ -23,6 +21,8 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.metrics import views
 from leaseforge_console.metrics.views import MetricsData, MetricsQuery
 from leaseforge_console.tables import TableQuery
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 
 async def _read_query(

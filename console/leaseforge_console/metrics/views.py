@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 from typing import Literal
 from urllib.parse import urlencode
 
-from leaseforge.statistics.history import DAY_S, WEEK_S
-from leaseforge.statistics.releases import Release
-from leaseforge.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
+from leaseforge.features.statistics.history import DAY_S, WEEK_S
+from leaseforge.features.statistics.releases import Release
+from leaseforge.features.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
 from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
 from leaseforge_console.filters import about, number, rate
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager

@@ -8,10 +8,9 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import read_each
-from leaseforge.search.composition import Composition, composition_call
-from leaseforge.statistics.history import (
+from leaseforge.core.queries.queues import read_each
+from leaseforge.features.search.composition import Composition, composition_call
+from leaseforge.features.statistics.history import (
     DAY_S,
     WEEK_S,
     BucketSize,
@@ -21,12 +20,11 @@ from leaseforge.statistics.history import (
     get_throughput,
     get_waiting,
 )
-from leaseforge.statistics.releases import list_releases
-from leaseforge.statistics.trends import compare_types
+from leaseforge.features.statistics.releases import list_releases
+from leaseforge.features.statistics.trends import compare_types
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, Plan
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
@@ -34,6 +32,8 @@ from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.overview import views
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 
 async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, seconds: int) -> views.OverviewData:

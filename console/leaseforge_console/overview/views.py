@@ -5,23 +5,23 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from urllib.parse import quote
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.search.composition import Composition
-from leaseforge.search.query import JobQuery
-from leaseforge.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
-from leaseforge.statistics.releases import Release
-from leaseforge.statistics.trends import TypeTrend
-from leaseforge.workers.model import WorkerState
-from leaseforge_api.incidents.model import Incident, IncidentRecord
-from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.search.composition import Composition
+from leaseforge.features.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
+from leaseforge.features.statistics.releases import Release
+from leaseforge.features.statistics.trends import TypeTrend
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console import charts
 from leaseforge_console.filters import number, percent
 from leaseforge_console.layout import visible_incidents
 from leaseforge_console.payloads import visible
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge_control.incidents.model import Incident, IncidentRecord
+from leaseforge_control.live.snapshot import Snapshot
 
 DEFAULT_RANGE_S = 3 * 3600
 RANGES = {3600: "1 h", DEFAULT_RANGE_S: "3 h", DAY_S: "24 h", WEEK_S: "7 d"}

@@ -9,11 +9,10 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueInfo, get_queue
-from leaseforge.times import parse_local_time
-from leaseforge_api.actions import queues as actions
+from leaseforge.core.queries.queues import QueueInfo, get_queue
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobState
+from leaseforge.model.times import parse_local_time
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import CrossSiteRequest
@@ -24,6 +23,7 @@ from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.queues import settings
+from leaseforge_control.actions import queues as actions
 
 TYPE_NAME_ABOVE = 1_000
 """To delete more jobs than this, the user types the name of the queue."""

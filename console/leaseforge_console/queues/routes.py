@@ -7,13 +7,11 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, QueryParameter
 
-from leaseforge.errors import QueueNotFound, WrongKeyType
-from leaseforge.jobs import JobState
-from leaseforge.queries.held_keys import held_keys_call
-from leaseforge.queries.jobs import list_jobs
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.search.composition import composition_call
-from leaseforge.statistics.history import (
+from leaseforge.core.queries.held_keys import held_keys_call
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.search.composition import composition_call
+from leaseforge.features.statistics.history import (
     BucketSize,
     find_data_age,
     fit_period,
@@ -23,9 +21,9 @@ from leaseforge.statistics.history import (
     get_waiting,
     quantile,
 )
+from leaseforge.model.errors import QueueNotFound, WrongKeyType
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import charts
@@ -35,6 +33,8 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.queues import action_routes, views
 from leaseforge_console.tables import TableQuery
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 
 @get("/queues", **permission(Permission.QUEUES_READ))

@@ -4,12 +4,12 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.times import format_duration, parse_duration
-from leaseforge.validation import LIMIT_BOUNDS, check_limits
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobState
+from leaseforge.model.times import format_duration, parse_duration
+from leaseforge.model.validation import LIMIT_BOUNDS, check_limits
 from leaseforge_console.filters import duration, number, plural
 from leaseforge_console.forms import FormData
 

@@ -3,20 +3,20 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.held_keys import HeldKey
-from leaseforge.queries.jobs import Page
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.search.composition import Composition, Share
-from leaseforge.search.query import Term
-from leaseforge.statistics.history import Rate, Throughput, Waiting
-from leaseforge_api.incidents.model import Incident
-from leaseforge_api.live.snapshot import Snapshot
-from leaseforge_api.queues.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge.core.queries.held_keys import HeldKey
+from leaseforge.core.queries.jobs import Page
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.search.composition import Composition, Share
+from leaseforge.features.statistics.history import Rate, Throughput, Waiting
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import Term
 from leaseforge_console.charts import Chart, Drawing, Series, chart
 from leaseforge_console.filters import NOTHING, duration
 from leaseforge_console.queues.settings import SETTINGS
 from leaseforge_console.tables import Column, Table, TablePage
+from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.live.snapshot import Snapshot
 
 RANGES = {"1h": 3600, "3h": 3 * 3600, "24h": 86_400, "7d": 7 * 86_400}
 PANEL_ROWS = 8

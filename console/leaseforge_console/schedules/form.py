@@ -6,13 +6,13 @@ from typing import Self, cast
 
 import msgspec
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import NewJob, Seconds, to_ms
-from leaseforge.observability.masking import is_json, shown
-from leaseforge.schedules.model import ScheduleInfo
-from leaseforge.schedules.timing import Missed, Overlap, Schedule, build_schedule
-from leaseforge.times import format_duration, parse_duration, parse_local_time
-from leaseforge.validation import new_job, truncate
+from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import NewJob, Seconds, to_ms
+from leaseforge.model.masking import is_json, shown
+from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
+from leaseforge.model.times import format_duration, parse_duration, parse_local_time
+from leaseforge.model.validation import new_job, truncate
 from leaseforge_console import edits
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData

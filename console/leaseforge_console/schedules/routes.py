@@ -7,13 +7,10 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery
 
-from leaseforge.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound
-from leaseforge.schedules.actions import get_schedule, list_schedules
-from leaseforge.schedules.model import ScheduleInfo, SchedulePage
+from leaseforge.features.schedules.actions import get_schedule, list_schedules
+from leaseforge.features.schedules.model import ScheduleInfo, SchedulePage
+from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound
 from leaseforge.store.async_store import Store
-from leaseforge_api.actions import schedules as actions
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -27,6 +24,9 @@ from leaseforge_console.schedules import views
 from leaseforge_console.schedules.form import ScheduleForm, parse_until
 from leaseforge_console.schedules.views import ScheduleView
 from leaseforge_console.tables import TableQuery
+from leaseforge_control.actions import schedules as actions
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 _LIST = f"{HOME}/schedules"
 _PAGE = PageInfo("Schedules", "schedules")

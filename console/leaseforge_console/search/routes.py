@@ -8,12 +8,12 @@ from litestar import Response, get
 from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
-from leaseforge import limits
-from leaseforge.errors import BadInput, QueueNotFound
-from leaseforge.jobs import ENDED, Job, JobState
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.find import find_jobs
-from leaseforge.search.query import JobQuery, parse_query
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.find import find_jobs
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, QueueNotFound
+from leaseforge.model.jobs import ENDED, Job, JobState
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity

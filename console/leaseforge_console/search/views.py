@@ -5,14 +5,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import quote, urlencode
 
-from leaseforge.errors import BadInput
-from leaseforge.jobs import Job, JobState
-from leaseforge.search.query import JobQuery, parse_query
-from leaseforge.workers.model import WorkerState
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.model.errors import BadInput
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import JobQuery, parse_query
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.layout import SIDEBAR
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_RESULTS = 20
 _EXACT, _PREFIX, _WORD_START, _INSIDE, _SCATTERED = 10_000, 800, 600, 400, 200

@@ -6,17 +6,17 @@ from typing import Any
 from litestar import Response, get
 from litestar.di import NamedDependency
 
-from leaseforge.journal.lag import read_journal_lag
-from leaseforge.statistics.memory import MemoryUse, estimate_memory
+from leaseforge.features.journal.lag import read_journal_lag
+from leaseforge.features.statistics.memory import MemoryUse, estimate_memory
 from leaseforge.store.async_store import Store
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import is_event_stream, permission
 from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.system import views
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_SAMPLED_QUEUES = 200
 

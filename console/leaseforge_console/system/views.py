@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from leaseforge.journal.lag import JournalLag
-from leaseforge.statistics.memory import MemoryUse
-from leaseforge.store.keys import LAYOUT_VERSION
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge.features.statistics.memory import MemoryUse
+from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import ServerReport, SlowCall
-from leaseforge_api.incidents.model import Incident
-from leaseforge_api.incidents.rules import SEE_SYSTEM
-from leaseforge_api.live.snapshot import Snapshot
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.incidents.rules import SEE_SYSTEM
+from leaseforge_control.live.snapshot import Snapshot
 
 MAX_SLOW_ROWS = 20
 

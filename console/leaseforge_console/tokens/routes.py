@@ -7,8 +7,7 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import BadInput
-from leaseforge_api.actions import tokens as actions
+from leaseforge.model.errors import BadInput
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity, permission
 from leaseforge_auth.errors import TokenNameTaken
@@ -20,6 +19,7 @@ from leaseforge_console.paths import ACCOUNT, HOME
 from leaseforge_console.tables import TableQuery, offset_pager
 from leaseforge_console.tokens.views import TokenForm, read_token_form
 from leaseforge_console.users.views import PAGE_SIZE
+from leaseforge_control.actions import tokens as actions
 
 
 @get("/tokens", **permission(Permission.TOKENS_READ))

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from leaseforge.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
 from leaseforge_auth.tokens.api_tokens import TokenKind

@@ -8,9 +8,8 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.errors import BadInput
-from leaseforge.times import parse_local_time
-from leaseforge_api.actions import users as actions
+from leaseforge.model.errors import BadInput
+from leaseforge.model.times import parse_local_time
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
@@ -25,6 +24,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery, offset_pager
 from leaseforge_console.users.views import ORIGINS, PAGE_SIZE, ROLES, UserPage
+from leaseforge_control.actions import users as actions
 
 _LAST_ADMIN = "This is the last enabled administrator: create another one first, without an end date."
 _NEW_USER = PageInfo("New user", "users")

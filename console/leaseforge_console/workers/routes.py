@@ -7,16 +7,13 @@ from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
-from leaseforge.statistics.releases import Release, list_releases
+from leaseforge.features.statistics.releases import Release, list_releases
+from leaseforge.features.workers.crashes import list_interrupted_jobs
+from leaseforge.features.workers.leases import get_reported_leases
+from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
+from leaseforge.features.workers.queries import get_worker
+from leaseforge.features.workers.registration import deregister_worker
 from leaseforge.store.async_store import Store
-from leaseforge.workers.crashes import list_interrupted_jobs
-from leaseforge.workers.leases import get_reported_leases
-from leaseforge.workers.model import Command, WorkerInfo, WorkerState
-from leaseforge.workers.queries import get_worker
-from leaseforge.workers.registration import deregister_worker
-from leaseforge_api.actions.workers import send_command
-from leaseforge_api.live.poller import Topic
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -25,6 +22,9 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery
 from leaseforge_console.workers import views
+from leaseforge_control.actions.workers import send_command
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
 
 LATEST_CRASHES = 3
 

@@ -5,15 +5,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.statistics.releases import Release
-from leaseforge.workers.crashes import InterruptedJob
-from leaseforge.workers.leases import ReportedJobLease
-from leaseforge.workers.model import Command, WorkerInfo, WorkerState
-from leaseforge_api.live.snapshot import ALL_QUEUES, Snapshot
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.statistics.releases import Release
+from leaseforge.features.workers.crashes import InterruptedJob
+from leaseforge.features.workers.leases import ReportedJobLease
+from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
+from leaseforge.model.jobs import JobState
 from leaseforge_console.filters import size
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery
+from leaseforge_control.live.snapshot import ALL_QUEUES, Snapshot
 
 _STATE_ORDER = (WorkerState.LOST, WorkerState.RUNNING, WorkerState.QUIET, WorkerState.STOPPING)
 

@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from leaseforge.payloads import to_plain
+from leaseforge.model.payloads import to_plain
 
 C = TypeVar("C", bound=type)
 

@@ -4,13 +4,13 @@ import math
 import time
 import uuid
 
-from leaseforge.bulk import actions
-from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
 from leaseforge.client.plans import check_timeout
 from leaseforge.client.results import FIRST_PAUSE_S, LONGEST_PAUSE_S
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import Seconds
-from leaseforge.search.query import parse_query
+from leaseforge.features.bulk import actions
+from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Seconds
+from leaseforge.model.query import parse_query
 from leaseforge.store.call import Pause, Plan
 
 USER = "Python client"

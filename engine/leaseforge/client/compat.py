@@ -9,11 +9,11 @@ from typing import Any, TypeVar
 from leaseforge.client import plans
 from leaseforge.compat import add_old_attribute, rename, warn
 from leaseforge.compat.names import OldJob, RefusedJob
-from leaseforge.jobs import Durability, JobRef, JobState, NewJob, ResultCode
-from leaseforge.queries.queues import QueueInfo
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.core.transitions import operator
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan
-from leaseforge.transitions import operator
-from leaseforge.transitions.enqueue import enqueue_jobs
 
 C = TypeVar("C", bound=type)
 

@@ -11,10 +11,10 @@ from contextvars import Context
 
 import msgspec
 
-from leaseforge.errors import JournalFull, StoreFull, StoreUnavailable, StoreUnsuitable, TooManyQueues
-from leaseforge.jobs import Enqueued, NewJob
+from leaseforge.core.transitions.enqueue import EnqueueReply, store_jobs
+from leaseforge.model.errors import JournalFull, StoreFull, StoreUnavailable, StoreUnsuitable, TooManyQueues
+from leaseforge.model.jobs import Enqueued, NewJob
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import EnqueueReply, store_jobs
 
 MAX_JOBS = 200
 MAX_BYTES = 4 * 1024 * 1024

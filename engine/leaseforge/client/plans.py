@@ -7,9 +7,24 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypedDict, TypeVar
 
-from leaseforge.batches import producer
-from leaseforge.errors import BadInput, BatchOver, FieldProblem, IdempotencyConflict, InvalidTransition, JobNotFound
-from leaseforge.jobs import (
+from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
+from leaseforge.core.queries.moves import follow_job
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions import operator, waiting
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, store_jobs
+from leaseforge.features.batches import producer
+from leaseforge.features.search.composition import Composition, get_composition
+from leaseforge.features.search.family import Family, get_family
+from leaseforge.features.search.find import JobPage, find_jobs
+from leaseforge.model.errors import (
+    BadInput,
+    BatchOver,
+    FieldProblem,
+    IdempotencyConflict,
+    InvalidTransition,
+    JobNotFound,
+)
+from leaseforge.model.jobs import (
     Durability,
     Enqueued,
     Job,
@@ -22,20 +37,12 @@ from leaseforge.jobs import (
     Seconds,
     to_ms,
 )
-from leaseforge.limits import MAX_PAGE
+from leaseforge.model.limits import MAX_PAGE
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import LIMIT_BOUNDS, check_action_id, encode_payload
 from leaseforge.observability import tracing
-from leaseforge.queries.jobs import get_job, get_job_log, get_job_summary
-from leaseforge.queries.moves import follow_job
-from leaseforge.queries.queues import get_queue
-from leaseforge.search.composition import Composition, get_composition
-from leaseforge.search.family import Family, get_family
-from leaseforge.search.find import JobPage, find_jobs
-from leaseforge.search.query import parse_query
 from leaseforge.store.call import Plan
-from leaseforge.tasks import AnyTask, build_job
-from leaseforge.transitions import operator, waiting
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs, store_jobs
-from leaseforge.validation import LIMIT_BOUNDS, check_action_id, encode_payload
+from leaseforge.tasks.definition import AnyTask, build_job
 
 Out = TypeVar("Out")
 DEFAULT_WITHIN_S = producer.DEFAULT_WITHIN_MS / 1000

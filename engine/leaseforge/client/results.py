@@ -6,13 +6,13 @@ from operator import attrgetter
 from typing import Any
 
 from leaseforge.client.plans import check_timeout, id_and_queue
-from leaseforge.errors import BadInput, FieldProblem, JobFailed
-from leaseforge.jobs import ENDED, Job, JobRef, JobState, Seconds
-from leaseforge.payloads import decode_result
-from leaseforge.queries.jobs import get_job, get_job_summary
-from leaseforge.queries.moves import follow_job
+from leaseforge.core.queries.jobs import get_job, get_job_summary
+from leaseforge.core.queries.moves import follow_job
+from leaseforge.model.errors import BadInput, FieldProblem, JobFailed
+from leaseforge.model.jobs import ENDED, Job, JobRef, JobState, Seconds
+from leaseforge.model.payloads import decode_result
 from leaseforge.store.call import Pause, Plan
-from leaseforge.tasks import AnyTask, Task
+from leaseforge.tasks.definition import AnyTask, Task
 
 FIRST_PAUSE_S = 0.05
 LONGEST_PAUSE_S = 1.0

@@ -4,29 +4,29 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
 
-from leaseforge.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.arguments import accept_enums
 from leaseforge.client.compat import accept_old_calls
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.compat import BY_KEYWORD
-from leaseforge.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.held_keys import HeldKey, list_held_keys
-from leaseforge.queries.queues import QueueInfo, get_queue, list_queues
-from leaseforge.schedules import actions as schedules
-from leaseforge.schedules.model import ScheduleInfo, ScheduleRun
-from leaseforge.schedules.timing import Schedule
-from leaseforge.search.composition import Composition
-from leaseforge.search.counts import JobCounts, count_jobs
-from leaseforge.search.family import Family
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
+from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.operator import pause_queue, resume_queue
+from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
+from leaseforge.features.schedules import actions as schedules
+from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
+from leaseforge.features.search.composition import Composition
+from leaseforge.features.search.counts import JobCounts, count_jobs
+from leaseforge.features.search.family import Family
+from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
+from leaseforge.model.query import parse_query
+from leaseforge.model.schedule import Schedule
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.tasks import Task
-from leaseforge.transitions.mark_error_known import mark_error_known
-from leaseforge.transitions.operator import pause_queue, resume_queue
+from leaseforge.tasks.definition import Task
 
 In = TypeVar("In")
 Out = TypeVar("Out")

@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
-from leaseforge.config import EngineSettings, read_settings
-from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.config import EngineSettings, read_settings
 
 DEV_REDIS_FOLDER = Path(".leaseforge/redis")
 

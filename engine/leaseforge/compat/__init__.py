@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping
 from types import FrameType
 from typing import Any, Literal, TypeVar, cast
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.jobs import JobRef, NewJob, Options, ResultCode
-from leaseforge.payloads import encode_json
-from leaseforge.retry_policy import RetryPolicy
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobRef, NewJob, Options, ResultCode
+from leaseforge.model.payloads import encode_json
+from leaseforge.model.retry_policy import RetryPolicy
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -43,10 +43,10 @@ _SETTINGS = {
 _LOOPS = {"tick": "sweep", "words": "progress"}
 _NAMES = {
     "leaseforge": {
-        "Answer": ("leaseforge.jobs:ResultCode", "JobRef.created, or the bool that an action returns"),
+        "Answer": ("leaseforge.model.jobs:ResultCode", "JobRef.created, or the bool that an action returns"),
         "Backoff": ("leaseforge.compat.names:Backoff", "retry_delay and max_retry_delay"),
         "Enqueued": ("leaseforge.compat.names:Enqueued", "JobRef"),
-        "InvalidTransition": ("leaseforge.errors:InvalidTransition", "the bool that an action returns"),
+        "InvalidTransition": ("leaseforge.model.errors:InvalidTransition", "the bool that an action returns"),
         "Options": ("leaseforge.compat.names:Options", "the options of enqueue"),
         "Registry": ("leaseforge.compat.names:Registry", "a list of tasks and an App"),
         "new_job": ("leaseforge.compat.names:new_job", "named_job, with durations in seconds"),
@@ -192,7 +192,7 @@ def accept_old_task_options(task: F) -> F:
 
     @functools.wraps(task)
     def convert(*args: Any, **options: Any) -> Any:
-        from leaseforge.tasks import TaskError  # it imports this module
+        from leaseforge.tasks.definition import TaskError  # it imports this module
 
         try:
             for old, new in _SECONDS.items():

@@ -5,12 +5,13 @@ from dataclasses import fields
 from enum import StrEnum
 from typing import Any
 
-from leaseforge import jobs, registry
 from leaseforge.compat import convert_backoff
-from leaseforge.isolation import ImportPath, find_import_path, import_object
-from leaseforge.job_options import job_from_options
-from leaseforge.middleware import Middleware
-from leaseforge.tasks import AnyTask, Task, check_middleware
+from leaseforge.model import jobs
+from leaseforge.model.job_options import job_from_options
+from leaseforge.tasks import registry
+from leaseforge.tasks.definition import AnyTask, Task, check_middleware
+from leaseforge.tasks.isolation import ImportPath, find_import_path, import_object
+from leaseforge.tasks.middleware import Middleware
 
 
 class Backoff(StrEnum):

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from leaseforge.errors import BadInput, FieldProblem
-from leaseforge.search.query import JobQuery
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.query import JobQuery
 
 LINK_PARAMETERS = frozenset({"queue", "state", "group", "type", "tag", "text", "operation", "within"})
 _STATES_OF_LISTS = {"jobs": None, "dead": ("dead",), "delayed": ("scheduled", "retrying")}

@@ -20,7 +20,7 @@ from leaseforge.django.compat import (
     signals,
 )
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
-from leaseforge.errors import JobNotFound
+from leaseforge.model.errors import JobNotFound
 
 _OPTIONS = ("url", "max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
 

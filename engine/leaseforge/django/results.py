@@ -11,7 +11,7 @@ from django.conf import settings
 from django.utils import timezone
 
 from leaseforge.django.compat import Task, TaskError, TaskException, TaskResult, TaskResultStatus
-from leaseforge.jobs import Attempt, Job, JobState
+from leaseforge.model.jobs import Attempt, Job, JobState
 
 if TYPE_CHECKING:
     DjangoTask = Task[..., Any]

@@ -14,7 +14,6 @@ from django.db import close_old_connections, reset_queries
 from django.utils import timezone
 from django.utils.module_loading import autodiscover_modules
 
-from leaseforge.context import Context
 from leaseforge.django.backend import Backend
 from leaseforge.django.compat import (
     Task,
@@ -26,8 +25,9 @@ from leaseforge.django.compat import (
     task_backends,
 )
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
-from leaseforge.jobs import JobRef
-from leaseforge.tasks import AnyTask, PermanentFailure, task
+from leaseforge.model.jobs import JobRef
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import AnyTask, PermanentFailure, task
 
 
 def _find_tasks() -> dict[str, DjangoTask]:

@@ -13,10 +13,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
 from weakref import WeakSet
 
-from leaseforge.config import host_and_port, setting
-from leaseforge.errors import LeaseforgeError
+from leaseforge.model.config import host_and_port, setting
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.sockets import format_address, open_listener
 from leaseforge.observability.metrics import has_bearer_token
-from leaseforge.sockets import format_address, open_listener
 
 _REQUEST_TIMEOUT_S = 5.0
 _TEXT = "text/plain; version=0.0.4; charset=utf-8"

@@ -21,12 +21,12 @@ import msgspec
 import structlog
 from structlog.typing import Processor
 
+from leaseforge.model.redaction import redact
 from leaseforge.observability import log_events
-from leaseforge.observability.redaction import redact
 from leaseforge.observability.tracing import add_trace_ids
 
 if TYPE_CHECKING:
-    from leaseforge.transitions.claim import Claim
+    from leaseforge.core.transitions.claim import Claim
 
 LEVELS: Mapping[str, int] = {
     "debug": logging.DEBUG,

@@ -14,8 +14,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4 as CONTENT_TYPE
 
 from leaseforge.compat import add_old_loops
+from leaseforge.model.typed_text import unquote
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.typed_text import unquote
 
 __all__ = [
     "CALL_BOUNDS_S",

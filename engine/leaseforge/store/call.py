@@ -10,8 +10,8 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, Generic, TypeVar
 
-from leaseforge.jobs import ResultCode
-from leaseforge.store.keys import queue_key
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import queue_key
 from leaseforge.store.scripts import Script
 
 T = TypeVar("T")

@@ -15,7 +15,7 @@ import redis.retry
 import redis.sentinel
 from redis.backoff import NoBackoff
 
-from leaseforge.store.url import RedisUrl
+from leaseforge.model.redis_url import RedisUrl
 
 Client = Any
 """redis-py's clients for one server and for a cluster have no common base class."""

@@ -1,7 +1,7 @@
 """Elects the server process that runs a task of which only one may run."""
 
+from leaseforge.model.keys import system_key
 from leaseforge.store.call import Call, Plan
-from leaseforge.store.keys import system_key
 from leaseforge.store.scripts import ENGINE
 
 

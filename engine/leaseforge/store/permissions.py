@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from leaseforge.store.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
 from leaseforge.store.scripts import ENGINE, ScriptLibrary
 from leaseforge.store.server_report import Ask
 

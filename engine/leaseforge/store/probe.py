@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 
 import redis.exceptions as faults
 
-from leaseforge.errors import StoreFull
+from leaseforge.model.errors import StoreFull
+from leaseforge.model.keys import queue_key
 from leaseforge.store.call import queue_keys
-from leaseforge.store.keys import queue_key
 from leaseforge.store.retry import is_retryable, to_store_error
 from leaseforge.store.scripts import ENGINE, Script
 from leaseforge.store.server_check import Finding

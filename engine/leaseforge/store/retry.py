@@ -4,8 +4,8 @@ import time
 
 import redis.exceptions as faults
 
-from leaseforge.errors import LeaseforgeError, ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable
-from leaseforge.retry_delays import RetryDelays
+from leaseforge.model.errors import LeaseforgeError, ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable
+from leaseforge.model.retry_delays import RetryDelays
 
 RETRYABLE_PREFIXES = (
     "LOADING",

@@ -6,10 +6,10 @@ from typing import Any, Literal
 
 import structlog
 
-from leaseforge.errors import ReplicasUnavailable, StoreUnsuitable
+from leaseforge.model.errors import ReplicasUnavailable, StoreUnsuitable
+from leaseforge.model.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
 from leaseforge.observability.log_events import STORE_UNSAFE
 from leaseforge.store.call import Call, Replicated
-from leaseforge.store.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
 from leaseforge.store.retry import is_retryable
 from leaseforge.store.scripts import ENGINE
 from leaseforge.store.server_report import software_name

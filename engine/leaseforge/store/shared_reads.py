@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextvars import Context
 from typing import Any, Generic, TypeVar
 
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

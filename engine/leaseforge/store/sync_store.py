@@ -7,13 +7,13 @@ from typing import Any, Self, TypeVar, cast, overload
 
 from redis.exceptions import NoScriptError
 
-from leaseforge.errors import LeaseforgeError, ScriptFault
+from leaseforge.model.errors import LeaseforgeError, ScriptFault
+from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call, read_replicated
-from leaseforge.store.url import RedisUrl, parse_redis_url
 from leaseforge.store.wrong_types import is_wrong_type, wrong_type_error
 
 T = TypeVar("T")

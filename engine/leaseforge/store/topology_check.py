@@ -7,10 +7,10 @@ from typing import Any
 
 import redis.exceptions as faults
 
+from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
 from leaseforge.store.retry import CLIENT_ERRORS
 from leaseforge.store.server_check import Finding
-from leaseforge.store.url import RedisUrl
 
 CLUSTER_SLOTS = 16_384
 MIN_SENTINELS = 3

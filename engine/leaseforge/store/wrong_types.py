@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from leaseforge.errors import ScriptFault, WrongKeyType
+from leaseforge.model.errors import ScriptFault, WrongKeyType
 from leaseforge.store.call import Call
 
 

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from leaseforge import compat
-from leaseforge.jobs import to_ms
+from leaseforge.model.jobs import to_ms
 from leaseforge.testing.task_runner import TaskNotCompleted, TaskResult, run_task, run_task_async
 
 __all__ = ["TaskNotCompleted", "TaskResult", "run_task", "run_task_async"]

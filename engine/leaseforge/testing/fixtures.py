@@ -10,7 +10,7 @@ import pytest
 import redis
 
 from leaseforge.client import Client
-from leaseforge.embedded.server import EmbeddedServer
+from leaseforge.features.embedded.server import EmbeddedServer
 
 
 @pytest.fixture(scope="session")

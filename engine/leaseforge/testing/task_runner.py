@@ -7,17 +7,17 @@ from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
 
-from leaseforge.app import App
-from leaseforge.context import NO_STATE, Context
-from leaseforge.errors import LeaseforgeError
-from leaseforge.job_options import named_job
-from leaseforge.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
-from leaseforge.middleware import Middleware
-from leaseforge.registry import Registry
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.tasks import AnyTask, Task
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.job_options import named_job
+from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.tasks.app import App
+from leaseforge.tasks.context import NO_STATE, Context
+from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.middleware import Middleware
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.event_loop import WorkerEventLoop
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.attempt import Attempts

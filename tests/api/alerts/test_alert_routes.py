@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.alerts.store import change_rule, get_rule
+from leaseforge_control.alerts.store import change_rule, get_rule
 from tests.api.conftest import Client, serving
 from tests.support.webhook import serve_webhook
 

@@ -10,18 +10,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from leaseforge.alerts.calls import MAX_RULES
-from leaseforge.errors import BadInput
+from leaseforge.features.alerts.calls import MAX_RULES
+from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
-from leaseforge_api.alerts.destinations import DestinationError
-from leaseforge_api.alerts.model import AlertFilter, AlertRule, QuietHours, find_due_messages
-from leaseforge_api.alerts.sender import AlertSender
-from leaseforge_api.alerts.store import change_rule, get_rule
-from leaseforge_api.background.alert_dispatcher import dispatch_alerts
-from leaseforge_api.incidents.model import Incident, IncidentRecord, Signals
-from leaseforge_api.incidents.rules import SEE_WORKERS, find_incidents
-from leaseforge_api.incidents.store import CLOSE_AFTER, sync_incidents
 from leaseforge_api.settings import ServerSettings
+from leaseforge_control.alerts.destinations import DestinationError
+from leaseforge_control.alerts.model import AlertFilter, AlertRule, QuietHours, find_due_messages
+from leaseforge_control.alerts.sender import AlertSender
+from leaseforge_control.alerts.store import change_rule, get_rule
+from leaseforge_control.background.alert_dispatcher import dispatch_alerts
+from leaseforge_control.incidents.model import Incident, IncidentRecord, Signals
+from leaseforge_control.incidents.rules import SEE_WORKERS, find_incidents
+from leaseforge_control.incidents.store import CLOSE_AFTER, sync_incidents
 from tests.api.conftest import SECRET
 from tests.console.sample import snapshot
 from tests.support.webhook import Webhook, serve_webhook

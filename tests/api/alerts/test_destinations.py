@@ -14,10 +14,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from leaseforge_api.alerts.destinations import DestinationError
-from leaseforge_api.alerts.model import AlertFilter, AlertRule, Message
-from leaseforge_api.alerts.sender import AlertSender
 from leaseforge_api.settings import ServerSettings
+from leaseforge_control.alerts.destinations import DestinationError
+from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message
+from leaseforge_control.alerts.sender import AlertSender
 from tests.api.conftest import SECRET
 
 TEAMS, LOGIC_APPS = "default1.2a.environment.api.powerplatform.com", "prod-1.westus.logic.azure.com"

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.background.bulk_runner import BulkRunner
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.trail import AuditTrail
+from leaseforge_control.background.bulk_runner import BulkRunner
 from tests.api.bulk.support import Clock
 from tests.api.conftest import SECRET, Bearer, browse
 

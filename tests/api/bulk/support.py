@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.worker import Outcome, exchange_call
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome, exchange_call
 from leaseforge_auth.audit.entries import Entry, decode
 from leaseforge_auth.audit.store import read_entries_after
 from tests.api.conftest import Client

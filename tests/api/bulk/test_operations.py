@@ -4,17 +4,17 @@ from typing import Any
 
 import pytest
 
-from leaseforge.bulk.actions import create_operation, get_operation
-from leaseforge.bulk.model import BulkAction, BulkRequest
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import delete_job, retry_job
+from leaseforge.features.bulk.actions import create_operation, get_operation
+from leaseforge.features.bulk.model import BulkAction, BulkRequest
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import delete_job, retry_job
-from leaseforge.validation import new_job
-from leaseforge_api.background.bulk_runner import BulkRunner
 from leaseforge_auth.access.permissions import Role
+from leaseforge_control.background.bulk_runner import BulkRunner
 from tests.api.bulk.support import ask, kill_many, replays, shown, step
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job

@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
-from leaseforge_api.background.bulk_runner import BulkRunner
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.entries import Result, Step
 from leaseforge_auth.audit.trail import AuditTrail
+from leaseforge_control.background.bulk_runner import BulkRunner
 from tests.api.bulk.support import Clock, ask, audited, fail_one, kill_many, replays, shown, step
 from tests.api.conftest import SECRET, Client
 

@@ -10,11 +10,11 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.store.keys import queue_key
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import Outcome, Settlement, exchange_call
-from leaseforge.validation import new_job
 from tests.faults.servers import FaultyServer
 from tests.support import eventually_sync
 from tests.support.leaseforge_processes import ServerProcess, start_api_server

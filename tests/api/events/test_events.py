@@ -13,24 +13,24 @@ import httpx
 import pytest
 from litestar import Litestar
 
-from leaseforge.bulk.actions import create_operation, list_operations
-from leaseforge.bulk.model import BulkAction, BulkRequest
-from leaseforge.search.query import parse_query
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import delete_job, pause_queue, promote_job
+from leaseforge.core.transitions.worker import Outcome, progress_call
+from leaseforge.features.bulk.actions import create_operation, list_operations
+from leaseforge.features.bulk.model import BulkAction, BulkRequest
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import delete_job, pause_queue, promote_job
-from leaseforge.transitions.worker import Outcome, progress_call
-from leaseforge.validation import new_job
 from leaseforge_api.events.feed import MAX_KEPT, EventFeed
-from leaseforge_api.incidents import rules
-from leaseforge_api.live.poller import MAX_STREAMS_PER_USER
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_api.server.serve import listen, server_of
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.tokens.jwt import TokenKeys
 from leaseforge_console.app import create_server_app
+from leaseforge_control.incidents import rules
+from leaseforge_control.live.poller import MAX_STREAMS_PER_USER
+from leaseforge_control.live.snapshot import Snapshot
 from tests.api.conftest import SECRET, Bearer
 from tests.api.support import claim_next, evaluate_incidents, kill_job, report_worker, settle
 from tests.support import eventually
@@ -357,7 +357,7 @@ async def test_a_server_that_stops_ends_its_streams_at_once(running: Running, be
 async def test_trouble_is_told_and_what_was_missed_comes_later(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from leaseforge.errors import StoreUnavailable
+    from leaseforge.model.errors import StoreUnavailable
 
     def away(**_: Any) -> None:
         raise StoreUnavailable("Redis is away")

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from tests.api.grpc.conftest import Metadata

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from leaseforge.errors import BadInput
+from leaseforge.model.errors import BadInput
 from leaseforge_api.grpc.field_limits import check_field_limits
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, EnqueueTasksRequest, NewTask
 

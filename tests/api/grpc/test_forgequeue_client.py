@@ -10,8 +10,8 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
 
 from leaseforge import Context, Worker, task
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from tests.api.grpc.conftest import gateway
 from tests.support import eventually

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.queues import get_queue
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import (
     EnqueueResult,

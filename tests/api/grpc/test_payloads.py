@@ -5,8 +5,8 @@ from typing import Any
 import grpc
 import pytest
 
-from leaseforge.limits import MAX_PAYLOAD_BYTES
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.model.limits import MAX_PAYLOAD_BYTES
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from tests.api.grpc.conftest import Metadata

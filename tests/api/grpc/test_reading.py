@@ -6,10 +6,10 @@ from typing import Any
 import grpc
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_api.grpc.queue_pb2 import GetJobRequest
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of

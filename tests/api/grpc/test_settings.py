@@ -5,8 +5,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from leaseforge.config import read_settings
-from leaseforge.errors import SettingsError
+from leaseforge.model.config import read_settings
+from leaseforge.model.errors import SettingsError
 from leaseforge_api.grpc.server import OPTIONS
 from leaseforge_api.grpc.settings import GatewaySettings
 from tests.api.conftest import SECRET

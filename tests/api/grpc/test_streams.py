@@ -5,8 +5,8 @@ from typing import Any
 import grpc
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import list_jobs
+from leaseforge.core.queries.jobs import list_jobs
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import EnqueueResult, EnqueueTasksRequest, NewTask
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub

@@ -5,7 +5,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
 from leaseforge.store.async_store import Store
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.journal.lag import JournalLag
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
-from leaseforge_api.incidents.failovers import FailoverWatcher
-from leaseforge_api.incidents.model import FailoverLoss, Signals
-from leaseforge_api.incidents.rules import describe_failover
-from leaseforge_api.incidents.store import sync_incidents
-from leaseforge_api.live.poller import Live
+from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.incidents.model import FailoverLoss, Signals
+from leaseforge_control.incidents.rules import describe_failover
+from leaseforge_control.incidents.store import sync_incidents
+from leaseforge_control.live.poller import Live
 from tests.cluster.redis_cluster import Node, running_node
 from tests.cluster.topologies import REPLICATION
 from tests.support.server_reports import HEALTHY

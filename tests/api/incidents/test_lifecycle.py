@@ -8,19 +8,19 @@ import pytest
 import redis
 
 from leaseforge import Schedule
-from leaseforge.schedules.actions import delete_schedule, save_schedule
-from leaseforge.statistics.history import Point
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import promote_job, requeue_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.schedules.actions import delete_schedule, save_schedule
+from leaseforge.features.statistics.history import Point
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import promote_job, requeue_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerState
-from leaseforge_api.background.incident_evaluator import IncidentEvaluator
-from leaseforge_api.incidents import rules
-from leaseforge_api.incidents.model import Incident, IncidentRecord, Signals
-from leaseforge_api.incidents.store import change_incident, list_incidents, list_open, sync_incidents
+from leaseforge_control.background.incident_evaluator import IncidentEvaluator
+from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.model import Incident, IncidentRecord, Signals
+from leaseforge_control.incidents.store import change_incident, list_incidents, list_open, sync_incidents
 from tests.api.conftest import Client
 from tests.api.support import claim_job, claim_next, evaluate_incidents, kill_job, report_worker, settle
 from tests.console.sample import ago, snapshot, worker

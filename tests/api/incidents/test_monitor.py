@@ -8,14 +8,14 @@ import pytest
 import redis
 
 from leaseforge import Schedule
-from leaseforge.schedules.actions import save_schedule
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.schedules.actions import save_schedule
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
-from leaseforge_api.incidents import rules
-from leaseforge_api.incidents.store import sync_incidents
-from leaseforge_api.live.poller import Live
+from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.store import sync_incidents
+from leaseforge_control.live.poller import Live
 from tests.api.support import kill_job, report_worker
 from tests.support.server_reports import HEALTHY
 

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from leaseforge.journal.lag import JournalLag
-from leaseforge.statistics.history import Point, Rate
-from leaseforge.workers.leases import LostJob
-from leaseforge.workers.model import WorkerState
-from leaseforge_api.incidents.model import Signals
-from leaseforge_api.incidents.rules import find_incidents
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge.features.statistics.history import Point, Rate
+from leaseforge.features.workers.leases import LostJob
+from leaseforge.features.workers.model import WorkerState
 from leaseforge_api.system.schemas import finding
+from leaseforge_control.incidents.model import Signals
+from leaseforge_control.incidents.rules import find_incidents
 from tests.console.sample import ago, error_group, queue, snapshot, worker
 from tests.support.server_reports import DISK, HEALTHY, MEMORY
 

@@ -6,18 +6,18 @@ from datetime import timedelta
 import pytest
 
 from leaseforge import Schedule
-from leaseforge.batches.producer import create_batch
-from leaseforge.leases.stalls import find_stalls
-from leaseforge.schedules.actions import get_schedule, pause_schedule, save_schedule
-from leaseforge.schedules.calls import NewRun
-from leaseforge.schedules.firing import record_run, run_id
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.operator import cancel_job, configure_queue
-from leaseforge.transitions.restart import restart_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
-from leaseforge_api.incidents.stall_rules import check_stalls
-from leaseforge_api.live.poller import read_snapshot
+from leaseforge.core.transitions.operator import cancel_job, configure_queue
+from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.leases.stalls import find_stalls
+from leaseforge.features.schedules.actions import get_schedule, pause_schedule, save_schedule
+from leaseforge.features.schedules.calls import NewRun
+from leaseforge.features.schedules.firing import record_run, run_id
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
+from leaseforge_control.incidents.stall_rules import check_stalls
+from leaseforge_control.live.poller import read_snapshot
 from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
 
 DAY_S = 86_400

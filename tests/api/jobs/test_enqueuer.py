@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
-from leaseforge.errors import IdempotencyConflict, ScriptFault, StoreFull, StoreUnavailable
-from leaseforge.jobs import JobState, NewJob
-from leaseforge.queries.jobs import get_job, list_jobs
+from leaseforge.core.queries.jobs import get_job, list_jobs
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import IdempotencyConflict, ScriptFault, StoreFull, StoreUnavailable
+from leaseforge.model.jobs import JobState, NewJob
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.call import Call
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_api.errors import TooBusy
 from leaseforge_api.jobs import enqueuer as module
 from leaseforge_api.jobs.enqueuer import Accepted, Enqueuer
@@ -265,7 +265,7 @@ async def test_while_redis_is_away_nobody_waits_for_one_call_after_the_other(
 
 
 async def test_too_many_queues_is_told_to_all_of_the_queue(enqueuer: Enqueuer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("leaseforge.limits.MAX_QUEUES", 1)
+    monkeypatch.setattr("leaseforge.model.limits.MAX_QUEUES", 1)
     await enqueuer.enqueue(new_job("echo"))
 
     results = await outcomes(enqueuer, jobs(3, queue="one.more"))

@@ -2,10 +2,10 @@
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome, log_call
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle

@@ -5,14 +5,14 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import redis
 
-from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.migrate import migrate
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.features.journal.migrate import migrate
+from leaseforge.model.keys import queue_key
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client, serving
-from tests.engine.journal.copies import copy_all
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.copies import copy_all
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.support.live_queue import trim_call
 
 JOB = {"type": "mail", "queue": "mail", "payload": {"to": "ada", "password": "1234"}, "tags": ["welcome"]}

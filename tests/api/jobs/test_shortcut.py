@@ -7,7 +7,7 @@ import pytest
 from litestar import Litestar
 from structlog.testing import capture_logs
 
-from leaseforge.limits import MAX_KEY_BYTES
+from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge_api.jobs import shortcut
 from leaseforge_api.server.bodies import MAX_BODY_BYTES
 from leaseforge_api.server.query_check import QueryCheck

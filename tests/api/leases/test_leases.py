@@ -1,14 +1,14 @@
 import pytest
 from msgspec.structs import replace
 
-from leaseforge.leases.running import list_running
-from leaseforge.queries.queues import list_queues
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.transitions.worker import exchange_call, progress_call
-from leaseforge.validation import new_job
-from leaseforge.workers.registration import register_worker
+from leaseforge.core.queries.queues import list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.worker import exchange_call, progress_call
+from leaseforge.features.leases.running import list_running
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.support import RUN_ID, claim_job, claim_next, worker_report
 

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.statistics.history import SERIES, WEEK_S, roll_up_all
-from leaseforge.statistics.releases import Release, record_releases
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.statistics.history import SERIES, WEEK_S, roll_up_all
+from leaseforge.features.statistics.releases import Release, record_releases
+from leaseforge.model.keys import system_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import system_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge_api.metrics import server_metrics
 from leaseforge_api.metrics.http_metrics import HttpMeters
 from leaseforge_api.metrics.server_metrics import Scrapes, ServerMeters

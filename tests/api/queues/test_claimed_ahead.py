@@ -1,4 +1,4 @@
-from leaseforge.jobs import JobState
+from leaseforge.model.jobs import JobState
 from tests.console import sample
 
 

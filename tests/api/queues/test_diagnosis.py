@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.queries.queues import QueueLimits
-from leaseforge_api.queues.diagnosis import diagnose
+from leaseforge.core.queries.queues import QueueLimits
+from leaseforge_control.diagnosis import diagnose
 from tests.console import sample
 
 

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.workers.registration import register_worker
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome
-from leaseforge.workers.registration import register_worker
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle, worker_report

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from leaseforge import Schedule
-from leaseforge.schedules.actions import declare_schedule
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.schedules.actions import declare_schedule
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_next, settle

@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge.model.keys import system_key
 from leaseforge.observability import heartbeats
-from leaseforge.store.keys import system_key
 from leaseforge_api import app as server_app
-from leaseforge_api.incidents import rules
-from leaseforge_api.incidents.model import Incident
-from leaseforge_api.incidents.store import list_open, sync_incidents
 from leaseforge_api.server import query_check
+from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.conftest import PASSWORD, serving
 from tests.support import eventually
 

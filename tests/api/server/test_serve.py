@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.errors import SettingsError, StoreUnavailable, StoreUnsuitable
+from leaseforge.model.errors import SettingsError, StoreUnavailable, StoreUnsuitable
 from leaseforge_api.server.serve import CannotServe, listen, run_server
 from leaseforge_api.settings import ServerSettings
 from leaseforge_console.app import create_server_app

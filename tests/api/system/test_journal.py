@@ -5,11 +5,11 @@ from collections.abc import Iterator
 import pytest
 import redis
 
-from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.migrate import migrate
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.features.journal.migrate import migrate
 from leaseforge.store.async_store import Store
 from tests.api.conftest import Client, serving
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.postgres import PostgresServer
 from tests.support import eventually
 
 

@@ -8,9 +8,9 @@ import redis
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
+from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.async_store import Store, connect
-from leaseforge.transitions.operator import configure_queue
-from leaseforge.transitions.worker import Outcome
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client, serving
 from tests.api.support import claim_job, report_worker, settle

@@ -6,13 +6,13 @@ import pytest
 import redis
 from litestar import Litestar
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
-from leaseforge_api.incidents import rules
 from leaseforge_auth.access.permissions import Role
+from leaseforge_control.incidents import rules
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, report_worker, settle
 

@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import list_queues
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.support import claim_job, kill_job, settle

@@ -2,8 +2,8 @@
 
 import pytest
 
+from leaseforge.features.workers.registration import register_worker
 from leaseforge.store.async_store import Store
-from leaseforge.workers.registration import register_worker
 from leaseforge_auth.access.permissions import Role
 from tests.api.conftest import Bearer, Client
 from tests.api.jobs.test_job_actions import ODD_IDS

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import redis
 
-from leaseforge.errors import StoreError
+from leaseforge.model.errors import StoreError
 from leaseforge.store.async_store import Store
 from leaseforge_auth import keys
 from leaseforge_auth.access.identity import Identity

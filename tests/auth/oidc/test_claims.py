@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.config import read_settings
+from leaseforge.model.config import read_settings
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.password_login import USERNAME
 from leaseforge_auth.oidc.claims import Person, groups_at, merge_userinfo, needs_userinfo, read_person, roles_for

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.config import read_settings
+from leaseforge.model.config import read_settings
 from leaseforge_auth.oidc.errors import SsoError, SsoMisconfigured, SsoUnavailable
 from leaseforge_auth.oidc.fetching import Fetcher
 from leaseforge_auth.oidc.provider import FRESH_S, NEW_KEYS_S, RETRY_S, STALE_S, Provider

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.errors import SettingsError
+from leaseforge.model.errors import SettingsError
 from leaseforge_api.settings import ServerSettings
 
 BASE = {"LEASEFORGE_AUTH_SECRET": "a secret of more than thirty-two bytes"}

@@ -9,8 +9,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from leaseforge.client.url import DEV_REDIS_FOLDER
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.errors import StoreUnsuitable
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.async_store import connect
 from leaseforge.store.inspection import check_at_start
 from leaseforge_cli.commands.acl import ROLES, user_rules

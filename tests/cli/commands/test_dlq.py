@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.bulk.actions import list_operations
-from leaseforge.jobs import JobState
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.model.jobs import JobState
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from leaseforge import Members
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Api, Run

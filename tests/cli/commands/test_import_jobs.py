@@ -6,13 +6,13 @@ from uuid import uuid4
 
 import pytest
 
-from leaseforge.exported_job import imported_id
-from leaseforge.queries.jobs import get_job
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.model.exported_job import imported_id
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_console.jobs.export_file import Format, write_file
 from tests.cli.conftest import add

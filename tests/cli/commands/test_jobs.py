@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.jobs import JobState, Parent
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.jobs import JobState, Parent
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
 

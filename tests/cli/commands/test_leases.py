@@ -1,6 +1,6 @@
 import pytest
 
-from leaseforge.transitions.worker import exchange_call
+from leaseforge.core.transitions.worker import exchange_call
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import add, state
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import exchange_call
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
 

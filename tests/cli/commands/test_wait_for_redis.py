@@ -4,8 +4,8 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.store.keys import system_key
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.keys import system_key
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process
 from tests.support.leaseforge_processes import LEASEFORGE

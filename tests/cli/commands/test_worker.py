@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
 from tests.support import Process, eventually_sync

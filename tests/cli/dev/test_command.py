@@ -14,15 +14,15 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.embedded.binary import BUNDLED, find_binary
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import list_queues
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.embedded.binary import BUNDLED, find_binary
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
 from tests.releases.dumps import Release

@@ -5,8 +5,8 @@ from itertools import count
 
 import pytest
 
-from tests.engine.journal.conftest import execute
-from tests.engine.journal.postgres import PostgresServer
+from tests.engine.features.journal.conftest import execute
+from tests.engine.features.journal.postgres import PostgresServer
 
 _numbers = count(1)
 

@@ -7,9 +7,9 @@ import sys
 import httpx
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
 from tests.support import eventually_sync, free_port
@@ -77,7 +77,7 @@ def test_a_missing_or_wrong_url_is_named(run: Run, monkeypatch: pytest.MonkeyPat
 
 def test_without_the_extra_it_says_what_to_install(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LEASEFORGE_PG_DSN", "postgresql://db/jobs")
-    for name in [name for name in sys.modules if name.startswith("leaseforge.journal.")]:
+    for name in [name for name in sys.modules if name.startswith("leaseforge.features.journal.")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)
 

@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from leaseforge.bulk.actions import create_operation, get_operation, list_operations
-from leaseforge.bulk.model import BulkOperation
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.bulk.actions import create_operation, get_operation, list_operations
+from leaseforge.features.bulk.model import BulkOperation
+from leaseforge.model.validation import new_job
 from leaseforge.store import server_report
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.audit.search import Filter, search
 from leaseforge_console.bulk import forms, routes, views
 from tests.api.support import claim_job, claim_next, kill_job, settle

@@ -3,9 +3,9 @@ import re
 
 import pytest
 
-from leaseforge.queries.jobs import Page
+from leaseforge.core.queries.jobs import Page
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome
 from leaseforge_console.dead import views
 from tests.api.support import claim_job, settle
 from tests.console import sample

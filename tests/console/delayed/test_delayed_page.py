@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.validation import new_job
 from tests.api.support import claim_job, settle
 from tests.console.browsing import live_regions
 

@@ -3,11 +3,11 @@
 from litestar import Litestar
 
 from leaseforge import Schedule
-from leaseforge.schedules.actions import save_schedule
+from leaseforge.features.schedules.actions import save_schedule
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key
-from leaseforge.validation import new_job
-from leaseforge_api.incidents.store import list_open
+from leaseforge_control.incidents.store import list_open
 from tests.api.support import evaluate_incidents, kill_job
 from tests.console.browsing import Visitor, live_regions
 from tests.support.raw_client import raw_client

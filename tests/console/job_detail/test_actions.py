@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from leaseforge.bulk.actions import list_operations
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.search.find import find_jobs
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.bulk.actions import list_operations
+from leaseforge.features.search.find import find_jobs
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import cancel_job, delete_job, retry_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from tests.api.support import claim_job, claim_next, kill_job, settle

@@ -9,13 +9,13 @@ from typing import Any
 import httpx
 import pytest
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import retry_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import retry_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from tests.api.support import claim_next, settle

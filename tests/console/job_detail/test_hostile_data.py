@@ -5,10 +5,10 @@ import json
 import re
 from typing import Any
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import Outcome, log_call
-from leaseforge.validation import new_job
 from leaseforge_console.job_detail.diff import MAX_ROWS
 from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words

@@ -10,12 +10,12 @@ from zoneinfo import ZoneInfo
 import httpx
 import pytest
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import get_queue, list_queue_names
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import get_queue, list_queue_names
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.job_detail.new_views import blank, parse_job
@@ -77,7 +77,7 @@ async def test_one_queue_too_many_is_refused_beside_its_field(
     operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
-    monkeypatch.setattr("leaseforge.limits.MAX_QUEUES", 1)
+    monkeypatch.setattr("leaseforge.model.limits.MAX_QUEUES", 1)
 
     _, answer = await fill(operator, queue="letters", payload='{"a": 1}')
 

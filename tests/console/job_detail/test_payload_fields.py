@@ -8,8 +8,8 @@ from typing import Annotated, Any, Literal, TypedDict
 import msgspec
 import pytest
 
+from leaseforge.features.workers.task_info import publish_payload_schemas
 from leaseforge.store.async_store import Store
-from leaseforge.workers.task_info import publish_payload_schemas
 from leaseforge_console.job_detail.payload_form import MAX_FIELDS, PayloadForm, payload_form, payload_of, texts_of
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_new_job import PATH, job_behind

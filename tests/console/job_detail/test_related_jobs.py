@@ -4,12 +4,12 @@ import html
 import re
 from dataclasses import replace
 
-from leaseforge.batches.producer import add_to_batch, create_batch
-from leaseforge.jobs import Parent
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import cancel_call
+from leaseforge.features.batches.producer import add_to_batch, create_batch
+from leaseforge.model.jobs import Parent
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import cancel_call
-from leaseforge.validation import new_job
 from tests.console.browsing import Visitor, words
 
 

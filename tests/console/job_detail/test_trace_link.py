@@ -2,9 +2,9 @@ from collections.abc import Mapping
 
 import pytest
 
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from tests.console.browsing import Visitor
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"

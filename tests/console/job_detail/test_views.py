@@ -2,9 +2,9 @@ from dataclasses import replace
 
 import pytest
 
-from leaseforge.jobs import Job, JobState, LogLine, Members, Options
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.search.family import Family, FamilyMember
+from leaseforge.features.search.family import Family, FamilyMember
+from leaseforge.model.jobs import Job, JobState, LogLine, Members, Options
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_console.job_detail import views
 from leaseforge_console.job_detail.history import list_events
 from tests.console.sample import NOW, ago, attempt, job

@@ -12,15 +12,15 @@ import pytest
 from litestar import Litestar
 from structlog.testing import capture_logs
 
-from leaseforge.jobs import JobState
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.search.export import export_jobs
+from leaseforge.model.jobs import JobState
+from leaseforge.model.redaction import redact
+from leaseforge.model.validation import new_job
 from leaseforge.observability import log_events
-from leaseforge.observability.redaction import redact
-from leaseforge.search.export import export_jobs
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from leaseforge_auth.sessions.sessions import Sessions

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from leaseforge import limits
-from leaseforge.search.fields import publish_search_fields
-from leaseforge.search.query import parse_query
+from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.operator import delete_job
+from leaseforge.model import limits
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.operator import delete_job
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.jobs.views import JobsPage
 from tests.api.support import kill_job

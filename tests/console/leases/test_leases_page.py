@@ -3,12 +3,12 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from leaseforge.queries.jobs import get_job
-from leaseforge.store.keys import queue_key
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.transitions.worker import Outcome
-from leaseforge.workers.model import ReportedJob
-from leaseforge.workers.registration import register_worker
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.workers.model import ReportedJob
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.keys import queue_key
 from tests.api.support import RUN_ID, claim_job, claim_next, settle, worker_report
 from tests.console.browsing import hidden_fields, live_regions, words
 from tests.support.raw_client import raw_client

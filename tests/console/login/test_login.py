@@ -3,10 +3,10 @@ from typing import Any
 
 import pytest
 
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.sessions.store import list_sessions, revoke_session
 from tests.console.browsing import Visitor, hidden_fields, words

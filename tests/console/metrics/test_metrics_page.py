@@ -7,12 +7,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import redis
 
-from leaseforge.statistics.history import WEEK_S, BucketSize
-from leaseforge.statistics.releases import Release, record_releases
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.statistics.history import WEEK_S, BucketSize
+from leaseforge.features.statistics.releases import Release, record_releases
+from leaseforge.model.keys import SYSTEM
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import SYSTEM
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.history import plant_runs

@@ -5,15 +5,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.statistics.history import WEEK_S
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.statistics.history import WEEK_S
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge_api.incidents import rules
-from leaseforge_api.incidents.model import Signals
 from leaseforge_console.layout import visible_incidents
 from leaseforge_console.overview import views
+from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.model import Signals
 from tests.api.support import kill_job, report_worker
 from tests.console import sample
 from tests.console.browsing import Visitor, live_regions, words

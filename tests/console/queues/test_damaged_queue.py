@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.api.support import kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.raw_client import raw_client

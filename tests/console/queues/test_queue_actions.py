@@ -4,12 +4,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from leaseforge.jobs import JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.model.jobs import JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from leaseforge_auth.audit.search import Filter, search
 from leaseforge_console.queues.action_routes import PurgeSelection
 from tests.api.support import kill_job

@@ -2,17 +2,17 @@
 
 import pytest
 
-from leaseforge.search.composition import get_composition
-from leaseforge.search.counts import count_jobs
-from leaseforge.search.query import parse_query
-from leaseforge.statistics.history import Rate
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.search.composition import get_composition
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.statistics.history import Rate
+from leaseforge.model.query import parse_query
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.worker import exchange_call
-from leaseforge.validation import new_job
-from leaseforge_api.live.snapshot import Snapshot
 from leaseforge_console.queues import views
 from leaseforge_console.tables import TablePage, TableQuery
+from leaseforge_control.live.snapshot import Snapshot
 from tests.api.support import kill_job
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields

@@ -7,13 +7,13 @@ from urllib.parse import urlencode
 
 import pytest
 
-from leaseforge.errors import BadInput
-from leaseforge.queries.queues import QueueLimits, get_queue
+from leaseforge.core.queries.queues import QueueLimits, get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.errors import BadInput
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import configure_queue
-from leaseforge.transitions.worker import Outcome
-from leaseforge.validation import new_job
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.audit.search import Filter, search
 from leaseforge_console.forms import FormData

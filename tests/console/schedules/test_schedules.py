@@ -1,9 +1,9 @@
 import re
 
-from leaseforge.schedules.actions import declare_schedule, get_schedule, list_schedules, save_schedule
-from leaseforge.schedules.timing import Schedule
+from leaseforge.features.schedules.actions import declare_schedule, get_schedule, list_schedules, save_schedule
+from leaseforge.model.schedule import Schedule
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.validation import new_job
 from tests.console.browsing import Visitor, hidden_fields, words
 
 NEW = "/console/new-schedule"

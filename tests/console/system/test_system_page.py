@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from leaseforge.journal.changes import enable_journal
-from leaseforge.journal.lag import JournalLag
+from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.server_report import SlowCall
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.validation import new_job
 from leaseforge_console.system.views import system_page
 from tests.console.browsing import Visitor, words
 from tests.console.sample import ago, snapshot

@@ -6,18 +6,18 @@ from typing import Any
 import msgspec
 import pytest
 
-from leaseforge.jobs import Progress
-from leaseforge.statistics.releases import Release
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.features.statistics.releases import Release
+from leaseforge.features.workers.crashes import record_crash
+from leaseforge.features.workers.leases import Lease, ReportedJobLease
+from leaseforge.features.workers.model import Command, ReportedJob, WorkerState
+from leaseforge.features.workers.queries import get_worker
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.jobs import Progress
+from leaseforge.model.keys import queue_key, system_key
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.store.keys import queue_key, system_key
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.worker import sweep_call
-from leaseforge.validation import new_job
-from leaseforge.workers.crashes import record_crash
-from leaseforge.workers.leases import Lease, ReportedJobLease
-from leaseforge.workers.model import Command, ReportedJob, WorkerState
-from leaseforge.workers.queries import get_worker
-from leaseforge.workers.registration import register_worker
 from leaseforge_auth.access.permissions import Role
 from leaseforge_console.tables import TableQuery
 from leaseforge_console.workers import views

@@ -43,10 +43,10 @@ class Either:
 
 
 @pytest.fixture(params=["sync", "async"])
-async def client(request: pytest.FixtureRequest, line: LiveQueue) -> AsyncIterator[Any]:
+async def client(request: pytest.FixtureRequest, live_queue: LiveQueue) -> AsyncIterator[Any]:
     if request.param == "sync":
-        with Client(line.url) as sync_client:
+        with Client(live_queue.url) as sync_client:
             yield Either(sync_client)
     else:
-        async with AsyncClient(line.url) as async_client:
+        async with AsyncClient(live_queue.url) as async_client:
             yield Either(async_client)

@@ -9,15 +9,15 @@ from leaseforge import BadInput, BatchOver, Members, named_job
 from tests.support.live_queue import LiveQueue
 
 
-async def test_watch_yields_changed_counts(client: Any, line: LiveQueue) -> None:
-    member = named_job("work", queue=line.name)
-    batch = await client.batch([member], then=named_job("then", queue=line.name))
+async def test_watch_yields_changed_counts(client: Any, live_queue: LiveQueue) -> None:
+    member = named_job("work", queue=live_queue.name)
+    batch = await client.batch([member], then=named_job("then", queue=live_queue.name))
     for _ in range(2):
-        await client.add_to_batch(batch.id, [named_job("work", queue=line.name)], idempotency_key="once")
+        await client.add_to_batch(batch.id, [named_job("work", queue=live_queue.name)], idempotency_key="once")
     changes = client.watch(batch)
 
     assert (await anext(changes)).members == Members(open=2)
-    line.kill(member.id)
+    live_queue.kill(member.id)
     assert (await anext(changes)).members == Members(open=1, dead=1)
     with pytest.raises(TimeoutError, match="open members: 1"):
         await client.wait(batch, timeout=0)

@@ -13,7 +13,7 @@ import pytest
 import leaseforge
 from leaseforge import AsyncClient, Client, JobRef, JobState, named_job
 from leaseforge.client import plans
-from leaseforge.errors import (
+from leaseforge.model.errors import (
     BadInput,
     IdempotencyConflict,
     JobNotFound,
@@ -26,14 +26,14 @@ from tests.support import free_port
 from tests.support.live_queue import LiveQueue, replies_lost
 
 
-async def test_a_job_from_enqueue_to_delete(client: Any, line: LiveQueue) -> None:
-    stored = await client.enqueue("send_email", {"to": "ada@example.com"}, queue=line.name, priority=3)
+async def test_a_job_from_enqueue_to_delete(client: Any, live_queue: LiveQueue) -> None:
+    stored = await client.enqueue("send_email", {"to": "ada@example.com"}, queue=live_queue.name, priority=3)
 
-    assert (stored.queue, stored.created) == (line.name, True)
+    assert (stored.queue, stored.created) == (live_queue.name, True)
     job = await client.job(stored.id)
     assert (job.type, job.payload, job.priority) == ("send_email", b'{"to":"ada@example.com"}', 3)
-    assert (await client.enqueue("send_email", id=stored.id, queue=line.name)).created is False
-    line.kill(stored.id)
+    assert (await client.enqueue("send_email", id=stored.id, queue=live_queue.name)).created is False
+    live_queue.kill(stored.id)
     assert await client.retry(stored.id, action_id="op") is True
     assert (await client.job(stored.id)).state is JobState.READY
     assert await client.delete(stored.id) is True
@@ -41,7 +41,7 @@ async def test_a_job_from_enqueue_to_delete(client: Any, line: LiveQueue) -> Non
         await client.job(stored.id)
 
 
-async def test_queues(client: Any, line: LiveQueue) -> None:
+async def test_queues(client: Any, live_queue: LiveQueue) -> None:
     jobs = [named_job("work", queue=queue) for queue in ("line", "mail", "line")]
 
     assert [one.id for one in await client.enqueue_many(jobs)] == [job.id for job in jobs]
@@ -54,18 +54,20 @@ async def test_queues(client: Any, line: LiveQueue) -> None:
     assert not (await client.queue("line")).paused
 
 
-async def test_a_conflict_among_many_jobs_is_raised_after_the_others_are_stored(client: Any, line: LiveQueue) -> None:
-    first = line.add(idempotency_key="k")
-    jobs = [named_job("other", queue=line.name, idempotency_key=key) for key in ("k", "new")]
+async def test_a_conflict_among_many_jobs_is_raised_after_the_others_are_stored(
+    client: Any, live_queue: LiveQueue
+) -> None:
+    first = live_queue.add(idempotency_key="k")
+    jobs = [named_job("other", queue=live_queue.name, idempotency_key=key) for key in ("k", "new")]
 
     with pytest.raises(IdempotencyConflict):
         await client.enqueue_many(iter(jobs))
 
-    assert line.ready() == [first, jobs[1].id]
+    assert live_queue.ready() == [first, jobs[1].id]
 
 
-async def test_an_action_returns_whether_the_state_allowed_it(client: Any, line: LiveQueue) -> None:
-    ref = await client.enqueue("work", queue=line.name, delay=timedelta(hours=1))
+async def test_an_action_returns_whether_the_state_allowed_it(client: Any, live_queue: LiveQueue) -> None:
+    ref = await client.enqueue("work", queue=live_queue.name, delay=timedelta(hours=1))
 
     for action, is_allowed, state in [
         ("requeue", False, "scheduled"),
@@ -76,20 +78,20 @@ async def test_an_action_returns_whether_the_state_allowed_it(client: Any, line:
         ("retry", False, "cancelled"),
         ("requeue", True, "ready"),
     ]:
-        assert (await getattr(client, action)(ref), line.state(ref.id)) == (is_allowed, state), action
-    line.claim_one()
+        assert (await getattr(client, action)(ref), live_queue.state(ref.id)) == (is_allowed, state), action
+    live_queue.claim_one()
     assert await client.delete(ref) is False
 
 
-def test_an_action_succeeds_although_its_reply_was_lost(line: LiveQueue) -> None:
-    job_id = line.add()
+def test_an_action_succeeds_although_its_reply_was_lost(live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
-    assert line.run(replies_lost(plans.cancel(job_id, None)))
-    assert line.run(replies_lost(plans.delete(job_id)))
+    assert live_queue.run(replies_lost(plans.cancel(job_id, None)))
+    assert live_queue.run(replies_lost(plans.delete(job_id)))
 
 
-async def test_a_reference_selects_its_queue_if_two_jobs_share_an_id(client: Any, line: LiveQueue) -> None:
-    first = await client.enqueue("work", queue=line.name)
+async def test_a_reference_selects_its_queue_if_two_jobs_share_an_id(client: Any, live_queue: LiveQueue) -> None:
+    first = await client.enqueue("work", queue=live_queue.name)
     second = await client.enqueue("work", queue="mail", id=first.id)
 
     await client.cancel(second)
@@ -97,49 +99,49 @@ async def test_a_reference_selects_its_queue_if_two_jobs_share_an_id(client: Any
     assert [(await client.job(ref)).state for ref in (first, second)] == ["ready", "cancelled"]
 
 
-async def test_a_retry_keeps_or_replaces_the_payload(client: Any, line: LiveQueue) -> None:
-    job_id = line.add(payload=[1])
+async def test_a_retry_keeps_or_replaces_the_payload(client: Any, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add(payload=[1])
     cases: list[tuple[dict[str, Any], bytes]] = [({}, b"[1]"), ({"payload": [2]}, b"[2]"), ({"payload": None}, b"null")]
 
     for arguments, stored in cases:
-        line.kill(job_id)
+        live_queue.kill(job_id)
         await client.retry(job_id, **arguments)
-        assert line.job(job_id).payload == stored
+        assert live_queue.job(job_id).payload == stored
 
 
-async def test_jobs_are_listed_and_purged_by_state(client: Any, line: LiveQueue) -> None:
-    dead, *ready = line.add_many(102)
-    line.kill(dead)
-    await client.enqueue("work", queue=line.name, delay=3600)
+async def test_jobs_are_listed_and_purged_by_state(client: Any, live_queue: LiveQueue) -> None:
+    dead, *ready = live_queue.add_many(102)
+    live_queue.kill(dead)
+    await client.enqueue("work", queue=live_queue.name, delay=3600)
 
     assert [job.id for job in await client.jobs("state:waiting")] == ready
     assert (await client.count_jobs("-state:scheduled")).by_state == {"ready": 101, "dead": 1}
     assert [group.size for group in await client.error_groups()] == [1]
-    assert (await client.purge(line.name), await client.purge_dead(line.name)) == (101, 1)
+    assert (await client.purge(live_queue.name), await client.purge_dead(live_queue.name)) == (101, 1)
     assert await client.jobs("state:dead") == []
-    assert line.size(JobState.SCHEDULED) == 1
+    assert live_queue.size(JobState.SCHEDULED) == 1
 
 
-async def test_only_the_given_limits_change(client: Any, line: LiveQueue) -> None:
-    line.add()
+async def test_only_the_given_limits_change(client: Any, live_queue: LiveQueue) -> None:
+    live_queue.add()
 
-    await client.set_limits(line.name, rate=2.5, max_running=3, keep_for=timedelta(hours=1), dead_keep_for=60)
-    await client.set_limits(line.name, max_running=None)
+    await client.set_limits(live_queue.name, rate=2.5, max_running=3, keep_for=timedelta(hours=1), dead_keep_for=60)
+    await client.set_limits(live_queue.name, max_running=None)
     with pytest.raises(BadInput, match="keep_for: must be from 60 to 31,536,000 seconds"):
-        await client.set_limits(line.name, rate=9, keep_for=59)
+        await client.set_limits(live_queue.name, rate=9, keep_for=59)
 
-    limits = (await client.queue(line.name)).limits
+    limits = (await client.queue(live_queue.name)).limits
     assert (limits.rate, limits.max_running, limits.keep_for, limits.dead_keep_for) == (2.5, None, 3600, 60)
 
 
-async def test_the_same_refusals(client: Any, line: LiveQueue) -> None:
-    job_id = line.add(idempotency_key="k")
+async def test_the_same_refusals(client: Any, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add(idempotency_key="k")
 
     attempts: list[tuple[Callable[[], Awaitable[Any]], type[Exception]]] = [
         (lambda: client.enqueue("work", priority=2**31), BadInput),
         (lambda: client.enqueue("work", queue="a b"), BadInput),
         (lambda: client.enqueue("work", bytes(2**20 + 1)), PayloadTooLarge),
-        (lambda: client.enqueue("other", queue=line.name, idempotency_key="k"), IdempotencyConflict),
+        (lambda: client.enqueue("other", queue=live_queue.name, idempotency_key="k"), IdempotencyConflict),
         (lambda: client.queue("nowhere"), QueueNotFound),
         (lambda: client.pause("nowhere"), QueueNotFound),
         (lambda: client.job(str(uuid.uuid4())), JobNotFound),
@@ -150,7 +152,7 @@ async def test_the_same_refusals(client: Any, line: LiveQueue) -> None:
         (lambda: client.jobs("state:asleep"), BadInput),
         (lambda: client.count_jobs("order:"), BadInput),
         (lambda: client.jobs("queue:nowhere"), QueueNotFound),
-        (lambda: client.set_limits(line.name, keep_ms=60_000), BadInput),
+        (lambda: client.set_limits(live_queue.name, keep_ms=60_000), BadInput),
         (lambda: client.wait(job_id, timeout=-1), BadInput),
         (lambda: client.result(job_id, 10, timeout=0), BadInput),
         (lambda: client.delete(str(uuid.uuid4())), JobNotFound),
@@ -171,12 +173,12 @@ async def test_the_same_word_when_nobody_answers() -> None:
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # connections that nobody could close: their loop had ended
-def test_an_async_client_works_in_one_event_loop_after_another(line: LiveQueue) -> None:
-    client = AsyncClient(line.url)
+def test_an_async_client_works_in_one_event_loop_after_another(live_queue: LiveQueue) -> None:
+    client = AsyncClient(live_queue.url)
 
     async def enqueue() -> list[JobRef]:
         """More at a time than there are connections."""
-        return await asyncio.gather(*(client.enqueue("work", queue=line.name) for _ in range(100)))
+        return await asyncio.gather(*(client.enqueue("work", queue=live_queue.name) for _ in range(100)))
 
     for _ in range(3):
         assert {stored.created for stored in asyncio.run(enqueue())} == {True}
@@ -185,14 +187,14 @@ def test_an_async_client_works_in_one_event_loop_after_another(line: LiveQueue) 
     gc.collect()
 
 
-async def test_an_async_client_refuses_a_second_event_loop_while_the_first_is_open(line: LiveQueue) -> None:
-    async with AsyncClient(line.url) as client:
-        await client.enqueue("work", queue=line.name)
+async def test_an_async_client_refuses_a_second_event_loop_while_the_first_is_open(live_queue: LiveQueue) -> None:
+    async with AsyncClient(live_queue.url) as client:
+        await client.enqueue("work", queue=live_queue.name)
 
         with pytest.raises(LeaseforgeError, match="create one for each loop"):
             await anyio.to_thread.run_sync(lambda: asyncio.run(client.queues()))
 
-        await client.enqueue("work", queue=line.name)
+        await client.enqueue("work", queue=live_queue.name)
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

@@ -39,12 +39,14 @@ def test_every_option_of_a_job_becomes_plain(of: Any) -> None:
 
 
 @kinds
-def test_worker_runs_a_task_that_is_declared_with_them(line: LiveQueue, of: Any) -> None:
-    declare = task(name=of("add"), queue=of(line.name), priority=of(1), max_attempts=of(2), timeout=of(30), key=of("k"))
+def test_worker_runs_a_task_that_is_declared_with_them(live_queue: LiveQueue, of: Any) -> None:
+    declare = task(
+        name=of("add"), queue=of(live_queue.name), priority=of(1), max_attempts=of(2), timeout=of(30), key=of("k")
+    )
     add = declare(lambda _ctx, number: number + 1)
 
-    with Client(line.url) as client, Worker([add], redis_url=line.url):
-        jobs = [client.enqueue(add, of(1)), client.enqueue(of("add"), 2, queue=of(line.name))]
+    with Client(live_queue.url) as client, Worker([add], redis_url=live_queue.url):
+        jobs = [client.enqueue(add, of(1)), client.enqueue(of("add"), 2, queue=of(live_queue.name))]
 
         assert [client.result(job, timeout=30) for job in jobs] == [2, 3]
 
@@ -57,8 +59,8 @@ def test_search_field_is_named_by_the_value(of: Any) -> None:
 
 
 @kinds
-async def test_client_finds_what_it_stored_under_the_value(client: Any, line: LiveQueue, of: Any) -> None:
-    queue = of(line.name)
+async def test_client_finds_what_it_stored_under_the_value(client: Any, live_queue: LiveQueue, of: Any) -> None:
+    queue = of(live_queue.name)
     await client.set_limits(queue, max_running=of(5))
     first = await client.enqueue("work", queue=queue, priority=of(2))
     [second] = await client.enqueue_many([replace(named_job("work"), queue=queue)])
@@ -66,8 +68,8 @@ async def test_client_finds_what_it_stored_under_the_value(client: Any, line: Li
     await client.schedule(of("nightly"), named_job("work", queue=queue), Schedule(of("@daily"), overlap=of("allow")))
     await client.pause(queue)
 
-    assert line.ready() == [second.id, first.id]
-    assert (await client.queue(queue)).name == line.name
+    assert live_queue.ready() == [second.id, first.id]
+    assert (await client.queue(queue)).name == live_queue.name
     assert (await client.pause_schedule(of("nightly"), queue=queue)).when == Schedule("@daily", overlap="allow")
     assert await client.held_keys(queue, limit=of(5)) == []
     assert await client.purge(queue) == 2

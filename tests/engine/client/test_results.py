@@ -7,8 +7,8 @@ import pytest
 
 from leaseforge import BadInput, Context, JobFailed, JobNotFound, JobRef, task
 from leaseforge.client.results import JobPoller, wait_for_end
+from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.store.call import Batch, Pause
-from leaseforge.transitions.worker import Outcome, progress_call
 from tests.support.live_queue import LiveQueue
 
 
@@ -27,11 +27,11 @@ def clean_up(ctx: Context) -> None:
     pass
 
 
-async def test_a_result_has_the_return_type_if_the_task_is_known(client: Any, line: LiveQueue) -> None:
+async def test_a_result_has_the_return_type_if_the_task_is_known(client: Any, live_queue: LiveQueue) -> None:
     ref = await client.enqueue(charge, 7)
     [without_result] = await client.enqueue_many([clean_up.job()])
-    line.settle(line.claim_one(), Outcome.COMPLETE, result=b'{"cents":7}')
-    line.settle(line.claim_one(), Outcome.COMPLETE)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b'{"cents":7}')
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
 
     assert await client.result(ref, timeout=0) == Receipt(7)
     assert await client.result(ref.id, charge) == Receipt(7)
@@ -41,52 +41,54 @@ async def test_a_result_has_the_return_type_if_the_task_is_known(client: Any, li
         await client.result(ref.id, clean_up)
 
 
-async def test_result_raises_for_a_dead_or_cancelled_job_and_wait_returns_it(client: Any, line: LiveQueue) -> None:
-    dead, cancelled = line.add_many(2)
-    line.kill(dead)
+async def test_result_raises_for_a_dead_or_cancelled_job_and_wait_returns_it(
+    client: Any, live_queue: LiveQueue
+) -> None:
+    dead, cancelled = live_queue.add_many(2)
+    live_queue.kill(dead)
     await client.cancel(cancelled)
 
     for job_id, message in [(dead, r"is dead: \w+"), (cancelled, "is cancelled$")]:
         with pytest.raises(JobFailed, match=message) as raised:
             await client.result(job_id)
-        assert raised.value.job == await client.wait(job_id) == line.job(job_id)
+        assert raised.value.job == await client.wait(job_id) == live_queue.job(job_id)
 
 
-async def test_a_timeout_names_the_state_and_leaves_the_job(client: Any, line: LiveQueue) -> None:
-    job_id = line.add()
+async def test_a_timeout_names_the_state_and_leaves_the_job(client: Any, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
     with pytest.raises(TimeoutError, match=r"still ready after 0.01 s: check that a worker serves the queue line"):
         await client.result(job_id, timeout=0.01)
 
-    assert line.ready() == [job_id]
+    assert live_queue.ready() == [job_id]
 
 
-async def test_watch_yields_each_change_until_the_end(client: Any, line: LiveQueue) -> None:
-    line.add()
-    claim = line.claim_one()
+async def test_watch_yields_each_change_until_the_end(client: Any, live_queue: LiveQueue) -> None:
+    live_queue.add()
+    claim = live_queue.claim_one()
     changes = client.watch(claim.id)
 
     first = await anext(changes)
     assert (first.state, first.progress, first.payload) == ("running", None, None)
-    line.run(progress_call(line.name, claim.id, claim.token, percent=40, note=""))
+    live_queue.run(progress_call(live_queue.name, claim.id, claim.token, percent=40, note=""))
     assert (await anext(changes)).progress.percent == 40
-    line.settle(claim, Outcome.COMPLETE, result=b"1")
+    live_queue.settle(claim, Outcome.COMPLETE, result=b"1")
     assert [(job.state, job.result) async for job in changes] == [("completed", b"1")]
 
 
-def test_a_renewed_lease_is_not_a_change(line: LiveQueue) -> None:
-    poller = JobPoller(line.add(), timeout=0.1)
-    claim = line.claim_one()
-    line.run(poller.next_change())
+def test_a_renewed_lease_is_not_a_change(live_queue: LiveQueue) -> None:
+    poller = JobPoller(live_queue.add(), timeout=0.1)
+    claim = live_queue.claim_one()
+    live_queue.run(poller.next_change())
 
-    line.renew(claim, lease_ms=600_000)
+    live_queue.renew(claim, lease_ms=600_000)
 
     with pytest.raises(TimeoutError, match="still running"):
-        line.run(poller.next_change())
+        live_queue.run(poller.next_change())
 
 
-async def test_waiting_ends_when_the_job_is_deleted(client: Any, line: LiveQueue) -> None:
-    changes = client.watch(line.add())
+async def test_waiting_ends_when_the_job_is_deleted(client: Any, live_queue: LiveQueue) -> None:
+    changes = client.watch(live_queue.add())
 
     await client.delete((await anext(changes)).id)
 
@@ -94,8 +96,8 @@ async def test_waiting_ends_when_the_job_is_deleted(client: Any, line: LiveQueue
         await anext(changes)
 
 
-def test_pauses_between_reads_double_up_to_a_second(line: LiveQueue) -> None:
-    job = line.job(line.add())
+def test_pauses_between_reads_double_up_to_a_second(live_queue: LiveQueue) -> None:
+    job = live_queue.job(live_queue.add())
     plan = wait_for_end(JobRef(job.id, job.queue, created=True), None)
 
     for seconds in (0.05, 0.1, 0.2, 0.4, 0.8, 1, 1):

@@ -4,26 +4,26 @@ from collections.abc import Coroutine
 from typing import Any, assert_type
 
 from leaseforge import AsyncClient, Client
-from leaseforge.jobs import Job, JobRef
-from leaseforge.queries.queues import QueueInfo
-from leaseforge.validation import new_job
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.model.jobs import Job, JobRef
+from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue
 
 
-def test_a_sync_clients_answers_have_types(line: LiveQueue) -> None:
-    with Client(line.url) as client:
-        stored = client.enqueue("work", {"a": 1}, queue=line.name, priority=1, max_attempts=3, tags=("a",))
+def test_a_sync_clients_answers_have_types(live_queue: LiveQueue) -> None:
+    with Client(live_queue.url) as client:
+        stored = client.enqueue("work", {"a": 1}, queue=live_queue.name, priority=1, max_attempts=3, tags=("a",))
         assert_type(stored, JobRef)
-        assert_type(client.enqueue_many([new_job("work", queue=line.name)]), list[JobRef])
+        assert_type(client.enqueue_many([new_job("work", queue=live_queue.name)]), list[JobRef])
         assert_type(client.job(stored.id), Job)
-        assert_type(client.queue(line.name), QueueInfo)
+        assert_type(client.queue(live_queue.name), QueueInfo)
         assert_type(client.queues(), list[QueueInfo])
         assert_type(client.delete(stored.id), bool)
 
 
-async def test_an_async_clients_answers_have_types_once_awaited(line: LiveQueue) -> None:
-    async with AsyncClient(line.url) as client:
-        waiting = client.enqueue("work", queue=line.name)
+async def test_an_async_clients_answers_have_types_once_awaited(live_queue: LiveQueue) -> None:
+    async with AsyncClient(live_queue.url) as client:
+        waiting = client.enqueue("work", queue=live_queue.name)
         stored = await assert_type(waiting, Coroutine[Any, Any, JobRef])
         assert_type(stored, JobRef)
         assert_type(await client.job(stored.id), Job)
@@ -31,8 +31,8 @@ async def test_an_async_clients_answers_have_types_once_awaited(line: LiveQueue)
         assert_type(await client.cancel(stored), bool)
 
 
-def test_a_checker_refuses_what_would_fail(line: LiveQueue) -> None:
-    with Client(line.url) as client:
+def test_a_checker_refuses_what_would_fail(live_queue: LiveQueue) -> None:
+    with Client(live_queue.url) as client:
         _ = [
             lambda: client.enqueue(7),  # type: ignore[call-overload]  # a task's name is text
             lambda: client.enqueue("work", priority="high"),  # type: ignore[call-overload]

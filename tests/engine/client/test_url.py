@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from leaseforge import AsyncClient, BadInput, Client
-from leaseforge.embedded.server import EmbeddedServer
-from leaseforge.store.url import parse_redis_url
+from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.model.redis_url import parse_redis_url
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import structlog
 
+from leaseforge.model.redaction import LEFT_OUT, MASK, redacted_text
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configure_logging, configured_logging, level_of, parse_levels
-from leaseforge.observability.redaction import LEFT_OUT, MASK, redacted_text
 
 
 @pytest.fixture(autouse=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.observability.redaction import MASK, redact_and_cut, redacted_text
+from leaseforge.model.redaction import MASK, redact_and_cut, redacted_text
 
 KEY = "abcdefghij0123456789"  # joined to prefixes below: scanners of repositories look for whole keys
 

@@ -17,9 +17,9 @@ def kind(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-async def door(kind: str, line: LiveQueue) -> AsyncIterator[AnyStore]:
+async def door(kind: str, live_queue: LiveQueue) -> AsyncIterator[AnyStore]:
     """An executor for the database of `line`."""
-    opened = open_store(kind, line.url)
+    opened = open_store(kind, live_queue.url)
     yield opened
     await opened.aclose()
 

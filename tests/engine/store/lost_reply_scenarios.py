@@ -3,23 +3,18 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from leaseforge.alerts.calls import rules_call, save_rule_call
-from leaseforge.bulk.actions import create_operation, pause_operation, run_operation
-from leaseforge.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
-from leaseforge.bulk.steps import FINISHED, act_on_jobs, collect_jobs, count_outcomes, drop_progress, load_progress
-from leaseforge.incidents.calls import closed_incidents_call, save_incident_call
-from leaseforge.jobs import JobState, ResultCode
-from leaseforge.journal.changes import enable_journal, read_changes, read_records, restore_jobs, trim_changes
-from leaseforge.limits import MIN_JOURNAL_ENTRIES
-from leaseforge.queries.jobs import get_job, get_job_log
-from leaseforge.queries.queues import get_queue
-from leaseforge.search.fields import publish_search_fields
-from leaseforge.search.reindex import reindex_queue
-from leaseforge.statistics.history import BucketSize, get_throughput, roll_up_all
-from leaseforge.statistics.trends import record_history
-from leaseforge.store.leader import elect_leader
-from leaseforge.transitions.follow_ups import forward_follow_ups
-from leaseforge.transitions.operator import (
+from leaseforge.core.queries.jobs import get_job, get_job_log
+from leaseforge.core.queries.journal_changes import (
+    enable_journal,
+    read_changes,
+    read_records,
+    restore_jobs,
+    trim_changes,
+)
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.operator import (
     DeleteOptions,
     cancel_job,
     configure_queue,
@@ -28,14 +23,32 @@ from leaseforge.transitions.operator import (
     requeue_job,
     restore_job,
 )
-from leaseforge.transitions.operator import promote_job as engine_promote_job
-from leaseforge.transitions.restart import restart_job
-from leaseforge.transitions.waiting import reprioritise_job, reschedule_job
-from leaseforge.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
-from leaseforge.validation import new_job
-from leaseforge.workers.registration import command_worker, register_worker
-from leaseforge.workers.stacks import read_stack_call, request_stack_call, save_stack_call
-from leaseforge.workers.task_info import payload_schema_call, publish_payload_schemas
+from leaseforge.core.transitions.operator import promote_job as engine_promote_job
+from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
+from leaseforge.core.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
+from leaseforge.features.alerts.calls import rules_call, save_rule_call
+from leaseforge.features.bulk.actions import create_operation, pause_operation, run_operation
+from leaseforge.features.bulk.calls import LEADER_ROLE, count_moved_call, save_progress_call
+from leaseforge.features.bulk.steps import (
+    FINISHED,
+    act_on_jobs,
+    collect_jobs,
+    count_outcomes,
+    drop_progress,
+    load_progress,
+)
+from leaseforge.features.incidents.calls import closed_incidents_call, save_incident_call
+from leaseforge.features.search.reindex import reindex_queue
+from leaseforge.features.statistics.history import BucketSize, get_throughput, roll_up_all
+from leaseforge.features.statistics.trends import record_history
+from leaseforge.features.workers.registration import command_worker, register_worker
+from leaseforge.features.workers.stacks import read_stack_call, request_stack_call, save_stack_call
+from leaseforge.features.workers.task_info import payload_schema_call, publish_payload_schemas
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
+from leaseforge.model.validation import new_job
+from leaseforge.store.leader import elect_leader
 from tests.engine.store.any_store import AnyStore
 from tests.support.bulk_steps import order
 from tests.support.index_audit import audit_index
@@ -43,73 +56,73 @@ from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
 
 
-async def requeue(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    line.settle(line.claim_one(), Outcome.COMPLETE)
+async def requeue(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
 
     assert await door.run(requeue_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
-    assert (line.job(job_id).state, line.job(job_id).replays) == (JobState.READY, 1)
+    assert (live_queue.job(job_id).state, live_queue.job(job_id).replays) == (JobState.READY, 1)
 
 
-async def cancel(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
+async def cancel(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
     assert await door.run(cancel_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
-    assert (line.state(job_id), line.count("cancelled")) == (JobState.CANCELLED, 1)
+    assert (live_queue.state(job_id), live_queue.count("cancelled")) == (JobState.CANCELLED, 1)
 
 
-async def restart(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    line.claim_one()
+async def restart(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.claim_one()
 
     assert await door.run(restart_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
-    assert (line.state(job_id), line.count("released")) == (JobState.READY, 1)
+    assert (live_queue.state(job_id), live_queue.count("released")) == (JobState.READY, 1)
 
 
-async def restore(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    line.run(delete_job(job_id))
+async def restore(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.run(delete_job(job_id))
 
     assert await door.run(restore_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
-    assert (line.state(job_id), line.count("restored")) == (JobState.READY, 1)
+    assert (live_queue.state(job_id), live_queue.count("restored")) == (JobState.READY, 1)
 
 
-async def configure(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
+async def configure(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
 
-    assert await door.run(configure_queue(line.name, {"max_running": 3})) is ResultCode.OK
+    assert await door.run(configure_queue(live_queue.name, {"max_running": 3})) is ResultCode.OK
 
-    assert (await door.run(get_queue(line.name))).limits.max_running == 3
-
-
-async def speak(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    token = line.claim_one().token
-
-    assert await door.run(progress_call(line.name, job_id, token, percent=7, note="on")) is ResultCode.OK
-    assert await door.run(log_call(line.name, job_id, token, first=1, lines=["one", "two"])) is ResultCode.OK
-
-    assert [text.text for text in await door.run(get_job_log(line.name, job_id))] == ["one", "two"]
+    assert (await door.run(get_queue(live_queue.name))).limits.max_running == 3
 
 
-async def forward(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
+async def speak(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    token = live_queue.claim_one().token
+
+    assert await door.run(progress_call(live_queue.name, job_id, token, percent=7, note="on")) is ResultCode.OK
+    assert await door.run(log_call(live_queue.name, job_id, token, first=1, lines=["one", "two"])) is ResultCode.OK
+
+    assert [text.text for text in await door.run(get_job_log(live_queue.name, job_id))] == ["one", "two"]
+
+
+async def forward(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
     there = new_job("next", queue="elsewhere")
-    line.settle(line.claim_one(), Outcome.COMPLETE, follow_ups=(there,))
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=(there,))
 
-    await door.run(forward_follow_ups(line.name))
+    await door.run(forward_follow_ups(live_queue.name))
 
-    assert (await door.run(forward_follow_ups(line.name))).left == 0
+    assert (await door.run(forward_follow_ups(live_queue.name))).left == 0
     assert (await door.run(get_job(there.id))).state is JobState.READY
-    assert line.count("forwarded") == 1
+    assert live_queue.count("forwarded") == 1
 
 
-async def add_up(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
+async def add_up(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
 
     assert await door.run(roll_up_all(holder="one"))
     await door.run(record_history())
@@ -118,39 +131,39 @@ async def add_up(door: AnyStore, line: LiveQueue) -> None:
     assert sum(point.enqueued for point in series.points) == 1
 
 
-async def change_alert_rule(door: AnyStore, line: LiveQueue) -> None:
+async def change_alert_rule(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(save_rule_call("ops", b"", b"first")) == "ok"
     assert await door.run(save_rule_call("ops", b"stale", b"second")) == "conflict"
     assert await door.run(save_rule_call("ops", b"first", b"")) == "ok"
     assert await door.run(rules_call()) == {}
 
 
-async def open_and_close_incident(door: AnyStore, line: LiveQueue) -> None:
+async def open_and_close_incident(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(save_incident_call("eviction", b"", b"opened"))
     assert await door.run(save_incident_call("eviction", b"opened", b"closed", is_closed=True))
 
     assert await door.run(closed_incidents_call(0, 10)) == (1, [b"closed"])
 
 
-async def command(door: AnyStore, line: LiveQueue) -> None:
+async def command(door: AnyStore, live_queue: LiveQueue) -> None:
     await door.run(register_worker(REPORT))
 
     assert await door.run(command_worker("w1", "quiet"))
 
 
-async def ask_for_stack(door: AnyStore, line: LiveQueue) -> None:
+async def ask_for_stack(door: AnyStore, live_queue: LiveQueue) -> None:
     await door.run(request_stack_call("w1", "job"))
     await door.run(save_stack_call("w1", "job", "stack"))
 
     assert (await door.run(read_stack_call("w1", "job"))).text == "stack"
 
 
-async def bulk_operations(door: AnyStore, line: LiveQueue) -> None:
-    ids = line.add_many(4)
-    for claimed in line.claim(4):
-        line.settle(claimed, Outcome.FAIL, error_kind="Broken", permanent="told_so")
+async def bulk_operations(door: AnyStore, live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(4)
+    for claimed in live_queue.claim(4):
+        live_queue.settle(claimed, Outcome.FAIL, error_kind="Broken", permanent="told_so")
     term = await door.run(elect_leader(LEADER_ROLE, holder="one", ttl_ms=60_000))
-    filters: list[dict[str, Any]] = [{"id": tuple(ids[:2])}, {"queue": line.name}]
+    filters: list[dict[str, Any]] = [{"id": tuple(ids[:2])}, {"queue": live_queue.name}]
     for number, wanted in enumerate(filters):
         asked = order("retry", wanted, stop_at_failure_rate=0.5)
         made = await door.run(create_operation(f"{number:032x}", asked))
@@ -158,98 +171,98 @@ async def bulk_operations(door: AnyStore, line: LiveQueue) -> None:
         while await door.run(collect_jobs(work, term=term, max_jobs=100)) != FINISHED:
             pass
         assert work.counts().total == 2
-        found = {"queues": f'["{line.name}"]'}
+        found = {"queues": f'["{live_queue.name}"]'}
         ready = save_progress_call(made.id, found, term=term, before="collecting", after="ready")
         assert (await door.run(ready))[1] == "ready"
         work.operation = await door.run(run_operation(made.id, user="ada"))
         assert work.operation.run == 1
 
-        assert (await door.run(act_on_jobs(work, line.name, term=term, limit=3)))[1] == 2
+        assert (await door.run(act_on_jobs(work, live_queue.name, term=term, limit=3)))[1] == 2
         await door.run(count_outcomes(work))
 
         assert (await door.run(pause_operation(made.id, user="ada"))).counts.done == 2
         await door.run(drop_progress(work))
-    assert [line.job(job_id).replays for job_id in ids] == [1, 1, 1, 1]
+    assert [live_queue.job(job_id).replays for job_id in ids] == [1, 1, 1, 1]
 
 
-async def change_waiting(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
+async def change_waiting(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
     assert await door.run(reprioritise_job(job_id, 3, action_id="one")) is ResultCode.ALREADY_DONE
     assert await door.run(reschedule_job(job_id, delay=60, action_id="two")) is ResultCode.ALREADY_DONE
 
 
-async def count_moved(door: AnyStore, line: LiveQueue) -> None:
-    line.raw.zadd(line.key("bulk:op:watched"), {"job": 0})
+async def count_moved(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.raw.zadd(live_queue.key("bulk:op:watched"), {"job": 0})
 
-    await door.run(count_moved_call(line.name, "op", {"job": "well"}, limit=0))
+    await door.run(count_moved_call(live_queue.name, "op", {"job": "well"}, limit=0))
 
-    assert line.raw.hget(line.key("bulk:op"), "well") == b"1"
-    line.raw.delete(line.key("bulk:op"))
+    assert live_queue.raw.hget(live_queue.key("bulk:op"), "well") == b"1"
+    live_queue.raw.delete(live_queue.key("bulk:op"))
 
 
-async def promote_job(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add(delay_ms=60_000)
+async def promote_job(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add(delay_ms=60_000)
 
     assert await door.run(engine_promote_job(job_id, action_id="op")) is ResultCode.ALREADY_DONE
 
-    assert line.ready() == [job_id]
+    assert live_queue.ready() == [job_id]
 
 
-async def reindex(door: AnyStore, line: LiveQueue) -> None:
-    line.add(tags=["vip"])
-    line.raw.zadd(line.key("index:tag:vip"), {"gone": 1})
+async def reindex(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add(tags=["vip"])
+    live_queue.raw.zadd(live_queue.key("index:tag:vip"), {"gone": 1})
 
-    assert (await door.run(reindex_queue(line.name))).jobs == 1
+    assert (await door.run(reindex_queue(live_queue.name))).jobs == 1
 
-    audit_index(line.raw, line.name)
-
-
-async def explain(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
-    lost = line.claim_one()
-    line.expire(lost.id)
-    line.sweep()
-
-    assert await door.run(explain_loss(line.name, [(lost.id, lost.token)], kind=LEASE_LOST, message="why")) == 1
-
-    assert [str(attempt.error and attempt.error.message) for attempt in line.job(lost.id).history] == ["why"]
+    audit_index(live_queue.raw, live_queue.name)
 
 
-async def purge_dead(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    line.settle(line.claim_one(), Outcome.FAIL, error_kind="Broken", permanent="told_so")
+async def explain(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
+    lost = live_queue.claim_one()
+    live_queue.expire(lost.id)
+    live_queue.sweep()
 
-    assert (await door.run(purge_dead_jobs(line.name, before_ms=line.now_ms() + 1))).removed == 0
+    assert await door.run(explain_loss(live_queue.name, [(lost.id, lost.token)], kind=LEASE_LOST, message="why")) == 1
 
-    assert line.field(job_id, "state") == "deleted"
+    assert [str(attempt.error and attempt.error.message) for attempt in live_queue.job(lost.id).history] == ["why"]
 
 
-async def publish_fields(door: AnyStore, line: LiveQueue) -> None:
+async def purge_dead(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.settle(live_queue.claim_one(), Outcome.FAIL, error_kind="Broken", permanent="told_so")
+
+    assert (await door.run(purge_dead_jobs(live_queue.name, before_ms=live_queue.now_ms() + 1))).removed == 0
+
+    assert live_queue.field(job_id, "state") == "deleted"
+
+
+async def publish_fields(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(publish_search_fields({"work": ["order"]})) == 1
 
 
-async def publish_forms(door: AnyStore, line: LiveQueue) -> None:
+async def publish_forms(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(publish_payload_schemas({"told": b'{"type":"string"}', "silent": b""})) == 1
 
     assert await door.run(payload_schema_call("told")) == b'{"type":"string"}'
     assert await door.run(payload_schema_call("silent")) is None
 
 
-async def journal(door: AnyStore, line: LiveQueue) -> None:
-    line.add(delay_ms=60_000)
+async def journal(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add(delay_ms=60_000)
     await door.run(enable_journal(max_entries=MIN_JOURNAL_ENTRIES, when_full="refuse"))
-    lost = line.add()
-    changes = await door.run(read_changes(line.name, ""))
+    lost = live_queue.add()
+    changes = await door.run(read_changes(live_queue.name, ""))
     assert changes.ids == (lost,)
-    copies = [record for record in await door.run(read_records(line.name, [lost])) if record is not None]
-    line.run(delete_job(lost, options=DeleteOptions(erase=True)))
-    line.foreign = 1
+    copies = [record for record in await door.run(read_records(live_queue.name, [lost])) if record is not None]
+    live_queue.run(delete_job(lost, options=DeleteOptions(erase=True)))
+    live_queue.foreign = 1
 
-    assert await door.run(restore_jobs(line.name, copies, [1])) == ["exists"]
-    await door.run(trim_changes(line.name, changes.cursor))
+    assert await door.run(restore_jobs(live_queue.name, copies, [1])) == ["exists"]
+    await door.run(trim_changes(live_queue.name, changes.cursor))
 
-    assert line.ready() == [lost]
+    assert live_queue.ready() == [lost]
 
 
 SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.errors import StoreUnavailable, StoreUnsuitable
+from leaseforge.model.errors import StoreUnavailable, StoreUnsuitable
+from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.observability import log_events
-from leaseforge.store.keys import LAYOUT_VERSION
 from leaseforge.store.server_check import check_info, check_report, check_timing
 from tests.engine.store.any_store import open_store
 from tests.support import free_port
@@ -24,11 +24,11 @@ GOOD: dict[str, Any] = {
 
 
 @contextmanager
-def configured(line: LiveQueue, name: str, value: str) -> Iterator[None]:
-    [before] = line.raw.config_get(name).values()
-    line.raw.config_set(name, value)
+def configured(live_queue: LiveQueue, name: str, value: str) -> Iterator[None]:
+    [before] = live_queue.raw.config_get(name).values()
+    live_queue.raw.config_set(name, value)
     yield
-    line.raw.config_set(name, before)
+    live_queue.raw.config_set(name, before)
 
 
 @pytest.mark.parametrize("version", ["7.0.0", "7.0.15", "7.2.4", "8.0", "10.1.3"])

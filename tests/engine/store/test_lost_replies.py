@@ -4,22 +4,29 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from leaseforge.batches.producer import create_batch
-from leaseforge.batches.reports import report_batches
-from leaseforge.jobs import JobState, Members, ResultCode
-from leaseforge.queries.error_groups import list_error_groups
-from leaseforge.queries.queues import get_queue, list_queue_names
-from leaseforge.schedules import actions as schedules
-from leaseforge.schedules.timing import Schedule
-from leaseforge.store.keys import LAYOUT_VERSION
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.queues import get_queue, list_queue_names
+from leaseforge.core.transitions.batch_reports import report_batches
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
+from leaseforge.core.transitions.worker import (
+    Outcome,
+    Settlement,
+    check_idle_call,
+    exchange_call,
+    renew_call,
+    sweep_call,
+)
+from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.schedules import actions as schedules
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.features.workers.registration import deregister_worker, register_worker
+from leaseforge.model.jobs import JobState, Members, ResultCode
+from leaseforge.model.keys import LAYOUT_VERSION
+from leaseforge.model.schedule import Schedule
+from leaseforge.model.validation import new_job
 from leaseforge.store.server_check import layout_call
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.transitions.mark_error_known import mark_error_known
-from leaseforge.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
-from leaseforge.transitions.worker import Outcome, Settlement, check_idle_call, exchange_call, renew_call, sweep_call
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
-from leaseforge.workers.registration import deregister_worker, register_worker
 from tests.engine.store.any_store import AnyStore, open_store
 from tests.engine.store.lost_reply_scenarios import SCENARIOS as LATER_SCENARIOS
 from tests.support.live_queue import LEASE_MS, LiveQueue
@@ -29,39 +36,39 @@ from tests.support.sample_calls import PARTS, REPORT, sample_calls
 Scenario = Callable[[AnyStore, LiveQueue], Awaitable[None]]
 
 
-async def enqueue(door: AnyStore, line: LiveQueue) -> None:
-    jobs = [new_job("work", queue=line.name, delay_ms=place % 2 * 60_000) for place in range(6)]
+async def enqueue(door: AnyStore, live_queue: LiveQueue) -> None:
+    jobs = [new_job("work", queue=live_queue.name, delay_ms=place % 2 * 60_000) for place in range(6)]
 
     stored = await door.run(enqueue_jobs(jobs))
 
     assert [one.id for one in stored] == [job.id for job in jobs]
     assert {one.answer for one in stored} == {ResultCode.DUPLICATE}
-    assert line.count("enqueued") == 6
-    assert await door.run(list_queue_names()) == [line.name]
+    assert live_queue.count("enqueued") == 6
+    assert await door.run(list_queue_names()) == [live_queue.name]
 
 
-async def enqueue_plain(door: AnyStore, line: LiveQueue) -> None:
-    first, jobs = line.add(), [new_job("work", queue=line.name) for _ in range(3)]
+async def enqueue_plain(door: AnyStore, live_queue: LiveQueue) -> None:
+    first, jobs = live_queue.add(), [new_job("work", queue=live_queue.name) for _ in range(3)]
 
     stored = await door.run(enqueue_jobs(jobs))
 
     assert {one.answer for one in stored} == {ResultCode.DUPLICATE}
-    assert line.ready() == [first, *(job.id for job in jobs)]
-    assert line.count("enqueued") == 4
+    assert live_queue.ready() == [first, *(job.id for job in jobs)]
+    assert live_queue.count("enqueued") == 4
 
 
-async def enqueue_by_key(door: AnyStore, line: LiveQueue) -> None:
-    job = new_job("work", queue=line.name, idempotency_key="k")
+async def enqueue_by_key(door: AnyStore, live_queue: LiveQueue) -> None:
+    job = new_job("work", queue=live_queue.name, idempotency_key="k")
 
     stored = await door.run(enqueue_job(job))
 
     assert (stored.id, stored.answer) == (job.id, ResultCode.DUPLICATE)
-    assert line.ready() == [job.id]
+    assert live_queue.ready() == [job.id]
 
 
-async def exchange(door: AnyStore, line: LiveQueue) -> None:
-    ids = line.add_many(6)
-    claimed = line.claim(4)
+async def exchange(door: AnyStore, live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(6)
+    claimed = live_queue.claim(4)
     outcomes = (Outcome.COMPLETE, Outcome.FAIL, Outcome.RELEASE, Outcome.CANCELLED)
     settlements = [
         Settlement(job.id, job.token, outcome, result=b"out", error_kind="Broken", delay_ms=60_000)
@@ -69,127 +76,127 @@ async def exchange(door: AnyStore, line: LiveQueue) -> None:
     ]
 
     answer = await door.run(
-        exchange_call(line.name, run_id="w1", number=99, lease_ms=LEASE_MS, want=2, settlements=settlements)
+        exchange_call(live_queue.name, run_id="w1", number=99, lease_ms=LEASE_MS, want=2, settlements=settlements)
     )
 
     assert answer.settled == (ResultCode.ALREADY_DONE,) * 4
     assert answer.status is ResultCode.ALREADY_DONE
     assert [job.id for job in answer.claimed] == [ids[2], ids[4]]
     assert [job.attempt for job in answer.claimed] == [2, 1]
-    assert [line.job(job_id).failures for job_id in ids] == [0, 1, 0, 0, 0, 0]
-    assert (line.count("claimed"), line.count("completed"), line.count("released")) == (6, 1, 1)
+    assert [live_queue.job(job_id).failures for job_id in ids] == [0, 1, 0, 0, 0, 0]
+    assert (live_queue.count("claimed"), live_queue.count("completed"), live_queue.count("released")) == (6, 1, 1)
 
 
-async def renew(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    claimed = line.claim_one()
-    line.expire(job_id)
+async def renew(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+    live_queue.expire(job_id)
 
-    with line.unchanged(but_leases=True):
+    with live_queue.unchanged(but_leases=True):
         held = [(job_id, claimed.token)]
-        assert await door.run(renew_call(line.name, lease_ms=LEASE_MS, leases=held)) == (ResultCode.OK,)
+        assert await door.run(renew_call(live_queue.name, lease_ms=LEASE_MS, leases=held)) == (ResultCode.OK,)
 
 
-async def check_idle(door: AnyStore, line: LiveQueue) -> None:
-    line.raw.hset(line.key("meta"), "rolled", line.now_ms() // 10_000)
-    assert await door.run(check_idle_call(line.name))
+async def check_idle(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.raw.hset(live_queue.key("meta"), "rolled", live_queue.now_ms() // 10_000)
+    assert await door.run(check_idle_call(live_queue.name))
 
 
-async def tick(door: AnyStore, line: LiveQueue) -> None:
-    lost, completed = line.add_many(2)
-    claimed = line.claim(2)
-    line.settle(claimed[1], Outcome.COMPLETE)
-    line.age("completed", [completed], 10 * 86_400_000)
-    scheduled = line.add(delay_ms=60_000)
-    line.make_due(scheduled)
-    line.expire(lost)
+async def tick(door: AnyStore, live_queue: LiveQueue) -> None:
+    lost, completed = live_queue.add_many(2)
+    claimed = live_queue.claim(2)
+    live_queue.settle(claimed[1], Outcome.COMPLETE)
+    live_queue.age("completed", [completed], 10 * 86_400_000)
+    scheduled = live_queue.add(delay_ms=60_000)
+    live_queue.make_due(scheduled)
+    live_queue.expire(lost)
 
-    await door.run(sweep_call(line.name))
+    await door.run(sweep_call(live_queue.name))
 
-    assert line.job(lost).recoveries == 1
-    assert line.ready() == [lost, scheduled]
-    assert (line.count("recovered"), line.count("promoted"), line.count("trimmed")) == (1, 1, 1)
+    assert live_queue.job(lost).recoveries == 1
+    assert live_queue.ready() == [lost, scheduled]
+    assert (live_queue.count("recovered"), live_queue.count("promoted"), live_queue.count("trimmed")) == (1, 1, 1)
 
 
-async def batch(door: AnyStore, line: LiveQueue) -> None:
-    members = [new_job("work", queue=queue) for queue in (line.name, "other")]
+async def batch(door: AnyStore, live_queue: LiveQueue) -> None:
+    members = [new_job("work", queue=queue) for queue in (live_queue.name, "other")]
 
-    then = await door.run(create_batch(members, new_job("then", queue=line.name)))
+    then = await door.run(create_batch(members, new_job("then", queue=live_queue.name)))
     await door.run(report_batches("other"))
 
-    assert line.job(then.id).members == Members(open=2)
+    assert live_queue.job(then.id).members == Members(open=2)
 
 
-async def schedule(door: AnyStore, line: LiveQueue) -> None:
+async def schedule(door: AnyStore, live_queue: LiveQueue) -> None:
     when = Schedule("0 3 1 1 *", overlap="allow")
-    await door.run(schedules.save_schedule("yearly", new_job("work", queue=line.name), when))
+    await door.run(schedules.save_schedule("yearly", new_job("work", queue=live_queue.name), when))
 
     run = await door.run(schedules.run_schedule("yearly"))
     skipped = await door.run(schedules.skip_next_run("yearly"))
     await door.run(schedules.delete_schedule("yearly"))
 
-    assert line.ready() == [run.job_id]
+    assert live_queue.ready() == [run.job_id]
     assert skipped.next_run_at == when.next_runs()[1]
-    assert line.run(schedules.list_schedules()).total == 0
+    assert live_queue.run(schedules.list_schedules()).total == 0
 
 
-async def mark_known(door: AnyStore, line: LiveQueue) -> None:
-    line.kill(line.add())
-    [group] = line.run(list_error_groups(line.name)).items
+async def mark_known(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.kill(live_queue.add())
+    [group] = live_queue.run(list_error_groups(live_queue.name)).items
 
-    await door.run(mark_error_known(line.name, group.key))
+    await door.run(mark_error_known(live_queue.name, group.key))
 
-    assert not line.run(list_error_groups(line.name)).items[0].is_new
-
-
-async def pause_and_resume(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
-
-    assert await door.run(pause_queue(line.name)) is ResultCode.ALREADY_DONE
-    assert line.claim(1) == ()
-    assert await door.run(resume_queue(line.name)) is ResultCode.ALREADY_DONE
-    assert len(line.claim(1)) == 1
+    assert not live_queue.run(list_error_groups(live_queue.name)).items[0].is_new
 
 
-async def purge(door: AnyStore, line: LiveQueue) -> None:
-    line.add_many(250)
-    info = await door.run(get_queue(line.name))
-    later = line.add()
+async def pause_and_resume(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
 
-    await door.run(purge_queue(line.name, sequence=info.sequence, as_of_ms=info.as_of_ms))
-
-    assert line.ready() == [later]
-    assert line.count("purged") == 250
+    assert await door.run(pause_queue(live_queue.name)) is ResultCode.ALREADY_DONE
+    assert live_queue.claim(1) == ()
+    assert await door.run(resume_queue(live_queue.name)) is ResultCode.ALREADY_DONE
+    assert len(live_queue.claim(1)) == 1
 
 
-async def retry(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    line.kill(job_id)
+async def purge(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add_many(250)
+    info = await door.run(get_queue(live_queue.name))
+    later = live_queue.add()
+
+    await door.run(purge_queue(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms))
+
+    assert live_queue.ready() == [later]
+    assert live_queue.count("purged") == 250
+
+
+async def retry(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.kill(job_id)
 
     assert await door.run(retry_job(job_id, action_id="op", payload=b"new")) is ResultCode.ALREADY_DONE
 
-    job = line.job(job_id)
+    job = live_queue.job(job_id)
     assert (job.state, job.replays, job.payload) == (JobState.READY, 1, b"new")
 
 
-async def delete(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
+async def delete(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
 
     assert await door.run(delete_job(job_id)) is ResultCode.ALREADY_DONE
 
-    assert line.count("deleted") == 1
+    assert live_queue.count("deleted") == 1
 
 
-async def register_and_leave(door: AnyStore, line: LiveQueue) -> None:
+async def register_and_leave(door: AnyStore, live_queue: LiveQueue) -> None:
     assert (await door.run(register_worker(REPORT))).consumers == {"line": 1, "other": 1}
     assert [worker.id for worker in (await door.run(list_workers())).items] == ["w1"]
     await door.run(deregister_worker("w1", REPORT.queues))
     assert (await door.run(list_workers())).items == ()
 
 
-async def check(door: AnyStore, line: LiveQueue) -> None:
+async def check(door: AnyStore, live_queue: LiveQueue) -> None:
     await door.run(layout_call())
-    assert line.raw.get("lf:{sys}:schema") == b"%d" % LAYOUT_VERSION
+    assert live_queue.raw.get("lf:{sys}:schema") == b"%d" % LAYOUT_VERSION
 
 
 SCENARIOS: dict[Scenario, set[str]] = {
@@ -215,14 +222,14 @@ SCENARIOS: dict[Scenario, set[str]] = {
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 async def test_a_call_whose_reply_was_lost_is_safe_to_repeat(
-    kind: str, scenario: Scenario, line: LiveQueue, proxy: Proxy
+    kind: str, scenario: Scenario, live_queue: LiveQueue, proxy: Proxy
 ) -> None:
     for call in sample_calls().values():  # a lost NOSCRIPT would be no lost reply
-        line.raw.script_load(call.script.text)
-    door = open_store(kind, proxy.url(line.url))
+        live_queue.raw.script_load(call.script.text)
+    door = open_store(kind, proxy.url(live_queue.url))
     proxy.loses = first_tries()
 
-    await scenario(door, line)
+    await scenario(door, live_queue)
 
     assert proxy.lost >= len(SCENARIOS[scenario])
     await door.aclose()
@@ -235,14 +242,14 @@ def test_every_script_that_writes_loses_its_reply_here() -> None:
 
 
 async def test_calls_sent_together_survive_the_loss_of_all_their_replies(
-    kind: str, line: LiveQueue, proxy: Proxy
+    kind: str, live_queue: LiveQueue, proxy: Proxy
 ) -> None:
-    line.add()
-    claimed = line.claim_one()
-    door = open_store(kind, proxy.url(line.url))
+    live_queue.add()
+    claimed = live_queue.claim_one()
+    door = open_store(kind, proxy.url(live_queue.url))
     proxy.loses = first_tries()
     call = exchange_call(
-        line.name,
+        live_queue.name,
         run_id="w1",
         number=99,
         lease_ms=LEASE_MS,
@@ -252,6 +259,6 @@ async def test_calls_sent_together_survive_the_loss_of_all_their_replies(
 
     await door.run_many([call, call, call])
 
-    assert line.job(claimed.id).failures == 1
+    assert live_queue.job(claimed.id).failures == 1
     assert proxy.lost >= 2
     await door.aclose()

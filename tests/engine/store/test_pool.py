@@ -11,32 +11,32 @@ import anyio.to_thread
 import pytest
 import redis
 
-from leaseforge import limits
-from leaseforge.jobs import ResultCode
-from leaseforge.queries.jobs import get_job, job_call
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import get_job, job_call
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.model import limits
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.validation import new_job
 from tests.engine.store.any_store import open_store
 from tests.support import eventually, start_server
 from tests.support.live_queue import LiveQueue
 
 
-def numbered(line: LiveQueue, count: int) -> list[str]:
+def numbered(live_queue: LiveQueue, count: int) -> list[str]:
     """Jobs whose type says which one each is."""
-    jobs = [new_job(f"type-{number}", queue=line.name) for number in range(count)]
-    return [stored.id for stored in line.run(enqueue_jobs(jobs))]
+    jobs = [new_job(f"type-{number}", queue=live_queue.name) for number in range(count)]
+    return [stored.id for stored in live_queue.run(enqueue_jobs(jobs))]
 
 
-async def test_cancelled_callers_leave_no_answer_behind_for_others(line: LiveQueue) -> None:
-    ids = numbered(line, 50)
-    store = connect(line.url, connections=2)
+async def test_cancelled_callers_leave_no_answer_behind_for_others(live_queue: LiveQueue) -> None:
+    ids = numbered(live_queue, 50)
+    store = connect(live_queue.url, connections=2)
     wrong: list[str] = []
 
     async def look_up(number: int) -> None:
-        job = await store.run(job_call(line.name, ids[number]))
+        job = await store.run(job_call(live_queue.name, ids[number]))
         if job is None or job.type != f"type-{number}":
             wrong.append(f"asked for {number}, heard {job and job.type}")
 
@@ -53,53 +53,53 @@ async def test_cancelled_callers_leave_no_answer_behind_for_others(line: LiveQue
     await store.aclose()
 
 
-async def test_callers_beyond_the_connections_wait_their_turn(line: LiveQueue) -> None:
-    numbered(line, 1)
-    store = connect(line.url, connections=2)
+async def test_callers_beyond_the_connections_wait_their_turn(live_queue: LiveQueue) -> None:
+    numbered(live_queue, 1)
+    store = connect(live_queue.url, connections=2)
 
-    infos = await asyncio.gather(*(store.run(get_queue(line.name)) for _ in range(40)))
+    infos = await asyncio.gather(*(store.run(get_queue(live_queue.name)) for _ in range(40)))
 
-    assert {info.name for info in infos} == {line.name}
-    clients = [client for client in line.raw.client_list() if client["db"] == line.url.rpartition("/")[2]]
+    assert {info.name for info in infos} == {live_queue.name}
+    clients = [client for client in live_queue.raw.client_list() if client["db"] == live_queue.url.rpartition("/")[2]]
     assert len(clients) <= 2 + 2  # and the two of `line` itself
     await store.aclose()
 
 
-async def test_signs_of_life_wait_their_turn_too(line: LiveQueue) -> None:
-    numbered(line, 1)
-    store = connect(line.url, connections=2)
+async def test_signs_of_life_wait_their_turn_too(live_queue: LiveQueue) -> None:
+    numbered(live_queue, 1)
+    store = connect(live_queue.url, connections=2)
 
     await asyncio.gather(*(store.ping() for _ in range(20)), *(store.info() for _ in range(5)), store.check())
 
     await store.aclose()
 
 
-async def test_all_connections_end_with_the_store(line: LiveQueue) -> None:
-    ids = numbered(line, 40)
-    before = connections(line)
-    store = connect(line.url)
+async def test_all_connections_end_with_the_store(live_queue: LiveQueue) -> None:
+    ids = numbered(live_queue, 40)
+    before = connections(live_queue)
+    store = connect(live_queue.url)
 
     for _ in range(3):
-        found = await asyncio.gather(*(store.run(job_call(line.name, job_id)) for job_id in ids))
+        found = await asyncio.gather(*(store.run(job_call(live_queue.name, job_id)) for job_id in ids))
         assert [job and job.id for job in found] == ids
 
     await store.aclose()
-    await eventually(lambda: connections(line) == before)
+    await eventually(lambda: connections(live_queue) == before)
 
 
-async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failure(line: LiveQueue) -> None:
-    [job_id] = numbered(line, 1)
-    before = connections(line)
-    store = connect(line.url, retry_s=0.0)
-    await asyncio.gather(*(store.run(job_call(line.name, job_id)) for _ in range(4)))
+async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failure(live_queue: LiveQueue) -> None:
+    [job_id] = numbered(live_queue, 1)
+    before = connections(live_queue)
+    store = connect(live_queue.url, retry_s=0.0)
+    await asyncio.gather(*(store.run(job_call(live_queue.name, job_id)) for _ in range(4)))
 
-    for client in connections(line) - before:
-        line.raw.client_kill_filter(_id=client)
-    await eventually(lambda: connections(line) == before)
+    for client in connections(live_queue) - before:
+        live_queue.raw.client_kill_filter(_id=client)
+    await eventually(lambda: connections(live_queue) == before)
     for _ in range(3):
         await asyncio.sleep(0)  # the loop hears of it
 
-    found = await store.run(job_call(line.name, job_id))
+    found = await store.run(job_call(live_queue.name, job_id))
     assert found is not None
     assert found.id == job_id
     await store.aclose()
@@ -122,57 +122,61 @@ async def test_a_call_succeeds_at_once_after_the_server_restarted(kind: str, tmp
         server.stop()
 
 
-def connections(line: LiveQueue) -> set[str]:
+def connections(live_queue: LiveQueue) -> set[str]:
     """Ids of the server's connections to the test's database."""
-    return {client["id"] for client in line.raw.client_list() if client["db"] == line.url.rpartition("/")[2]}
+    return {
+        client["id"] for client in live_queue.raw.client_list() if client["db"] == live_queue.url.rpartition("/")[2]
+    }
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.one_server
-def test_a_forked_process_opens_its_own_connection_and_leaves_the_parents_open(line: LiveQueue) -> None:
-    [job_id] = numbered(line, 1)
-    with connect_sync(line.url, retry_s=0.0) as store:
-        store.run(job_call(line.name, job_id))
+def test_a_forked_process_opens_its_own_connection_and_leaves_the_parents_open(live_queue: LiveQueue) -> None:
+    [job_id] = numbered(live_queue, 1)
+    with connect_sync(live_queue.url, retry_s=0.0) as store:
+        store.run(job_call(live_queue.name, job_id))
         child = os.fork()
         if child == 0:
             opened = 0
             try:
-                before = connections(line)
-                store.run(job_call(line.name, job_id))
-                opened = len(connections(line) - before)
+                before = connections(live_queue)
+                store.run(job_call(live_queue.name, job_id))
+                opened = len(connections(live_queue) - before)
             finally:
                 os._exit(opened)
 
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 1
-        before = connections(line)
-        assert store.run(job_call(line.name, job_id)) is not None
-        assert connections(line) <= before
+        before = connections(live_queue)
+        assert store.run(job_call(live_queue.name, job_id)) is not None
+        assert connections(live_queue) <= before
 
 
 @pytest.mark.one_server
-def test_an_interrupt_before_the_reply_closes_the_connection(line: LiveQueue, monkeypatch: pytest.MonkeyPatch) -> None:
-    first, second = numbered(line, 2)
+def test_an_interrupt_before_the_reply_closes_the_connection(
+    live_queue: LiveQueue, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = numbered(live_queue, 2)
     interrupted: list[Any] = []
 
     def interrupt(connection: redis.Connection) -> None:
         interrupted.append(connection)
         raise KeyboardInterrupt
 
-    with connect_sync(line.url, retry_s=0.0) as store:
-        store.run(job_call(line.name, first))
+    with connect_sync(live_queue.url, retry_s=0.0) as store:
+        store.run(job_call(live_queue.name, first))
         with monkeypatch.context() as patch:
             patch.setattr(redis.Connection, "read_response", interrupt)
             with pytest.raises(KeyboardInterrupt):
-                store.run(job_call(line.name, first))
+                store.run(job_call(live_queue.name, first))
 
         assert not interrupted[0].is_connected
         assert store.run(get_job(second)).id == second
 
 
-def test_threads_share_a_store(line: LiveQueue) -> None:
-    ids = numbered(line, 40)
+def test_threads_share_a_store(live_queue: LiveQueue) -> None:
+    ids = numbered(live_queue, 40)
     heard: dict[int, str] = {}
-    with connect_sync(line.url) as store:
+    with connect_sync(live_queue.url) as store:
 
         def look_up(number: int) -> None:
             heard[number] = store.run(get_job(ids[number])).type

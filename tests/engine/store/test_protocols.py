@@ -3,11 +3,11 @@
 import pytest
 import redis
 
-from leaseforge.errors import BadInput
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.model.errors import BadInput
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
-from leaseforge.store.url import parse_redis_url
-from leaseforge.transitions.worker import exchange_call
 from tests.support.core_flow import core_flow
 from tests.support.live_queue import LiveQueue
 

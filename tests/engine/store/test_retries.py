@@ -10,15 +10,15 @@ from dataclasses import replace
 import pytest
 import redis
 
-from leaseforge.errors import ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
-from leaseforge.jobs import ResultCode
-from leaseforge.queries.jobs import job_call
-from leaseforge.queries.queues import get_queue
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.model.errors import ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 from leaseforge.store.retry import is_retryable, to_store_error
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.transitions.operator import pause_queue
-from leaseforge.validation import new_job
 from tests.engine.store.any_store import AnyStore, open_store
 from tests.support import eventually_sync, free_port
 from tests.support.live_queue import LiveQueue
@@ -34,35 +34,37 @@ def later(heal: Callable[[], object], after: Callable[[], bool]) -> Iterator[Non
     thread.join()
 
 
-async def test_calls_go_on_after_every_connection_was_killed(door: AnyStore, line: LiveQueue) -> None:
-    line.add()
-    await door.run(get_queue(line.name))
+async def test_calls_go_on_after_every_connection_was_killed(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.add()
+    await door.run(get_queue(live_queue.name))
 
-    line.raw.execute_command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
+    live_queue.raw.execute_command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
 
-    assert await door.run(pause_queue(line.name)) is ResultCode.OK
+    assert await door.run(pause_queue(live_queue.name)) is ResultCode.OK
 
 
-async def test_calls_sent_together_go_on_after_every_connection_was_killed(door: AnyStore, line: LiveQueue) -> None:
-    ids = line.add_many(5)
-    await door.run(get_queue(line.name))
+async def test_calls_sent_together_go_on_after_every_connection_was_killed(
+    door: AnyStore, live_queue: LiveQueue
+) -> None:
+    ids = live_queue.add_many(5)
+    await door.run(get_queue(live_queue.name))
 
-    line.raw.execute_command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
+    live_queue.raw.execute_command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
 
-    found = await door.run_many([job_call(line.name, job_id) for job_id in ids])
+    found = await door.run_many([job_call(live_queue.name, job_id) for job_id in ids])
     assert [job and job.id for job in found] == ids
 
 
-async def test_a_server_that_comes_back_in_time_is_waited_for(kind: str, line: LiveQueue, proxy: Proxy) -> None:
-    line.add()
-    door = open_store(kind, proxy.url(line.url), retry_s=30.0)
+async def test_a_server_that_comes_back_in_time_is_waited_for(kind: str, live_queue: LiveQueue, proxy: Proxy) -> None:
+    live_queue.add()
+    door = open_store(kind, proxy.url(live_queue.url), retry_s=30.0)
     proxy.refuse = True
 
     def let_in() -> None:
         proxy.refuse = False
 
     with later(let_in, lambda: proxy.connections >= 3):
-        assert await door.run(pause_queue(line.name)) is ResultCode.OK
+        assert await door.run(pause_queue(live_queue.name)) is ResultCode.OK
     await door.aclose()
 
 
@@ -78,11 +80,11 @@ async def test_a_server_that_stays_away_is_reported_without_the_password(kind: s
 
 
 async def test_a_server_that_does_not_answer_is_given_up_and_asked_again(
-    kind: str, line: LiveQueue, proxy: Proxy
+    kind: str, live_queue: LiveQueue, proxy: Proxy
 ) -> None:
-    line.add()
-    door = open_store(kind, proxy.url(line.url), retry_s=30.0, timeout_s=0.2)
-    await door.run(get_queue(line.name))
+    live_queue.add()
+    door = open_store(kind, proxy.url(live_queue.url), retry_s=30.0, timeout_s=0.2)
+    await door.run(get_queue(live_queue.name))
     proxy.mute = True
     seen = proxy.connections
 
@@ -90,34 +92,36 @@ async def test_a_server_that_does_not_answer_is_given_up_and_asked_again(
         proxy.mute = False
 
     with later(speak, lambda: proxy.connections > seen):
-        assert await door.run(pause_queue(line.name)) in (ResultCode.OK, ResultCode.ALREADY_DONE)
+        assert await door.run(pause_queue(live_queue.name)) in (ResultCode.OK, ResultCode.ALREADY_DONE)
     await door.aclose()
 
 
-async def test_calls_on_connections_that_died_silently_are_sent_again(kind: str, line: LiveQueue, proxy: Proxy) -> None:
+async def test_calls_on_connections_that_died_silently_are_sent_again(
+    kind: str, live_queue: LiveQueue, proxy: Proxy
+) -> None:
     """The timeout is longer than `retry_s`, as in the server."""
-    line.add()
-    door = open_store(kind, proxy.url(line.url), retry_s=0.1, timeout_s=0.5)
-    await asyncio.gather(*(door.run(get_queue(line.name)) for _ in range(12)))
+    live_queue.add()
+    door = open_store(kind, proxy.url(live_queue.url), retry_s=0.1, timeout_s=0.5)
+    await asyncio.gather(*(door.run(get_queue(live_queue.name)) for _ in range(12)))
     proxy.drop_open_connections()
 
-    found = await asyncio.gather(*(door.run(get_queue(line.name)) for _ in range(12)))
+    found = await asyncio.gather(*(door.run(get_queue(live_queue.name)) for _ in range(12)))
 
-    assert {info.name for info in found} == {line.name}
+    assert {info.name for info in found} == {live_queue.name}
     await door.aclose()
 
 
-async def test_one_timeout_replaces_all_idle_connections(line: LiveQueue, proxy: Proxy) -> None:
-    line.add()
-    door = open_store("async", proxy.url(line.url), retry_s=0.0, timeout_s=0.5)
-    await asyncio.gather(*(door.run(get_queue(line.name)) for _ in range(12)))
+async def test_one_timeout_replaces_all_idle_connections(live_queue: LiveQueue, proxy: Proxy) -> None:
+    live_queue.add()
+    door = open_store("async", proxy.url(live_queue.url), retry_s=0.0, timeout_s=0.5)
+    await asyncio.gather(*(door.run(get_queue(live_queue.name)) for _ in range(12)))
     proxy.drop_open_connections()
     with pytest.raises(StoreUnavailable):
-        await door.run(get_queue(line.name))
+        await door.run(get_queue(live_queue.name))
 
-    found = await asyncio.gather(*(door.run(get_queue(line.name)) for _ in range(12)))
+    found = await asyncio.gather(*(door.run(get_queue(live_queue.name)) for _ in range(12)))
 
-    assert {info.name for info in found} == {line.name}
+    assert {info.name for info in found} == {live_queue.name}
     await door.aclose()
 
 
@@ -160,33 +164,33 @@ async def test_a_server_held_up_by_a_script_is_waited_for(kind: str, own_line: L
     await door.aclose()
 
 
-async def test_a_defect_is_told_and_not_tried_again(kind: str, line: LiveQueue) -> None:
-    line.raw.set(line.key("meta"), b"foreign")
-    door = open_store(kind, line.url, retry_s=3600.0)
+async def test_a_defect_is_told_and_not_tried_again(kind: str, live_queue: LiveQueue) -> None:
+    live_queue.raw.set(live_queue.key("meta"), b"foreign")
+    door = open_store(kind, live_queue.url, retry_s=3600.0)
 
-    with pytest.raises(WrongKeyType, match=re.escape(line.key("meta"))):
-        await door.run(pause_queue(line.name))
+    with pytest.raises(WrongKeyType, match=re.escape(live_queue.key("meta"))):
+        await door.run(pause_queue(live_queue.name))
 
-    line.raw.delete(line.key("meta"))
+    live_queue.raw.delete(live_queue.key("meta"))
     await door.aclose()
 
 
-async def test_a_plan_hears_of_a_failure_where_it_happened(door: AnyStore, line: LiveQueue) -> None:
-    line.raw.set(line.key("meta"), b"foreign")
+async def test_a_plan_hears_of_a_failure_where_it_happened(door: AnyStore, live_queue: LiveQueue) -> None:
+    live_queue.raw.set(live_queue.key("meta"), b"foreign")
 
     def plan() -> Plan[ResultCode]:
         try:
-            return (yield from pause_queue(line.name))
+            return (yield from pause_queue(live_queue.name))
         except ScriptFault:
-            line.raw.delete(line.key("meta"))
-            return (yield from enqueue_job(new_job("work", queue=line.name))).answer
+            live_queue.raw.delete(live_queue.key("meta"))
+            return (yield from enqueue_job(new_job("work", queue=live_queue.name))).answer
 
     assert await door.run(plan()) is ResultCode.CREATED
 
 
-async def test_one_failure_among_calls_sent_together_is_raised(door: AnyStore, line: LiveQueue) -> None:
-    job_id = line.add()
-    healthy = job_call(line.name, job_id)
+async def test_one_failure_among_calls_sent_together_is_raised(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    healthy = job_call(live_queue.name, job_id)
 
     with pytest.raises(ScriptFault):
         await door.run_many([healthy, replace(healthy, args=()), healthy])
@@ -225,8 +229,8 @@ def refusals(client: redis.Redis, prefix: str) -> int:
     return int(client.info("errorstats").get(f"errorstat_{prefix}", {}).get("count", 0))
 
 
-def refused(line: LiveQueue, before: int, prefix: str = "READONLY") -> bool:
-    return refusals(line.raw, prefix) > before
+def refused(live_queue: LiveQueue, before: int, prefix: str = "READONLY") -> bool:
+    return refusals(live_queue.raw, prefix) > before
 
 
 def run_for_ever(url: str) -> None:

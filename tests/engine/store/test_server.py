@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import StoreUnavailable
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.server_report import slow_calls
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
 from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 

@@ -24,7 +24,7 @@ from leaseforge import (
     named_job,
     task,
 )
-from leaseforge.tasks import AnyTask
+from leaseforge.tasks.definition import AnyTask
 from leaseforge.testing import TaskNotCompleted, TaskResult, run_task, run_task_async, task_runner
 from leaseforge_worker.running import attempt
 from tests.support import eventually_sync

@@ -17,7 +17,7 @@ from leaseforge import (
     task,
     testing,
 )
-from leaseforge.config import read_settings
+from leaseforge.model.config import read_settings
 from leaseforge_worker import compat, worker
 from leaseforge_worker.loader import load_tasks
 from leaseforge_worker.settings import WorkerSettings

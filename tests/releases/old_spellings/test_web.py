@@ -4,11 +4,11 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from leaseforge import Client
-from leaseforge.errors import SettingsError
+from leaseforge.model.errors import SettingsError
 from leaseforge_api.compat import list_notices, repeat_with_old_kinds
-from leaseforge_api.incidents.model import Incident
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import finding
+from leaseforge_control.incidents.model import Incident
 from tests.console.conftest import another, app, redis_url, settings, store, viewer  # noqa: F401 - fixtures
 from tests.support import eventually_sync
 from tests.support.leaseforge_processes import SECRET

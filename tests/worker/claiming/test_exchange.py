@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import ScriptFault, StoreUnavailable
-from leaseforge.jobs import JobState, NewJob, ResultCode
+from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, sweep_call
+from leaseforge.model.errors import ScriptFault, StoreUnavailable
+from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
-from leaseforge.transitions.worker import Outcome, Settlement, SweepResult, sweep_call
-from leaseforge.validation import new_job
 from leaseforge_worker.claiming import loop as loop_module
 from leaseforge_worker.claiming.loop import LANES, ClaimLoop
 from leaseforge_worker.claiming.queue_order import QueueSelection

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from leaseforge.core.transitions.worker import SweepResult
+from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.transitions.worker import SweepResult
-from leaseforge.workers.model import Registered, WorkerState
 from leaseforge_worker.claiming.queue_order import QueueSelection
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
-from leaseforge.errors import StoreUnavailable
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge_worker.claiming.queue_order import QueueSelection
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter

@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 
 from leaseforge import App
-from leaseforge.jobs import Options
-from leaseforge.limits import MAX_RESULT_BYTES
-from leaseforge.registry import Registry
-from leaseforge.tasks import AnyTask, TaskError, task
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import Options
+from leaseforge.model.limits import MAX_RESULT_BYTES
+from leaseforge.tasks.definition import AnyTask, TaskError, task
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation import pool, process
 from leaseforge_worker.running.job import ClaimedJob, Stop
 from tests.support.waiting import eventually

@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from leaseforge import Worker
-from leaseforge.jobs import Enqueued, JobState
-from leaseforge.queries.jobs import get_job
-from leaseforge.registry import Registry
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.model.jobs import Enqueued, JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.tasks import TaskError, task
-from leaseforge.transitions.enqueue import enqueue_jobs
-from leaseforge.transitions.operator import cancel_job
-from leaseforge.validation import new_job
+from leaseforge.tasks.definition import TaskError, task
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker
 from tests.support.processes import Process

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from leaseforge.isolation import Isolation
-from leaseforge.validation import new_job
+from leaseforge.model.validation import new_job
+from leaseforge.tasks.isolation import Isolation
 from leaseforge_worker.isolation.protocol import (
     MAX_FRAME_BYTES,
     BadFrame,

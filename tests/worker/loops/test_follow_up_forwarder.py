@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.errors import ScriptFault, StoreUnavailable
+from leaseforge.core.transitions.follow_ups import ForwardResult, _Waiting, forward_follow_ups
+from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.store.call import Plan
-from leaseforge.transitions.follow_ups import ForwardResult, _Waiting, forward_follow_ups
 from leaseforge_worker.loops.follow_up_forwarder import EVERY_S, FollowUpForwarder
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus

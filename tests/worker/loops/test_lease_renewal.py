@@ -10,8 +10,8 @@ import pytest
 import structlog
 from structlog.testing import capture_logs
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.jobs import ResultCode
+from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.jobs import ResultCode
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.metrics import WorkerMetrics

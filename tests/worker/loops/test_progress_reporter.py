@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.errors import ScriptFault, StoreUnavailable
-from leaseforge.jobs import ResultCode
+from leaseforge.model.errors import ScriptFault, StoreUnavailable
+from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Call
 from leaseforge_worker.loops.progress_reporter import EVERY_S, ProgressReporter
 from leaseforge_worker.metrics import WorkerMetrics

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from leaseforge.errors import StoreUnavailable
-from leaseforge.search.fields import list_search_fields
-from leaseforge.workers.model import Registered, WorkerState
+from leaseforge.core.queries.search_fields import list_search_fields
+from leaseforge.features.workers.model import Registered, WorkerState
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge_worker.loops.registration import WorkerRegistration
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus

@@ -3,9 +3,9 @@
 from datetime import datetime
 
 from leaseforge import Context, Schedule, Worker, task
-from leaseforge.schedules.actions import get_schedule, save_schedule
+from leaseforge.features.schedules.actions import get_schedule, save_schedule
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.validation import new_job
 from leaseforge_worker.loops.scheduler import RETRY_S, Scheduler
 from tests.support import eventually_sync
 from tests.support.live_queue import LiveQueue

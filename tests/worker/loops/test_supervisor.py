@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.loop_supervisor import supervise
 from leaseforge.observability.heartbeats import LoopHeartbeats
+from leaseforge.observability.loop_supervisor import supervise
 from tests.worker.builders import Clock
 
 

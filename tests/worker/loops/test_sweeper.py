@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.errors import ScriptFault, StoreUnavailable
-from leaseforge.transitions.worker import SweepResult
+from leaseforge.core.transitions.worker import SweepResult
+from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus

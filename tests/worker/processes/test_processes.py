@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leaseforge.jobs import Job, JobState
-from leaseforge.queries.jobs import get_job
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.features.workers.registration import command_worker
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.transitions.enqueue import enqueue_job
-from leaseforge.validation import new_job
-from leaseforge.workers.model import WorkerInfo
-from leaseforge.workers.queries import list_workers
-from leaseforge.workers.registration import command_worker
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process, eventually_sync, free_port
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from leaseforge.context import Context
-from leaseforge.jobs import Options
-from leaseforge.limits import MAX_RESULT_BYTES
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.tasks import AnyTask, PermanentFailure, task
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import Options
+from leaseforge.model.limits import MAX_RESULT_BYTES
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import AnyTask, PermanentFailure, task
 from tests.worker.runner import Runner
 
 

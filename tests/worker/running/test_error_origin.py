@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from leaseforge.context import Context
-from leaseforge.queries.error_groups import list_error_groups
+from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.features.workers.queries import list_workers
+from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge.tasks import task
-from leaseforge.validation import new_job
-from leaseforge.workers.queries import list_workers
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import task
 from leaseforge_worker.running.outcomes import failure_from
 from tests.worker import isolated_tasks
 from tests.worker.workers import a_worker, ended, enqueue

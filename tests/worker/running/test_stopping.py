@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import pytest
 
-from leaseforge.context import Context, Interrupted
-from leaseforge.jobs import Options
-from leaseforge.tasks import task
-from leaseforge.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.jobs import Options
+from leaseforge.tasks.context import Context, Interrupted
+from leaseforge.tasks.definition import task
 from leaseforge_worker.running import attempt
 from leaseforge_worker.running.job import Stop
 from tests.support.waiting import eventually

@@ -27,13 +27,13 @@ from typing import Protocol, TypeVar
 import msgspec
 import structlog
 
-from leaseforge.errors import ScriptFault, StoreError
-from leaseforge.jobs import ResultCode
-from leaseforge.limits import CHUNK, MAX_FOLLOW_UPS
+from leaseforge.core.transitions.worker import ExchangeResult, Settlement, SweepResult, exchange_call
+from leaseforge.model.errors import ScriptFault, StoreError
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.limits import CHUNK, MAX_FOLLOW_UPS
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
-from leaseforge.retry_delays import RetryDelays
 from leaseforge.store.call import Call
-from leaseforge.transitions.worker import ExchangeResult, Settlement, SweepResult, exchange_call
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.redis_status import RedisStatus

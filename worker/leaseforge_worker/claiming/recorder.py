@@ -5,12 +5,12 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from leaseforge.jobs import JobState, ResultCode
-from leaseforge.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement
+from leaseforge.model.decoding import TracedTransition
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
-from leaseforge.observability.redaction import redact_and_cut
-from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.worker import ExchangeResult, Outcome, Settlement
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.running.job import ClaimedJob
 

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from leaseforge.errors import StoreError
-from leaseforge.retry_delays import RetryDelays
+from leaseforge.model.errors import StoreError
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.claiming.loop import LONGEST_PAUSE_S
 from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.loops.supervisor import end_tasks

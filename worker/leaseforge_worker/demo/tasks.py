@@ -5,10 +5,10 @@ from typing import Annotated, Any
 
 import msgspec
 
-from leaseforge.context import Context
-from leaseforge.registry import Registry
-from leaseforge.schedules.timing import Schedule
-from leaseforge.tasks import task
+from leaseforge.model.schedule import Schedule
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.definition import task
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.pdf import one_page
 
 MAX_SLEEP_MS = 3_600_000

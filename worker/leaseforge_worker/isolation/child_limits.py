@@ -5,7 +5,7 @@ import resource
 import time
 from pathlib import Path
 
-from leaseforge.isolation import Isolation
+from leaseforge.tasks.isolation import Isolation
 
 _MIB = 1024 * 1024
 _STATM = Path("/proc/self/statm")

@@ -21,17 +21,17 @@ from collections.abc import Awaitable, Callable
 from queue import SimpleQueue
 from typing import Any
 
-from leaseforge.app import App
-from leaseforge.config import read_settings
-from leaseforge.context import NO_STATE, Context
-from leaseforge.isolation import TaskReference, import_object
-from leaseforge.jobs import Options
+from leaseforge.model.config import read_settings
+from leaseforge.model.jobs import Options
+from leaseforge.model.validation import truncate
 from leaseforge.observability import tracing
 from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing.settings import TracingSettings
-from leaseforge.registry import Registry
-from leaseforge.tasks import AnyTask, BadPayload, Task, TaskError
-from leaseforge.validation import truncate
+from leaseforge.tasks.app import App
+from leaseforge.tasks.context import NO_STATE, Context
+from leaseforge.tasks.definition import AnyTask, BadPayload, Task, TaskError
+from leaseforge.tasks.isolation import TaskReference, import_object
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker import forks
 from leaseforge_worker.event_loop import run_to_end
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth

@@ -6,8 +6,8 @@ import socket
 import threading
 import time
 
-from leaseforge.errors import AttemptEnded
-from leaseforge.jobs import NewJob
+from leaseforge.model.errors import AttemptEnded
+from leaseforge.model.jobs import NewJob
 from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, encode_frame
 from leaseforge_worker.running import stacks
@@ -42,7 +42,7 @@ class FrameWriter:
 
 
 class ChildRun:
-    """One attempt: the state behind its Context. See leaseforge.context.RunState."""
+    """One attempt: the state behind its Context. See leaseforge.tasks.context.RunState."""
 
     def __init__(self, run: Run, writer: FrameWriter) -> None:
         self.job = run.job

@@ -8,10 +8,10 @@ from queue import Empty, SimpleQueue
 import msgspec
 import structlog
 
-from leaseforge.isolation import Isolation
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
-from leaseforge.registry import Registry
+from leaseforge.tasks.isolation import Isolation
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.isolation.process import NOT_STARTED, ChildProcess, Crashed, End, NotStarted, what_killed
 from leaseforge_worker.isolation.protocol import (

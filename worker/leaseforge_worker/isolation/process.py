@@ -17,7 +17,7 @@ from typing import Final, cast
 
 import msgspec
 
-from leaseforge.isolation import Isolation
+from leaseforge.tasks.isolation import Isolation
 from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import (
     BadFrame,

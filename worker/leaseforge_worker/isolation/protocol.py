@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import msgspec
 
-from leaseforge.isolation import Isolation, TaskReference
-from leaseforge.jobs import NewJob
-from leaseforge.transitions.claim import Claim
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.model.jobs import NewJob
+from leaseforge.tasks.isolation import Isolation, TaskReference
 from leaseforge_worker.running.job import Stop
 from leaseforge_worker.running.outcomes import Failure
 

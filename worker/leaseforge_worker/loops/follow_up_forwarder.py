@@ -7,10 +7,10 @@ from typing import Protocol
 
 import structlog
 
-from leaseforge.errors import ScriptFault, StoreError
+from leaseforge.core.transitions.follow_ups import ForwardResult, forward_follow_ups
+from leaseforge.model.errors import ScriptFault, StoreError
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan
-from leaseforge.transitions.follow_ups import ForwardResult, forward_follow_ups
 from leaseforge_worker.loops.supervisor import PeriodicLoop
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus

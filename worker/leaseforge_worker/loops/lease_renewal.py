@@ -8,14 +8,14 @@ from typing import Protocol, TypeVar
 
 import structlog
 
-from leaseforge.errors import StoreError
-from leaseforge.jobs import ResultCode
-from leaseforge.limits import CHUNK
+from leaseforge.core.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss, renew_call
+from leaseforge.model.errors import StoreError
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.limits import CHUNK
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.retry_delays import RetryDelays
 from leaseforge.store.call import Call
-from leaseforge.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss, renew_call
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus
 from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock, Stop

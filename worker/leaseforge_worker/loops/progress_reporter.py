@@ -7,11 +7,11 @@ from typing import Protocol, TypeVar
 
 import structlog
 
-from leaseforge.errors import ScriptFault, StoreError
-from leaseforge.jobs import ResultCode
+from leaseforge.core.transitions.worker import log_call, progress_call
+from leaseforge.model.errors import ScriptFault, StoreError
+from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.call import Call
-from leaseforge.transitions.worker import log_call, progress_call
 from leaseforge_worker.compat import log_error_with_old_name
 from leaseforge_worker.loops.supervisor import PeriodicLoop
 from leaseforge_worker.metrics import WorkerMetrics

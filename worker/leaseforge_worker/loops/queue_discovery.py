@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from leaseforge.errors import StoreError
-from leaseforge.queries.queues import list_queue_names
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.model.errors import StoreError
 from leaseforge.store.call import Plan
 from leaseforge_worker.redis_status import RedisStatus
 

@@ -14,13 +14,13 @@ from pathlib import Path
 
 import structlog
 
-from leaseforge.errors import StoreError
+from leaseforge.core.queries.search_fields import FieldsByType, publish_search_fields
+from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
+from leaseforge.features.workers.registration import deregister_worker, register_worker
+from leaseforge.features.workers.task_info import publish_payload_schemas, publish_task_defaults
+from leaseforge.model.errors import StoreError
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.search.fields import FieldsByType, publish_search_fields
-from leaseforge.workers.model import ReportedJob, WorkerReport, WorkerState
-from leaseforge.workers.registration import deregister_worker, register_worker
-from leaseforge.workers.task_info import publish_payload_schemas, publish_task_defaults
 from leaseforge_worker.loops.lease_renewal import RunsSync
 from leaseforge_worker.metrics import WorkerMetrics
 from leaseforge_worker.redis_status import RedisStatus

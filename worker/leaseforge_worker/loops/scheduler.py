@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 
 import structlog
 
-from leaseforge.errors import BadInput, JournalFull, ScriptFault, StoreError, StoreFull, TooManyQueues
+from leaseforge.features.schedules.actions import declare_schedule
+from leaseforge.features.schedules.firing import fire_due
+from leaseforge.features.schedules.model import DECLARE_EVERY
+from leaseforge.model.errors import BadInput, JournalFull, ScriptFault, StoreError, StoreFull, TooManyQueues
 from leaseforge.observability import log_events
-from leaseforge.schedules.actions import declare_schedule
-from leaseforge.schedules.firing import fire_due
-from leaseforge.schedules.model import DECLARE_EVERY
 from leaseforge.store.async_store import Store
-from leaseforge.tasks import AnyTask
+from leaseforge.tasks.definition import AnyTask
 from leaseforge_worker.running.job import Clock
 
 log = structlog.get_logger()

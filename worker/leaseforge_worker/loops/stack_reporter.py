@@ -4,8 +4,8 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
-from leaseforge.errors import StoreError
-from leaseforge.workers.stacks import save_stack_call
+from leaseforge.features.workers.stacks import save_stack_call
+from leaseforge.model.errors import StoreError
 from leaseforge_worker.loops.lease_renewal import RunsSync
 from leaseforge_worker.running.job import ClaimedJob
 

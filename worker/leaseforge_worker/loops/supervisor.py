@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
-from leaseforge.errors import StoreError
-from leaseforge.retry_delays import RetryDelays
+from leaseforge.model.errors import StoreError
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.running.job import Clock
 
 _CANCEL_AGAIN_S = 0.2

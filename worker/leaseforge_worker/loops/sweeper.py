@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import structlog
 
-from leaseforge.errors import ScriptFault, StoreError
+from leaseforge.core.transitions.worker import SweepResult, check_idle_call, sweep_call
+from leaseforge.model.errors import ScriptFault, StoreError
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
-from leaseforge.retry_delays import RetryDelays
 from leaseforge.store.call import Call
-from leaseforge.transitions.worker import SweepResult, check_idle_call, sweep_call
 from leaseforge_worker.claiming.loop import Runs
 from leaseforge_worker.event_loop import TIMER_TOLERANCE_S
 from leaseforge_worker.loops.scheduler import Scheduler

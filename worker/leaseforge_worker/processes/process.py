@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
-from leaseforge.retry_delays import RetryDelays
-from leaseforge.workers.crashes import MAX_LOG_BYTES
+from leaseforge.features.workers.crashes import MAX_LOG_BYTES
+from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.loops.watchdog import BLOCKED_S
 from leaseforge_worker.processes.parent_link import BLOCKED, WORKING
 from leaseforge_worker.processes.signals import signal_child

@@ -11,14 +11,14 @@ from functools import partial
 import structlog
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from leaseforge.errors import FieldProblem, LeaseforgeError, SettingsError, StoreError
+from leaseforge.features.workers.crashes import record_crash
+from leaseforge.model.errors import FieldProblem, LeaseforgeError, SettingsError, StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import process_metrics, render_metrics
 from leaseforge.store.async_store import connect
-from leaseforge.workers.crashes import record_crash
 from leaseforge_worker.loops.watchdog import BLOCKED_S, TICK_S
 from leaseforge_worker.main import SIGNALS, StopSignals
 from leaseforge_worker.processes.process import ChildProcess, ProcessExit, ProcessState

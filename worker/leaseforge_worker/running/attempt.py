@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from leaseforge.context import NO_STATE, Context
-from leaseforge.jobs import NO_OPTIONS
+from leaseforge.model.jobs import NO_OPTIONS
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import current_job
-from leaseforge.registry import Registry
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.tasks import AnyTask, BadPayload
+from leaseforge.tasks.context import NO_STATE, Context
+from leaseforge.tasks.definition import AnyTask, BadPayload
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker import forks
 from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.isolation.pool import ChildPool

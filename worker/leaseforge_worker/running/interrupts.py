@@ -6,7 +6,7 @@ import threading
 from contextlib import AbstractContextManager, suppress
 from types import FrameType
 
-from leaseforge.context import Interrupted
+from leaseforge.tasks.context import Interrupted
 from leaseforge_worker import forks
 from leaseforge_worker.running.job import Stop
 

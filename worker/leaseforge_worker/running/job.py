@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from leaseforge.errors import AttemptEnded, TooManyFollowUps
-from leaseforge.jobs import NewJob
-from leaseforge.limits import MAX_FOLLOW_UP_BYTES, MAX_FOLLOW_UPS, MAX_LOG_LINES
-from leaseforge.retry_policy import RetryPolicy
-from leaseforge.transitions.claim import Claim
-from leaseforge.transitions.worker import Settlement
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.errors import AttemptEnded, TooManyFollowUps
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.limits import MAX_FOLLOW_UP_BYTES, MAX_FOLLOW_UPS, MAX_LOG_LINES
+from leaseforge.model.retry_policy import RetryPolicy
 
 if TYPE_CHECKING:
     from leaseforge_worker.tracing import JobTrace

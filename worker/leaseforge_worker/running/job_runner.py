@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from leaseforge.errors import StoreError
+from leaseforge.core.transitions.worker import Outcome, Settlement, sweep_call
+from leaseforge.features.workers.task_info import task_defaults_call
+from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.registry import Registry
 from leaseforge.store.async_store import Store
-from leaseforge.transitions.worker import Outcome, Settlement, sweep_call
-from leaseforge.workers.task_info import task_defaults_call
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.claiming.slots import Slots

@@ -8,14 +8,14 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.limits import MAX_BACKOFF_MS, MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
-from leaseforge.observability.redaction import redact_and_cut
-from leaseforge.payloads import encode_json
-from leaseforge.retry_policy import Retry, RetryPolicy
-from leaseforge.search.fields import FieldsByType, with_search_tags
-from leaseforge.tasks import AnyTask, BadPayload, PermanentFailure
-from leaseforge.transitions.worker import Outcome, Settlement
-from leaseforge.validation import truncate
+from leaseforge.core.queries.search_fields import FieldsByType, with_search_tags
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.limits import MAX_BACKOFF_MS, MAX_MESSAGE_BYTES, MAX_RESULT_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.model.payloads import encode_json
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.retry_policy import Retry, RetryPolicy
+from leaseforge.model.validation import truncate
+from leaseforge.tasks.definition import AnyTask, BadPayload, PermanentFailure
 from leaseforge_worker.running.job import ClaimedJob, Stop
 from leaseforge_worker.running.tracebacks import format_traceback
 

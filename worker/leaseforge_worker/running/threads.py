@@ -8,8 +8,8 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any
 
-from leaseforge.context import Interrupted
 from leaseforge.observability.logging import current_job
+from leaseforge.tasks.context import Interrupted
 from leaseforge_worker import forks
 from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
 from leaseforge_worker.running.job import ClaimedJob, Stop

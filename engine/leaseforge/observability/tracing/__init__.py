@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import structlog
 
-from leaseforge.jobs import Enqueued, NewJob
+from leaseforge.model.decoding import TracedTransition
+from leaseforge.model.jobs import Enqueued, NewJob
+from leaseforge.model.trace_context import TraceContext
 from leaseforge.observability import log_events
-from leaseforge.observability.trace_context import TraceContext
 from leaseforge.observability.tracing.settings import TracingSettings
-from leaseforge.store.decoding import TracedTransition
 
 if TYPE_CHECKING:
     from leaseforge.observability.tracing.sdk import Recording

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from importlib.util import find_spec
 
-from leaseforge.config import boolean, setting
-from leaseforge.packages import install_command
+from leaseforge.model.config import boolean, setting
+from leaseforge.model.packages import install_command
 
 _PACKAGES = (
     "opentelemetry.sdk",

@@ -28,13 +28,13 @@ from opentelemetry.trace import (
 )
 from opentelemetry.trace.span import TraceState
 
-from leaseforge import limits
-from leaseforge.jobs import Enqueued, NewJob, ResultCode
-from leaseforge.observability.redaction import redact_and_cut
-from leaseforge.observability.trace_context import TraceContext, is_traceparent
-from leaseforge.store.decoding import TracedTransition
-from leaseforge.transitions.fingerprints import first_line
-from leaseforge.validation import truncate
+from leaseforge.core.transitions.fingerprints import first_line
+from leaseforge.model import limits
+from leaseforge.model.decoding import TracedTransition
+from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.trace_context import TraceContext, is_traceparent
+from leaseforge.model.validation import truncate
 
 SCOPE: Final = "leaseforge"
 MAX_LINKS = 128

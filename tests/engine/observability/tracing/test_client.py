@@ -16,7 +16,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from leaseforge import AsyncClient, Client
-from leaseforge.validation import new_job
+from leaseforge.model.validation import new_job
 
 url, other = os.environ["LEASEFORGE_REDIS_URL"], "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
 kept = {}

@@ -12,8 +12,8 @@ import pytest
 from opentelemetry import trace
 
 from leaseforge import Client
-from leaseforge.config import read_settings
-from leaseforge.jobs import JobState
+from leaseforge.model.config import read_settings
+from leaseforge.model.jobs import JobState
 from leaseforge.observability.tracing.sdk import Recording
 from leaseforge.observability.tracing.settings import TracingSettings
 from tests.engine.observability.tracing.conftest import TASKS, TRACING

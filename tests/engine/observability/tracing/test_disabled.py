@@ -26,11 +26,11 @@ print(json.dumps(sorted({name for name in sys.modules if name.startswith(("opent
 WORK = """
 import asyncio, sys
 from leaseforge import task
-from leaseforge.registry import Registry
-from leaseforge.validation import new_job
+from leaseforge.tasks.registry import Registry
+from leaseforge.model.validation import new_job
 from leaseforge.observability import tracing
-from leaseforge.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.config import read_settings
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.model.config import read_settings
 from leaseforge.store.async_store import connect
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 import structlog
 
-from leaseforge.config import read_settings
-from leaseforge.errors import SettingsError
+from leaseforge.model.config import read_settings
+from leaseforge.model.errors import SettingsError
+from leaseforge.model.packages import install_command
 from leaseforge.observability import log_events
 from leaseforge.observability.tracing import start_tracing
 from leaseforge.observability.tracing.settings import TracingSettings
-from leaseforge.packages import install_command
 from leaseforge_api.settings import ServerSettings
 from leaseforge_cli.exit_codes import ExitCode
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from leaseforge.errors import BadInput
-from leaseforge.observability.trace_context import TraceContext, is_tracestate, read_headers
-from leaseforge.validation import new_job
+from leaseforge.model.errors import BadInput
+from leaseforge.model.trace_context import TraceContext, is_tracestate, read_headers
+from leaseforge.model.validation import new_job
 
 TRACE, SPAN = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 

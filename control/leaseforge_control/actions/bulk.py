@@ -1,0 +1,108 @@
+"""Actions on a bulk operation: create, run, pause, discard, abort.
+
+All functions raise NotPermitted for users who may not act on these jobs one by one. All except `create_operation` raise
+BulkNotFound, and BulkNotPossible if the operation's state does not allow the action.
+"""
+
+from dataclasses import replace
+
+from leaseforge.core.queries.error_groups import get_error_group
+from leaseforge.features.bulk import actions as engine
+from leaseforge.features.bulk.model import BulkGroup, BulkOperation, BulkPace, BulkRequest
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model.query import JobQuery
+from leaseforge.observability import log_events
+from leaseforge.store.async_store import Store
+from leaseforge.store.call import Plan
+from leaseforge_auth.access.bulk import check_bulk_permission, limit_restore
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.background.wakeup import WakeupEvent
+
+MAX_ABOUT = 200
+MAX_NAMED_ERRORS = 3
+MAX_AUDITED_QUERY = 500
+
+
+async def create_operation(
+    context: ActionContext, operation_id: str, request: BulkRequest, *, wakeup: WakeupEvent
+) -> BulkOperation:
+    """Creates an operation and starts to collect its jobs. It changes no job before it is run.
+
+    A repeated call with the same id returns the same operation. Raises BadInput, QueueNotFound, TooManyOperations,
+    TooManyOwnOperations, or IdempotencyConflict if the id was used with a different action or query.
+    """
+    request = replace(request, query=await context.store.run(resolve_query(request.query)))
+    engine.check_request(request)
+    request = limit_restore(context.identity, request)
+    check_bulk_permission(context.identity, request)
+    request = replace(request, about=await _describe_errors(context.store, request))
+    about = {"about": request.about} if request.about else {}
+    context.note(action=request.action, **audit_fields(request.query), **about)
+    if change := str(request.change):
+        context.note(change=change)
+    operation = await context.store.run(engine.create_operation(operation_id, request))
+    wakeup.set()
+    context.note(operation=operation.id)
+    context.log(log_events.BULK_CREATED, operation=operation.id, action=request.action)
+    return operation
+
+
+def audit_fields(query: JobQuery) -> dict[str, str | int]:
+    """Shortens a long query for the audit trail. The operation keeps all of it."""
+    if len(text := str(query)) <= MAX_AUDITED_QUERY:
+        return {"q": text}
+    return {"q": str(query.without("id"))[:MAX_AUDITED_QUERY] + "…", "ids": len(query.values("id"))}
+
+
+async def _describe_errors(store: Store, request: BulkRequest) -> str:
+    """Returns kind and message of the first selected error groups, or ""."""
+    queues, selected = request.query.values("queue"), request.groups
+    if not selected and len(queues) == 1:
+        selected = tuple(BulkGroup(queues[0], key) for key in request.query.values("group"))
+    groups = [await store.run(get_error_group(each.queue, each.group)) for each in selected[:MAX_NAMED_ERRORS]]
+    names = [_shorten(group.title, MAX_ABOUT // len(groups)) for group in groups if group]
+    more = len(selected) - len(names)
+    return "; ".join(names) + (f" and {more} more" if names and more else "")
+
+
+def _shorten(text: str, limit: int) -> str:
+    """Cuts a long text at the end of a word."""
+    return text if len(text) <= limit else f"{text[:limit].rsplit(' ', 1)[0][: limit - 1]}…"
+
+
+async def run_operation(
+    context: ActionContext, operation_id: str, *, wakeup: WakeupEvent, pace: BulkPace | None = None
+) -> BulkOperation:
+    """Starts the operation, or continues it after a pause. A running one keeps its pace."""
+    plan = engine.run_operation(operation_id, user=context.identity.username, reason=context.reason, pace=pace)
+    operation = await _run(context, log_events.BULK_RUN, operation_id, plan)
+    wakeup.set()
+    return operation
+
+
+async def pause_operation(context: ActionContext, operation_id: str) -> BulkOperation:
+    """Stops the operation until it is run again."""
+    plan = engine.pause_operation(operation_id, user=context.identity.username, reason=context.reason)
+    return await _run(context, log_events.BULK_PAUSED, operation_id, plan)
+
+
+async def discard_operation(context: ActionContext, operation_id: str) -> BulkOperation:
+    """Ends an operation that was never run."""
+    plan = engine.discard_operation(operation_id, user=context.identity.username)
+    return await _run(context, log_events.BULK_ABORTED, operation_id, plan)
+
+
+async def abort_operation(context: ActionContext, operation_id: str) -> BulkOperation:
+    """Ends the operation. Jobs it has already changed stay changed."""
+    plan = engine.abort_operation(operation_id, user=context.identity.username, reason=context.reason)
+    return await _run(context, log_events.BULK_ABORTED, operation_id, plan)
+
+
+async def _run(context: ActionContext, event: str, operation_id: str, plan: Plan[BulkOperation]) -> BulkOperation:
+    check_bulk_permission(context.identity, (await context.store.run(engine.get_operation(operation_id))).order)
+    operation = await context.store.run(plan)
+    counts = operation.counts
+    context.note(action=operation.order.action, state=operation.state, total=counts.total, done=counts.done)
+    context.note(run=operation.run, **audit_fields(operation.order.query))
+    context.log(event, operation=operation.id, done=counts.done, total=counts.total)
+    return operation

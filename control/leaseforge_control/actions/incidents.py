@@ -1,0 +1,60 @@
+"""Acknowledges, mutes and assigns open incidents. Each action raises IncidentNotFound."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.observability import log_events
+from leaseforge_auth.accounts.users import Users
+from leaseforge_auth.errors import UserNotFound
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.incidents.model import IncidentRecord
+from leaseforge_control.incidents.store import change_incident
+
+
+async def acknowledge(context: ActionContext, incident_id: str) -> IncidentRecord:
+    """Shows others that the user has seen the incident."""
+    username = context.identity.username
+    return await _change(context, incident_id, "acknowledge", lambda record: replace(record, acknowledged_by=username))
+
+
+async def mute(context: ActionContext, incident_id: str, seconds: int | None) -> IncidentRecord:
+    """Mutes for `seconds`, or until the count doubles. Raises BadInput if there is no count to double."""
+
+    def muted(record: IncidentRecord) -> IncidentRecord:
+        if seconds:
+            return replace(record, muted_until=datetime.now(UTC) + timedelta(seconds=seconds), muted_until_count=None)
+        if not record.incident.count:
+            raise BadInput([FieldProblem("seconds", "is required, because this incident has no count")])
+        return replace(record, muted_until=None, muted_until_count=2 * record.incident.count)
+
+    context.note(seconds=seconds)
+    return await _change(context, incident_id, "mute", muted)
+
+
+async def unmute(context: ActionContext, incident_id: str) -> IncidentRecord:
+    """Ends a mute."""
+    return await _change(
+        context, incident_id, "unmute", lambda record: replace(record, muted_until=None, muted_until_count=None)
+    )
+
+
+async def assign(context: ActionContext, users: Users, incident_id: str, assignee: str | None) -> IncidentRecord:
+    """Assigns the incident to a user, or removes the assignee. Raises BadInput for an unknown user."""
+    if assignee is not None:
+        try:
+            assignee = (await users.show(assignee)).username
+        except UserNotFound:
+            raise BadInput([FieldProblem("assignee", "must be the username of an account")]) from None
+    context.note(assignee=assignee)
+    return await _change(context, incident_id, "assign", lambda record: replace(record, assignee=assignee))
+
+
+async def _change(
+    context: ActionContext, incident_id: str, action: str, change: Callable[[IncidentRecord], IncidentRecord]
+) -> IncidentRecord:
+    record = await context.store.run(change_incident(incident_id, change))
+    context.note(title=record.incident.title)
+    context.log(log_events.INCIDENT_CHANGED, incident=incident_id, action=action)
+    return record

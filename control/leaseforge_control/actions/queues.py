@@ -1,0 +1,90 @@
+"""Actions on a queue: pause, resume, change settings, purge."""
+
+import uuid
+from collections.abc import Mapping
+from datetime import datetime
+
+from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queues
+from leaseforge.core.transitions import operator
+from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.model.errors import QueueNotFound
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.observability import log_events
+from leaseforge_api.queues.schemas import PurgeAnswer
+from leaseforge_control.actions.context import ActionContext
+
+
+async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
+    """Stops claims from the queue; running jobs continue. Returns False if it was already paused with this end."""
+    result = await context.store.run(operator.pause_queue(name, until=until, user=context.identity.username))
+    if until:
+        context.note(until=until.isoformat())
+    context.log(log_events.QUEUE_PAUSED, queue=name)
+    return result is not ResultCode.ALREADY_DONE
+
+
+async def resume_queue(context: ActionContext, name: str) -> bool:
+    """Lets workers claim from the queue again. Returns False if it was not paused."""
+    result = await context.store.run(operator.resume_queue(name))
+    context.log(log_events.QUEUE_RESUMED, queue=name)
+    return result is not ResultCode.ALREADY_DONE
+
+
+async def mark_error_group(context: ActionContext, queue: str, group: str, *, known: bool) -> None:
+    """Marks an error group as known, or removes the mark. Raises ErrorGroupNotFound."""
+    await context.store.run(mark_error_known(queue, group, known=known))
+    context.note(queue=queue, group=group, known=known)
+    context.log(log_events.ERROR_GROUP_MARKED, queue=queue, group=group, known=known)
+
+
+async def configure_queue(context: ActionContext, name: str, changes: Mapping[str, int | float | None]) -> None:
+    """Changes the given settings of the queue, and creates it if needed. Raises BadInput and TooManyQueues."""
+    try:
+        limits = (await context.store.run(get_queue(name))).limits
+    except QueueNotFound:
+        limits = QueueLimits()
+    await context.store.run(operator.configure_queue(name, changes))
+    context.note(before={setting: getattr(limits, setting) for setting in changes}, after=changes)
+    context.log(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)
+
+
+async def purge_queue(
+    context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
+) -> PurgeAnswer:
+    """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
+    options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
+    purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
+    context.note(removed=purged.removed)
+    context.log(log_events.QUEUE_PURGED, queue=name, removed=purged.removed)
+    return PurgeAnswer(purged.removed, purged.restorable, options.action_id)
+
+
+async def purge_dead_jobs(
+    context: ActionContext, queue: str | None, *, before_ms: int | None = None, erase: bool = False
+) -> PurgeAnswer:
+    """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
+    infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
+    options = _start_purge(context, f"dead {queue} {before_ms or uuid.uuid4()}", erase=erase)
+    removed = restorable = 0
+    context.note(queue=queue, removed=removed)
+    for info in infos:
+        if info.counts[JobState.DEAD]:
+            # A time in the future would also delete jobs that die during the purge, which might then never end.
+            now_ms = info.as_of_ms + 1
+            until_ms = now_ms if before_ms is None else min(now_ms, before_ms)
+            purged = await context.store.run(operator.purge_dead_jobs(info.name, before_ms=until_ms, options=options))
+            removed += purged.removed
+            restorable += purged.restorable
+            context.note(queue=queue, removed=removed)
+    context.log(log_events.DEAD_PURGED, queue=queue, removed=removed)
+    return PurgeAnswer(removed, restorable, options.action_id)
+
+
+def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> operator.DeleteOptions:
+    """Notes the id of a purge in the audit entry. A repeated request gets the same id, so one undo covers both."""
+    action_id = uuid.uuid5(uuid.NAMESPACE_OID, selection).hex
+    if erase:
+        context.note(erase=True)
+    else:
+        context.note(undo=f"operation:{action_id}")
+    return operator.DeleteOptions(action_id, context.identity.username, erase)

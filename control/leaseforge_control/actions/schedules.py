@@ -1,0 +1,104 @@
+"""Actions on a schedule: save, pause, resume, run now, skip the next run, delete."""
+
+from contextlib import suppress
+from datetime import datetime
+
+from leaseforge.features.schedules import actions
+from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
+from leaseforge.model.errors import ScheduleNotFound
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.limits import MAX_PAGE
+from leaseforge.model.masking import is_json
+from leaseforge.model.schedule import Schedule
+from leaseforge.model.validation import check_json_depth
+from leaseforge.observability import log_events
+from leaseforge.store.async_store import Store
+from leaseforge_api.field_types import instant_or_none
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.errors import NotPermitted
+from leaseforge_control.actions.context import ActionContext
+
+
+async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:
+    """Creates or replaces a schedule. It can enqueue any job, so the caller also needs `jobs:enqueue`."""
+    if not context.identity.can(Permission.JOBS_ENQUEUE):
+        raise NotPermitted(Permission.JOBS_ENQUEUE)
+    if is_json(job.content_type):
+        check_json_depth(job.payload, "payload")
+    info = await context.store.run(actions.save_schedule(name, job, when))
+    _record(context, "save", info, type=job.type, times=when.cron or when.description, timezone=str(when.timezone))
+    return info
+
+
+async def pause_schedule(context: ActionContext, name: str, queue: str | None, until: datetime | None) -> ScheduleInfo:
+    """Pauses a schedule until it is resumed, or until a time."""
+    info = await context.store.run(actions.pause_schedule(name, queue=queue, until=until))
+    _record(context, "pause", info, until=instant_or_none(until))
+    return info
+
+
+async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
+    """Pauses all schedules until a time and returns their number. Longer pauses stay as they are."""
+    count = 0
+    for info in await list_all_schedules(context.store):
+        if not info.is_paused or (info.paused_until and info.paused_until < until):
+            with suppress(ScheduleNotFound):
+                await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
+                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
+                count += 1
+    context.note(count=count, until=instant_or_none(until))
+    return count
+
+
+async def resume_all_schedules(context: ActionContext) -> int:
+    """Resumes the schedules that are paused until a time and returns their number. Pauses without an end stay."""
+    count = 0
+    for info in await list_all_schedules(context.store):
+        if info.paused_until:
+            with suppress(ScheduleNotFound):
+                await context.store.run(actions.resume_schedule(info.name, queue=info.queue))
+                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="resume")
+                count += 1
+    context.note(count=count)
+    return count
+
+
+async def list_all_schedules(store: Store) -> list[ScheduleInfo]:
+    """Reads the schedules of all queues, without their runs."""
+    total = (await store.run(actions.list_schedules(limit=1, runs=0))).total
+    plans = (actions.list_schedules(offset=offset, limit=MAX_PAGE, runs=0) for offset in range(0, total, MAX_PAGE))
+    return [info for plan in plans for info in (await store.run(plan)).schedules]
+
+
+async def resume_schedule(context: ActionContext, name: str, queue: str | None) -> ScheduleInfo:
+    """Ends the pause of a schedule."""
+    info = await context.store.run(actions.resume_schedule(name, queue=queue))
+    _record(context, "resume", info)
+    return info
+
+
+async def run_schedule(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleRun:
+    """Adds a run now. The overlap policy applies, so the run may have no job."""
+    info = await context.store.run(actions.get_schedule(name, queue=queue))
+    run = await context.store.run(actions.run_schedule(name, queue=info.queue, action_id=action_id))
+    _record(context, "run", info, outcome=run.outcome, job_id=run.job_id)
+    return run
+
+
+async def skip_next_run(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleInfo:
+    """Skips the next run of a schedule."""
+    info = await context.store.run(actions.skip_next_run(name, queue=queue, action_id=action_id))
+    _record(context, "skip", info, next_run_at=instant_or_none(info.next_run_at))
+    return info
+
+
+async def delete_schedule(context: ActionContext, name: str, queue: str | None) -> None:
+    """Deletes a schedule, also an unreadable one. Its jobs stay."""
+    await context.store.run(actions.delete_schedule(name, queue=queue))
+    context.note(queue=queue)
+    context.log(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
+
+
+def _record(context: ActionContext, action: str, info: ScheduleInfo, **details: object) -> None:
+    context.note(queue=info.queue, **details)
+    context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action=action)

@@ -1,0 +1,62 @@
+"""Actions on accounts: create and change."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec import UNSET, UnsetType
+
+from leaseforge_api.field_types import instant, instant_or_none
+from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.accounts.users import Users, end_date_ms
+from leaseforge_control.actions.context import ActionContext
+
+
+async def create_user(
+    context: ActionContext,
+    users: Users,
+    username: str,
+    *,
+    roles: Sequence[Role],
+    password: str,
+    ends_at: datetime | None = None,
+) -> None:
+    """Creates an account. Raises NotPermitted, BadInput, UsernameTaken, TooBusy."""
+    context.note(username=username, roles=[*roles])
+    if ends_at is not None:
+        context.note(ends_at=instant(ends_at))
+    await users.create(
+        username, roles=roles, password=password, origin="api", ends_at_ms=end_date_ms(ends_at), by=context.identity
+    )
+
+
+async def change_user(
+    context: ActionContext,
+    users: Users,
+    username: str,
+    *,
+    roles: Sequence[Role] | None = None,
+    disabled: bool | None = None,
+    password: str | None = None,
+    ends_at: datetime | UnsetType | None = UNSET,
+    expected_epoch: int | None = None,
+) -> None:
+    """Changes the given values. The account's sessions and access tokens end. Raises the errors of `Users.change`."""
+    account = await users.show(username)
+    await users.change(
+        username,
+        roles=roles,
+        disabled=disabled,
+        password=password,
+        ends_at_ms=None if ends_at is UNSET else end_date_ms(ends_at),
+        expected_epoch=expected_epoch,
+        by=context.identity,
+    )
+    if roles is not None or disabled is not None:
+        before = {"roles": [*account.roles], "disabled": account.is_disabled}
+        after = {"roles": None if roles is None else [*roles], "disabled": disabled}
+        after = {name: value for name, value in after.items() if value is not None}
+        context.note(before={name: before[name] for name in after}, after=after)
+    if ends_at is not UNSET:
+        context.note(ends_at=instant_or_none(ends_at))
+    if password is not None:
+        context.note(new_password=True)

@@ -1,0 +1,1 @@
+"""Alert rules, their destinations and their delivery."""

@@ -1,0 +1,70 @@
+"""Explains in one sentence why the jobs of a queue wait."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.model.jobs import JobState
+
+NORMAL_WAIT_S = 10
+"""A shorter wait needs no explanation. Reports of workers are a few seconds old and could not give one."""
+
+
+class WaitCause(StrEnum):
+    """Why jobs wait. The first cause that applies is reported."""
+
+    DAMAGED = "damaged"
+    PAUSED = "paused"
+    NO_WORKER = "no_worker"
+    MAX_RUNNING = "max_running"
+    SLOTS_BUSY = "slots_busy"
+    RATE_LIMIT = "rate_limit"
+    UNEXPLAINED = "unexplained"
+    KEY_LIMIT = "key_limit"
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """Why jobs wait. `text` is a sentence without its full stop."""
+
+    cause: WaitCause
+    text: str
+
+
+def diagnose(queue: QueueInfo, workers: Sequence[WorkerInfo]) -> Diagnosis | None:
+    """Returns None for a queue that runs normally. `workers` are those that claim from it."""
+    if queue.error:
+        return Diagnosis(WaitCause.DAMAGED, "A Redis key of this queue is damaged")
+    if queue.paused:
+        return Diagnosis(WaitCause.PAUSED, f"Paused by {queue.paused_by}" if queue.paused_by else "Paused")
+    if queue.waiting and not workers:
+        return Diagnosis(WaitCause.NO_WORKER, "No worker runs this queue")
+    if (queue.oldest_ready_s or 0) >= NORMAL_WAIT_S:
+        return _find_bottleneck(queue, workers)
+    if queue.held:
+        jobs = "1 job" if queue.held == 1 else f"{queue.held:,} jobs"
+        return Diagnosis(WaitCause.KEY_LIMIT, f"Limit per key holds back {jobs}")
+    return None
+
+
+def _find_bottleneck(queue: QueueInfo, workers: Sequence[WorkerInfo]) -> Diagnosis:
+    limits, running = queue.limits, queue.counts[JobState.RUNNING]
+    if limits.max_running is not None and running >= limits.max_running:
+        return Diagnosis(WaitCause.MAX_RUNNING, f"Limit of {limits.max_running:,} at a time reached")
+    slots = sum(worker.slots for worker in workers)
+    if queue.claimed_ahead or max(running, sum(worker.running_count for worker in workers)) >= slots:
+        text = "The only slot is busy" if slots == 1 else f"All {slots:,} slots are busy"
+        by_queue: Counter[str] = Counter()
+        for worker in workers:
+            for name, count in worker.running_by_queue.items():
+                by_queue[name] += count
+        for name, count in by_queue.most_common(1):
+            if name != queue.name and count > running:
+                text += f" with {name}" if count >= slots else f", {count:,} with {name}"
+        return Diagnosis(WaitCause.SLOTS_BUSY, text)
+    if limits.rate is not None:
+        return Diagnosis(WaitCause.RATE_LIMIT, f"Rate limit of {limits.rate:,.10g}/s reached")
+    return Diagnosis(WaitCause.UNEXPLAINED, "Jobs wait although workers report free slots")

@@ -1,0 +1,113 @@
+"""An incident, and the data that the rules need besides queues and workers."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from leaseforge.features.journal.lag import JournalLag
+from leaseforge.features.leases.stalls import Stalls
+from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.features.statistics.history import Point, Rate
+from leaseforge.features.workers.leases import LostJob
+from leaseforge.model.jobs import ErrorGroup
+from leaseforge.store.server_report import ServerReport
+from leaseforge_auth.access.permissions import Permission
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """A link to a console page, relative to /console, and the permission to open it."""
+
+    label: str
+    path: str
+    permission: Permission
+
+
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """One open problem. `title` and `cause` are plain text.
+
+    `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with `dlq:read`.
+    `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
+    whose dead jobs can be retried.
+    """
+
+    kind: str
+    title: str
+    cause: str
+    action: Action
+    is_critical: bool = False
+    queue: str = ""
+    worker: str = ""
+    subject: str = ""
+    error: str = ""
+    count: int | None = None
+    unit: str = ""
+    since: datetime | None = None
+    trend: tuple[int, ...] = ()
+    groups: tuple[str, ...] = ()
+
+    @property
+    def job_type(self) -> str:
+        """The job type that the incident is about, or ""."""
+        return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_")) else ""
+
+    @property
+    def key(self) -> str:
+        """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
+        return ":".join(part for part in (self.kind, self.queue, self.subject) if part)
+
+
+@dataclass(frozen=True, slots=True)
+class IncidentRecord:
+    """A stored incident. A problem that returns after it closed gets a new `id`.
+
+    `incident` is the last result of its rule. `cleared_at` is set while the cause is gone.
+    """
+
+    id: str
+    incident: Incident
+    opened_at: datetime
+    cleared_at: datetime | None = None
+    closed_at: datetime | None = None
+    acknowledged_by: str | None = None
+    assignee: str | None = None
+    muted_until: datetime | None = None
+    muted_until_count: int | None = None
+
+    @property
+    def is_muted(self) -> bool:
+        """Whether the incident is hidden from the overview and the bell."""
+        return bool(self.muted_until or self.muted_until_count)
+
+
+@dataclass(frozen=True, slots=True)
+class FailoverLoss:
+    """The result of comparing the new primary with the old one.
+
+    The new primary has all writes up to `safe_until`. The old one was last seen at `checked_until`. `missing_jobs` is a
+    lower bound for each queue, because jobs enqueued since that time hide lost ones.
+    """
+
+    safe_until: datetime | None
+    checked_until: datetime
+    has_lost_writes: bool
+    missing_jobs: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Signals:
+    """The costly input of the rules. The keys of the mappings are queues."""
+
+    error_groups: Sequence[ErrorGroup] = ()
+    crashed_jobs: Sequence[LostJob] = ()
+    waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    rates: Mapping[str, Rate] = field(default_factory=dict)
+    usual_wait_s: Mapping[str, float] = field(default_factory=dict)
+    schedules: Sequence[ScheduleInfo] = ()
+    stalls: Stalls = field(default_factory=Stalls)
+    throughput: Sequence[Point] = ()
+    servers: Sequence[ServerReport] = ()
+    failovers: Sequence[Incident] = ()
+    journal: JournalLag = field(default_factory=JournalLag)
+    journal_error: str = ""

@@ -1,0 +1,142 @@
+"""Reads the input of the incident rules and adds the open incidents to snapshots."""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from leaseforge.core.queries.error_groups import read_largest_groups
+from leaseforge.core.queries.queues import list_queue_names, read_each
+from leaseforge.features.journal.lag import read_journal_lag
+from leaseforge.features.leases.stalls import find_stalls
+from leaseforge.features.schedules.calls import names_call, read_call
+from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.features.search.counts import counters_call
+from leaseforge.features.statistics.history import get_rates, get_throughput, get_type_statistics, quantile
+from leaseforge.features.workers.leases import crashed_call
+from leaseforge.model.errors import WrongKeyType
+from leaseforge.model.jobs import ErrorGroup, JobState
+from leaseforge.store.async_store import Store
+from leaseforge.store.call import Batch, Plan
+from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.incidents.model import Incident, Signals
+from leaseforge_control.incidents.store import find_stored
+from leaseforge_control.live.snapshot import Snapshot
+
+MAX_ERROR_GROUPS = 300
+MAX_LATE_SCHEDULES = 20
+"""For each queue."""
+MAX_WAIT_HISTORIES = 5
+"""The usual wait is costly to read. Further queues are judged by `rules.BEHIND_S` alone."""
+
+
+class IncidentMonitor:
+    """Applies the rules to each snapshot. Reads the signals only when they are older than `ttl_s`."""
+
+    def __init__(
+        self, store: Store, *, ttl_s: float, journal_error: Callable[[], str], failovers: FailoverWatcher | None
+    ) -> None:
+        self._store = store
+        self._failovers = failovers
+        self._ttl_s = ttl_s
+        self._journal_error = journal_error
+        self._lock = asyncio.Lock()
+        self._signals = Signals()
+        self._expires_at = 0.0
+
+    def expire(self) -> None:
+        """Makes the next check read the signals again."""
+        self._expires_at = 0.0
+
+    async def check(self, snapshot: Snapshot) -> Snapshot:
+        """Returns the snapshot with its incidents and new failures."""
+        async with self._lock:
+            if time.monotonic() >= self._expires_at:
+                # Set first: an `expire` during the read must count, and waiting callers must not repeat a failed read.
+                self._expires_at = time.monotonic() + self._ttl_s
+                with suppress(WrongKeyType):  # one damaged key must not break every page
+                    read = await read_signals(self._store, snapshot)
+                    self._signals = replace(read, failovers=await self._find_failovers(read, snapshot))
+        signals = replace(self._signals, journal_error=self._journal_error())
+        new_failures = sum(group.size for group in signals.error_groups if group.is_new)
+        return replace(snapshot, incidents=rules.find_incidents(snapshot, signals), new_failures=new_failures)
+
+    async def _find_failovers(self, signals: Signals, snapshot: Snapshot) -> list[Incident]:
+        """Prefers the stored incident, so that all servers show the same time and loss, also after a restart."""
+        known = {incident.key: incident for incident in self._signals.failovers}
+        known |= {key: record.incident for key, record in snapshot.incident_records.items()}
+        found = []
+        for report in (report for report in signals.servers if report.promotion_id):
+            key = f"failover:{report.promotion_id}"
+            if not (incident := known.get(key) or await self._store.run(find_stored(key))):
+                loss = await self._failovers.find_loss(report.promotion_id) if self._failovers else None
+                incident = rules.describe_failover(report, loss, signals, snapshot.now)
+            found.append(incident)
+        return found
+
+
+async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
+    """Reads the input of the rules. The cost does not depend on the number of waiting jobs."""
+    served = [queue for queue in snapshot.queues if not queue.paused and snapshot.workers_of(queue.name)]
+    served.sort(key=lambda queue: -(queue.oldest_ready_s or 0))
+    waiting = [queue.name for queue in served if queue.counts[JobState.READY] or queue.counts[JobState.RETRYING]]
+    slow = [queue.name for queue in served if (queue.oldest_ready_s or 0) >= rules.BEHIND_S]
+    with_crashes = [
+        queue.name for queue in snapshot.queues if queue.totals.get("recovered") or queue.totals.get("crashed")
+    ]
+    crashed = await store.run(read_each(with_crashes, crashed_call, lambda *_: []))
+    return Signals(
+        crashed_jobs=[job for jobs in crashed for job in jobs],
+        error_groups=await store.run(_read_error_groups()),
+        waiting_types=await store.run(_count_waiting_types(waiting)),
+        rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
+        usual_wait_s={name: await store.run(_read_usual_wait(name)) for name in slow[:MAX_WAIT_HISTORIES]},
+        schedules=await store.run(_read_next_schedules()),
+        stalls=await store.run(find_stalls(snapshot.queues, snapshot.now)),
+        throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
+        servers=await store.servers(),
+        journal=await store.run(read_journal_lag()),
+    )
+
+
+def _read_error_groups() -> Plan[list[ErrorGroup]]:
+    page = yield from read_largest_groups(None, seconds=rules.ERROR_WINDOW.total_seconds(), limit=MAX_ERROR_GROUPS)
+    return list(page.items)
+
+
+def _count_waiting_types(queues: Sequence[str]) -> Plan[dict[str, Counter[str]]]:
+    counts: dict[str, Counter[str]] = {queue: Counter() for queue in queues}
+    replies = yield from read_each(queues, counters_call, lambda *_: None)
+    for queue, reply in zip(queues, replies, strict=True):
+        flat = reply or []
+        for field, count in zip(flat[::2], flat[1::2], strict=False):
+            state, _, job_type = field.decode(errors="replace").partition(":")
+            if state in (JobState.READY, JobState.RETRYING) and count.isdigit() and int(count):
+                counts[queue][job_type] += int(count)
+    return counts
+
+
+def _read_usual_wait(queue: str) -> Plan[float]:
+    """The median wait of the last 24 hours, in seconds."""
+    types = yield from get_type_statistics(queue, seconds=86_400)
+    histogram = [sum(counts) for counts in zip(*(statistics.wait for statistics in types), strict=True)]
+    return (quantile(histogram, 0.5) or 0) / 1000
+
+
+def _read_next_schedules() -> Plan[list[ScheduleInfo]]:
+    """Reads the first due schedule of each queue, and further ones only if that is late."""
+    queues = yield from list_queue_names()  # the snapshot lacks queues that never had a job
+    first = yield from _read_schedules(queues, 1)
+    return (yield from _read_schedules([info.queue for info in first if info.late_by], MAX_LATE_SCHEDULES))
+
+
+def _read_schedules(queues: Sequence[str], limit: int) -> Plan[list[ScheduleInfo]]:
+    replies = yield from read_each(queues, lambda queue: names_call(queue, limit), lambda *_: (0, []))
+    calls = [
+        read_call(queue, name, runs=0) for queue, (_, names) in zip(queues, replies, strict=True) for name in names
+    ]
+    found = yield from Batch(calls)
+    return [stored.info for stored in found if stored.info]

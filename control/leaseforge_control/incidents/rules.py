@@ -1,0 +1,382 @@
+"""The rules that decide what is wrong. Pages, API and events all use them. Every rule is a pure function."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import lru_cache, partial
+from urllib.parse import quote, urlencode
+
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.workers.model import WorkerInfo, WorkerState
+from leaseforge.model.errors import BadInput
+from leaseforge.model.jobs import ENDED, ErrorGroup, JobState
+from leaseforge.model.query import JobQuery
+from leaseforge.store.server_check import CLOCK_SKEW_MS
+from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.diagnosis import diagnose
+from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals
+from leaseforge_control.incidents.stall_rules import check_stalls
+from leaseforge_control.live.snapshot import Snapshot
+
+NO_WORKER_S = 60
+PAUSED_S = 3600
+BEHIND_S = 300
+BEHIND_FACTOR = 10
+MANY_FAILURES = 20
+SPIKE_FACTOR = 3
+SPIKE_WINDOW = timedelta(minutes=5)
+ERROR_WINDOW = timedelta(hours=1)
+FAILOVER_WINDOW = timedelta(hours=1)
+LEASE_WINDOW_S = 900
+JOURNAL_LATE_S = 60
+MAX_NAMED_QUEUES = 5
+MAX_UNKNOWN_TYPES = 10
+"""For each queue. A faulty producer can send any number of types."""
+
+SEE_WORKERS = Action("See workers", "/workers", Permission.WORKERS_READ)
+SEE_SYSTEM = Action("See system", "/system", Permission.SYSTEM_READ)
+
+
+def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]:
+    """Returns all open incidents, critical ones first. Keys are unique."""
+    found = [
+        *_check_failovers(signals, snapshot.now),
+        *_check_storage(signals),
+        *_check_crashes(signals),
+        *_check_errors(snapshot, signals),
+        *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
+        *check_stalls(signals.stalls),
+        *_check_schedules(snapshot, signals),
+    ]
+    found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
+    if signals.servers and all(report.has_too_few_replicas for report in signals.servers):
+        # Healthy workers cannot send their heartbeats either.
+        found = [incident for incident in found if incident.kind not in ("worker_lost", "no_worker")]
+    # An unknown or crashing type can have both dead and waiting jobs.
+    by_key = {incident.key: incident for incident in found}
+    return tuple(sorted(by_key.values(), key=_rank))
+
+
+def _rank(incident: Incident) -> int:
+    """Warnings about the setup last for long, so they come after warnings about jobs."""
+    if incident.is_critical:
+        return 0
+    return 2 if incident.action == SEE_SYSTEM else 1
+
+
+def _check_storage(signals: Signals) -> Iterator[Incident]:
+    """Yields the incidents of the Postgres journal and of each Redis server."""
+    if signals.journal_error:
+        yield Incident("journal_failing", "The journal is failing", signals.journal_error, SEE_SYSTEM, is_critical=True)
+    elif signals.journal.behind_s > JOURNAL_LATE_S:
+        cause = f"If Redis fails now, the changes of the last {signals.journal.behind_s:,.0f} s are lost."
+        yield Incident("journal_behind", "Postgres is behind", cause, SEE_SYSTEM)
+    for report in signals.servers:
+        yield from _check_server(report, report.address if len(signals.servers) > 1 else "")
+
+
+def _check_failovers(signals: Signals, now: datetime) -> Iterator[Incident]:
+    return (incident for incident in signals.failovers if incident.since and now - incident.since < FAILOVER_WINDOW)
+
+
+def describe_failover(report: ServerReport, loss: FailoverLoss | None, signals: Signals, now: datetime) -> Incident:
+    """Says what is known to be lost, what is unknown, and what to do."""
+    title = f"Redis failed over to {report.address if len(signals.servers) > 1 else 'a replica'}"
+    is_critical = bool(loss and loss.has_lost_writes)
+    advice = "Enqueue any missing jobs again."
+    if signals.journal.is_on:
+        advice = "The journal restores the jobs that reached Postgres. Enqueue any other missing jobs again."
+    return Incident(
+        "failover",
+        f"{title} and lost writes" if is_critical else title,
+        f"{_describe_loss(loss)} {advice} Jobs that ran just before the failover may run twice.",
+        SEE_SYSTEM,
+        is_critical=is_critical,
+        subject=report.promotion_id,
+        since=now,
+    )
+
+
+def _describe_loss(loss: FailoverLoss | None) -> str:
+    if loss is None:
+        return "Its time and losses are unknown, because the server did not see the old primary."
+    if not loss.has_lost_writes:
+        return f"No loss seen. Writes after {loss.checked_until:%H:%M:%S} UTC could not be checked."
+    start = f"after {loss.safe_until:%H:%M:%S} UTC" if loss.safe_until else "at an unknown time"
+    period = f"The loss began {start}. The old primary was last seen at {loss.checked_until:%H:%M:%S} UTC."
+    if not (count := sum(loss.missing_jobs.values())):
+        return f"The lost writes may include jobs. {period}"
+    queues = [f"{lost:,} in {name}" for name, lost in Counter(loss.missing_jobs).most_common(MAX_NAMED_QUEUES)]
+    more = ", and more in other queues" if len(loss.missing_jobs) > len(queues) else ""
+    jobs = "1 job" if count == 1 else f"{count:,} jobs"
+    return f"Redis lost at least {jobs} ({', '.join(queues)}{more}). {period}"
+
+
+def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
+    name = f"Redis {address}".strip()
+    warning = partial(Incident, action=SEE_SYSTEM, subject=address)
+    critical = partial(warning, is_critical=True)
+    memory, disk = report.memory, report.persistence
+    if report.has_too_few_replicas:
+        cause = (
+            "Too few replicas are in sync. Jobs cannot be enqueued, start or end. Healthy workers may show as crashed. "
+            "Bring the replicas back, or lower min-replicas-to-write and risk losing jobs in a failover."
+        )
+        yield critical("replicas_missing", f"{name} rejects writes", cause)
+    if memory and (memory.share or 0) >= MEMORY_HIGH:
+        effect = "New jobs are being rejected." if (memory.share or 0) >= 1 else "At 100% new jobs are rejected."
+        cause = f"{effect} Delete jobs, or raise maxmemory."
+        yield critical("memory_high", f"{name} is {memory.share:.0%} full", cause)
+    if memory and memory.policy not in ("noeviction", "unknown"):
+        cause = f"Change maxmemory-policy from {memory.policy} to noeviction."
+        yield critical("eviction", f"{name} may evict jobs", cause)
+    if memory and memory.evicted:
+        cause = "Jobs may be lost. CONFIG RESETSTAT resets this count."
+        yield critical("keys_evicted", f"{name} evicted keys", cause, count=memory.evicted, unit="evicted")
+    if disk and not disk.append_ok:
+        yield critical("appendonly_failing", f"{name} cannot write its append-only file", "Check its disk and its log.")
+    if disk and not disk.append_only:
+        cause = "A restart loses all jobs since the last snapshot. Set appendonly to yes."
+        yield warning("appendonly_off", f"{name} has no append-only file", cause)
+    if disk and not disk.snapshot_ok:
+        yield warning("snapshot_failed", f"{name} could not save a snapshot", "Check its disk and its log.")
+    if rejected := report.rejected:
+        cause = "Raise maxclients. CONFIG RESETSTAT resets this count."
+        yield warning("connections_rejected", f"{name} rejected connections", cause, count=rejected, unit="rejected")
+    # The limit includes the latency, because a slow reply looks like clock skew.
+    if (skew_ms := abs(report.clock_ahead_ms or 0)) >= CLOCK_SKEW_MS + report.latency_ms:
+        cause = "Scheduled jobs may run early or late. Check the time service on both machines."
+        yield warning("clock_skew", f"The clock of {name} differs by {skew_ms / 1000:,.0f} s", cause)
+
+
+def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
+    by_type: defaultdict[tuple[str, str], list[ErrorGroup]] = defaultdict(list)
+    for group in sorted(signals.error_groups, key=lambda group: -group.size):
+        if group.kind not in ("poison", "unknown_type"):
+            by_type[group.queue, group.type].append(group)
+        elif _has_recent_dead_jobs(group, snapshot.now):
+            yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group)
+    for groups in by_type.values():
+        if new := [group for group in groups if group.is_new and _has_recent_dead_jobs(group, snapshot.now)]:
+            yield _failed_jobs(new)
+        else:
+            yield from _check_spike(groups, snapshot.now)
+
+
+def _has_recent_dead_jobs(group: ErrorGroup, now: datetime) -> bool:
+    return group.size > 0 and now - group.last_at < ERROR_WINDOW
+
+
+def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
+    """Describes error groups of one job type. The first is the largest."""
+    largest, count = groups[0], sum(group.size for group in groups)
+    release = f" in release {largest.releases[0]}" if len(largest.releases) == 1 else ""
+    errors = "New error" if len(groups) == 1 else f"{len(groups)} new errors"
+    path = _search_path("/failed", queue=largest.queue, type=largest.type)
+    return Incident(
+        "type_failing",
+        f"{largest.type or 'A job'} failed{release}",
+        f"{errors} in {largest.queue}.",
+        Action("See errors", path, Permission.DLQ_READ),
+        is_critical=count >= MANY_FAILURES,
+        queue=largest.queue,
+        subject=largest.type,
+        error=": ".join(part for part in (largest.kind, largest.message) if part),
+        count=count,
+        unit=_jobs(count, "failed"),
+        since=min(group.first_at for group in groups),
+        trend=_hourly(groups)[-15:],
+        groups=tuple(group.key for group in groups),
+    )
+
+
+def _check_spike(groups: Sequence[ErrorGroup], now: datetime) -> Iterator[Incident]:
+    """Compares this hour and the last with the 24 hours before them. This hour may have only just begun."""
+    active = [group for group in groups if now - group.last_at < SPIKE_WINDOW]
+    recent = max(_hourly(active)[-2:], default=0)
+    hours = (now - min(group.first_at for group in groups)) // timedelta(hours=1) - 2
+    usual = sum(_hourly(groups)[-26:-2]) / min(max(hours, 1), 24)
+    if hours > 0 and recent >= max(MANY_FAILURES, SPIKE_FACTOR * usual):
+        incident = _failed_jobs(sorted(active, key=lambda group: -sum(group.hourly[-2:])))
+        yield replace(
+            incident,
+            title=f"{incident.subject} fails more often than usual",
+            cause=f"It usually fails {usual:,.0f} times an hour in {incident.queue}.",
+            is_critical=True,
+            count=recent,
+            unit="failures in an hour",
+            since=None,
+            groups=(),
+        )
+
+
+def _check_crashes(signals: Signals) -> Iterator[Incident]:
+    """Reports unfinished jobs that crashed twice. Once they are dead, their error group continues the incident."""
+    by_type: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for job in signals.crashed_jobs:
+        if job.state not in ENDED:
+            by_type[job.queue, job.type].append(job.id)
+    for (queue, job_type), ids in by_type.items():
+        count = len(set(ids))
+        yield Incident(
+            "job_crashes",
+            f"{job_type} crashed at least two workers",
+            "Its next attempt may crash another worker. Cancel the job to prevent this.",
+            Action("Open job", f"/jobs/{ids[0]}", Permission.JOBS_READ),
+            queue=queue,
+            subject=job_type,
+            count=count,
+            unit=_jobs(count, "affected"),
+        )
+
+
+def _crashing_jobs(group: ErrorGroup) -> Incident:
+    path = _search_path("/jobs", queue=group.queue, state=JobState.DEAD, group=group.key)
+    return replace(
+        _failed_jobs([group]),
+        kind="job_crashes",
+        title=f"{group.type} crashed several workers",
+        cause="A retry may crash workers again.",
+        action=Action("See jobs", path, Permission.JOBS_READ),
+        error="",
+        unit=_jobs(group.size, "set aside"),
+        groups=(),
+    )
+
+
+def _rejected_jobs(group: ErrorGroup) -> Incident:
+    incident = _unknown_type(group.queue, group.type, group.size, "failed")
+    return replace(incident, since=group.first_at, trend=group.hourly[-15:])
+
+
+def _unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident:
+    return Incident(
+        "unknown_type",
+        f"Unknown job type {job_type}",
+        f"Deploy this task to the workers of {queue}, or check its name.",
+        Action("See jobs", _search_path("/jobs", queue=queue, type=job_type, state=state), Permission.JOBS_READ),
+        is_critical=True,
+        queue=queue,
+        subject=job_type,
+        count=count,
+        unit=_jobs(count, state),
+    )
+
+
+def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
+    name, count, wait_s = queue.name, queue.counts.get(JobState.READY, 0), queue.oldest_ready_s or 0
+    open_queue = Action("Open queue", f"/queues/{name}", Permission.QUEUES_READ)
+    since = snapshot.now - timedelta(seconds=wait_s)
+    backlog = partial(Incident, queue=name, count=count, unit=_jobs(count, "waiting"), since=since)
+    if queue.error:
+        yield Incident("queue_damaged", f"Cannot read {name}", queue.error, open_queue, is_critical=True, queue=name)
+    elif queue.paused:
+        if count and wait_s >= PAUSED_S:
+            yield backlog("paused_with_jobs", f"{name} is still paused", "Its jobs wait until it resumes.", open_queue)
+    elif workers := snapshot.workers_of(name):
+        types = signals.waiting_types.get(name, {})
+        known = {job_type for declared in {worker.types for worker in workers} for job_type in declared}
+        unknown = [job_type for job_type in types if job_type not in known]
+        for job_type in unknown[:MAX_UNKNOWN_TYPES]:
+            yield _unknown_type(name, job_type, types[job_type], "waiting")
+        rate = signals.rates.get(name)
+        is_slow = wait_s >= max(BEHIND_S, BEHIND_FACTOR * signals.usual_wait_s.get(name, 0))
+        if is_slow and rate and rate.enqueued >= rate.completed:
+            diagnosis = diagnose(queue, workers)
+            cause = f"{diagnosis.text}." if diagnosis else "Jobs arrive faster than they finish."
+            yield backlog("queue_behind", f"{name} is falling behind", cause, open_queue)
+    elif count and wait_s >= NO_WORKER_S:
+        former = next((worker for worker in snapshot.workers if name in worker.queues), None)
+        cause = f"Its worker on {former.host} is {former.state}." if former else "Start a worker for this queue."
+        yield backlog("no_worker", f"No worker runs {name}", cause, SEE_WORKERS, is_critical=True)
+
+
+def _check_interruptions(snapshot: Snapshot, signals: Signals, *, crashes: Sequence[Incident]) -> Iterator[Incident]:
+    """One crash opens one incident: a crashing job explains lost workers, and these explain lost leases."""
+    crashed_at = {incident.queue: snapshot.now for incident in crashes}
+    unfinished = {job.queue for job in signals.crashed_jobs if job.state not in ENDED}
+    for group in sorted(signals.error_groups, key=lambda group: group.last_at):
+        if group.kind == "poison" and group.queue in crashed_at and group.queue not in unfinished:
+            crashed_at[group.queue] = group.last_at
+    lost = [worker for worker in snapshot.workers if worker.state is WorkerState.LOST]
+    unexplained = [
+        worker
+        for worker in lost
+        if not any(name in worker.queues and worker.last_seen_at <= at for name, at in crashed_at.items())
+    ]
+    yield from _check_workers(unexplained)
+    # A lease expires a while after its worker was last seen.
+    recent = snapshot.now - timedelta(seconds=LEASE_WINDOW_S + NO_WORKER_S)
+    if all(at < recent for at in (*crashed_at.values(), *(worker.last_seen_at for worker in lost))):
+        yield from _check_leases(signals)
+
+
+def _check_workers(lost: Sequence[WorkerInfo]) -> Iterator[Incident]:
+    """All lost workers share one incident, because each restart in a crash loop has a new worker id."""
+    if not lost:
+        return
+    first, count = min(lost, key=lambda worker: worker.last_seen_at), sum(worker.running_count for worker in lost)
+    incident = partial(
+        Incident,
+        "worker_lost",
+        count=count or None,  # a worker may have claimed jobs after its last report
+        unit=_jobs(count, "interrupted"),
+        since=first.last_seen_at,
+    )
+    if len(lost) > 1:
+        cause = "Their jobs restart when another worker serves their queue."
+        yield incident(f"Lost contact with {len(lost):,} workers", cause, SEE_WORKERS)
+    else:
+        action = Action("Open worker", f"/workers/{quote(first.id, safe='')}", Permission.WORKERS_READ)
+        title = f"Lost contact with {first.host}:{first.pid}"
+        yield incident(title, "Its jobs restart when another worker serves their queue.", action, worker=first.id)
+
+
+def _check_leases(signals: Signals) -> Iterator[Incident]:
+    counts = [point.recovered for point in signals.throughput]
+    if total := sum(counts):
+        yield Incident(
+            "leases_lost",
+            "Jobs were interrupted",
+            "Their workers crashed, stalled or lost the connection to Redis.",
+            SEE_WORKERS,
+            count=total,
+            unit=f"in {LEASE_WINDOW_S // 60} min",
+            since=next(point.at for point in signals.throughput if point.recovered),
+            trend=tuple(sum(counts[start : start + 6]) for start in range(0, len(counts), 6)),
+        )
+
+
+def _check_schedules(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
+    for schedule in signals.schedules:
+        if schedule.late_by:
+            is_orphaned = schedule.declared_at and snapshot.workers_of(schedule.queue)
+            cause = "has it in its code. It may be renamed or removed" if is_orphaned else "has started this run"
+            path = f"/schedules/{quote(schedule.name, safe='')}?queue={schedule.queue}"
+            yield Incident(
+                "schedule_late",
+                f"Schedule {schedule.name} is late",
+                f"No worker of {schedule.queue} {cause}.",
+                Action("Open schedule", path, Permission.SCHEDULES_READ),
+                queue=schedule.queue,
+                subject=schedule.name,
+                since=schedule.next_run_at,
+            )
+
+
+@lru_cache(maxsize=1024)  # the rules run for every page
+def _search_path(page: str, **terms: str) -> str:
+    try:
+        return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"
+    except BadInput:  # a damaged record must not hide all incidents
+        return page
+
+
+def _hourly(groups: Sequence[ErrorGroup]) -> tuple[int, ...]:
+    return tuple(sum(counts) for counts in zip(*(group.hourly for group in groups), strict=True))
+
+
+def _jobs(count: int, state: str) -> str:
+    return f"job {state}" if count == 1 else f"jobs {state}"

@@ -1,0 +1,86 @@
+"""The incidents for work that neither ends nor fails. Each names the blocking job and links to it."""
+
+from collections.abc import Iterator
+
+from leaseforge.features.leases.running import STUCK_S
+from leaseforge.features.leases.stalls import BlockedSchedule, StalledBatch, Stalls, StuckJobs
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.times import format_duration
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.incidents.model import Action, Incident
+
+_DOING = {
+    JobState.RUNNING: "is still running",
+    JobState.READY: "waits for a worker",
+    JobState.RETRYING: "waits for a retry",
+}
+
+
+def check_stalls(stalls: Stalls) -> Iterator[Incident]:
+    """Yields one incident for each stuck job type, blocked schedule and stalled batch."""
+    yield from map(_stuck_jobs, stalls.jobs)
+    yield from map(_blocked_schedule, stalls.schedules)
+    yield from map(_stalled_batch, stalls.batches)
+
+
+def _stuck_jobs(stuck: StuckJobs) -> Incident:
+    job = stuck.oldest
+    if stuck.limit_s:
+        reason = f"longer than the {format_duration(stuck.limit_s)} set for {job.queue}."
+    elif stuck.usual:
+        reason = f"far too long. In {job.queue}, 95% end within {_round_up(stuck.usual.p95_s)}."
+    else:
+        reason = f"for over {format_duration(STUCK_S)}. This type has no earlier runs in {job.queue}."
+    return Incident(
+        "job_stuck",
+        f"{job.type} is stuck",
+        f"Job {job.id[:8]} has been running {reason}",
+        _open_job(job),
+        queue=job.queue,
+        subject=job.type,
+        count=stuck.count,
+        unit="job stuck" if stuck.count == 1 else "jobs stuck",
+        since=job.started_at,
+    )
+
+
+def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
+    return Incident(
+        "schedule_blocked",
+        f"Schedule {blocked.name} skips its runs",
+        f"Its last job, {_describe(blocked.job)}.",
+        _open_job(blocked.job),
+        queue=blocked.job.queue,
+        subject=blocked.name,
+        count=blocked.skips,
+        unit="runs skipped",
+        since=blocked.since,
+    )
+
+
+def _stalled_batch(batch: StalledBatch) -> Incident:
+    return Incident(
+        "batch_stalled",
+        f"The batch of {batch.type} does not advance",
+        f"Its open member, {_describe(batch.member)} in {batch.member.queue}.",
+        _open_job(batch.member),
+        queue=batch.queue,
+        subject=batch.id,
+        count=batch.open,
+        unit="job left" if batch.open == 1 else "jobs left",
+        since=batch.since,
+    )
+
+
+def _describe(job: Job) -> str:
+    """Leaves out the job's search fields, because alerts send this text elsewhere."""
+    return f"{job.type} {job.id[:8]}, {_DOING.get(job.state, 'has not started')}"
+
+
+def _open_job(job: Job) -> Action:
+    return Action("Open job", f"/jobs/{job.id}", Permission.JOBS_READ)
+
+
+def _round_up(seconds: float) -> str:
+    unit_s = 60 if seconds > 90 else 1
+    return format_duration(max(-(-seconds // unit_s), 1) * unit_s)

@@ -1,0 +1,360 @@
+"""Live updates: one poller in each server process reads for all open pages and event streams.
+
+Each page listens to a topic. Every two seconds the poller reads the snapshot and each topic that has listeners, and
+sends the same values to all listeners of a topic. Without listeners it reads nothing.
+
+Each turn also checks which sessions have ended, and ends their streams.
+"""
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import Any, Protocol
+
+import structlog
+
+from leaseforge.core.queries.queues import list_queues
+from leaseforge.features.bulk.actions import count_open_operations
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.errors import (
+    BulkNotFound,
+    JobNotFound,
+    LeaseforgeError,
+    QueueNotFound,
+    WorkerNotFound,
+    WrongKeyType,
+)
+from leaseforge.observability import log_events
+from leaseforge.observability.heartbeats import LoopHeartbeats
+from leaseforge.store.async_store import Store
+from leaseforge.store.shared_reads import SharedReads
+from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.incidents.model import IncidentRecord
+from leaseforge_control.incidents.monitor import IncidentMonitor
+from leaseforge_control.incidents.store import list_open
+from leaseforge_control.live.reservation import Reservation
+from leaseforge_control.live.snapshot import Snapshot
+
+EVERY_S = 2.0
+CACHE_S = 3.0
+"""Longer than `EVERY_S`, so that the poller keeps the cached snapshot valid while any page is open."""
+MIN_CACHED_SIZE = 50
+"""Queues plus workers. A smaller snapshot takes a few milliseconds to read and is not cached."""
+LOOP = "live"
+"""The poller's name in `LoopHeartbeats`."""
+MAX_TOPICS = 500
+"""Different pages with live updates in one process. Further ones get a 503 and try again."""
+
+MAX_STREAMS_PER_USER = 60
+"""Open streams of one account in one process. Further ones get a 503 and try again."""
+
+log = structlog.get_logger()
+
+
+class Load(Protocol):
+    """Reads the data of one page, given the current snapshot."""
+
+    def __call__(self, store: Store, snapshot: Snapshot, /, *args: Any) -> Awaitable[Any]:
+        """Raises JobNotFound, QueueNotFound or WorkerNotFound if the page's subject is gone."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """The data of a page: a function that reads it, and its arguments. Equal topics are read once.
+
+    With `loop`, the topic has its own heartbeat under this name.
+    """
+
+    load: Load
+    args: tuple[Hashable, ...] = ()
+    loop: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """The result of one read: data, an error message in `trouble`, or `gone` if the subject no longer exists."""
+
+    at: float
+    snapshot: Snapshot | None = None
+    data: Any = None
+    trouble: str = ""
+    gone: bool = False
+
+    @property
+    def age_ms(self) -> int:
+        """Age of the values in milliseconds."""
+        return round((time.monotonic() - self.at) * 1000)
+
+
+@dataclass(slots=True)
+class _Feed:
+    """The latest update of a topic. A slow listener skips older ones but always gets the latest."""
+
+    listeners: int = 0
+    number: int = 0
+    update: Update | None = None
+    changed: asyncio.Condition = field(default_factory=asyncio.Condition)
+
+    def has_news(self, seen: int, since: float) -> bool:
+        """True if there is an update after number `seen` that was read at or after `since`."""
+        return self.number > seen and self.update is not None and self.update.at >= since
+
+
+SessionsEnded = Callable[[Sequence[str]], Awaitable[frozenset[str]]]
+"""Returns those of the given session ids that have ended."""
+
+
+class TooManyStreams(LeaseforgeError):
+    """This process or this account has reached its limit of live streams."""
+
+
+async def read_snapshot(store: Store) -> Snapshot:
+    """All queues, workers, open bulk operations and stored incidents.
+
+    Concurrent requests share a read. No request gets a read that started before it, because that might lack the
+    user's last change.
+    """
+    return await _SHARED.get(store)
+
+
+async def _read_snapshot(store: Store) -> Snapshot:
+    queues, workers, operations, records = await asyncio.gather(
+        store.run(list_queues()),
+        store.run(list_all_workers()),
+        store.run(count_open_operations()),
+        _read_records(store),
+    )
+    return replace(Snapshot.of(queues, workers, operations), incident_records=records)
+
+
+async def _read_records(store: Store) -> dict[str, IncidentRecord]:
+    try:
+        return {record.incident.key: record for record in await store.run(list_open())}
+    except WrongKeyType:  # one damaged key must not break every page
+        return {}
+
+
+_SHARED: SharedReads[Store, Snapshot] = SharedReads(_read_snapshot, is_alone=lambda: False)
+
+
+class Live:
+    """The poller and its listeners. The application's lifespan calls `run`.
+
+    `standing` are the topics with their own heartbeat. They are reported as healthy while they have no listeners.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        *,
+        every_s: float = EVERY_S,
+        ended: SessionsEnded | None = None,
+        heartbeats: LoopHeartbeats | None = None,
+        standing: Sequence[Topic] = (),
+        journal_error: Callable[[], str] = lambda: "",
+        failovers: FailoverWatcher | None = None,
+    ) -> None:
+        self._monitor = IncidentMonitor(store, ttl_s=5 * every_s, journal_error=journal_error, failovers=failovers)
+        self._store = store
+        self._sessions_ended = ended
+        self._every_s = every_s
+        self._heartbeats = heartbeats or LoopHeartbeats()
+        self._standing = standing
+        self._feeds: dict[Topic, _Feed] = {}
+        self._streams: Counter[str] = Counter()
+        self._sessions: Counter[str] = Counter()
+        self._acted: dict[str, float] = {}
+        self._over: frozenset[str] = frozenset()
+        self._wake = asyncio.Event()
+        self._closed = False
+        self._cached: Snapshot | None = None
+        self._cache_changed_at = 0.0
+
+    @property
+    def topics(self) -> int:
+        """Number of topics that have listeners."""
+        return len(self._feeds)
+
+    def streams_of(self, user: str) -> int:
+        """Number of open streams of this account."""
+        return self._streams[user]
+
+    async def snapshot(self) -> Snapshot:
+        """Reads all queues and workers, with the open incidents."""
+        started_at = time.monotonic()
+        snapshot = await self._monitor.check(await read_snapshot(self._store))
+        if started_at > self._cache_changed_at:  # a read that began before `refresh` may lack the change
+            is_large = len(snapshot.queues) + len(snapshot.workers) >= MIN_CACHED_SIZE
+            self._cached, self._cache_changed_at = snapshot if is_large else None, started_at
+        return snapshot
+
+    async def cached_snapshot(self) -> Snapshot:
+        """Returns a snapshot that is at most `CACHE_S` old and was read after the last `refresh`."""
+        age_s = time.monotonic() - self._cache_changed_at
+        if self._cached is None or age_s >= CACHE_S:
+            return await self.snapshot()
+        # Pages compare `now` with the times of jobs that they have just read.
+        return replace(self._cached, now=self._cached.now + timedelta(seconds=age_s))
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Polls until `stop` is set, then ends all streams."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._close_on(stop))
+            while not self._closed:
+                self._wake.clear()
+                self._beat()
+                if self._feeds:
+                    await self._poll_safely()
+                # Also without listeners: the heartbeat shows that the loop is alive.
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._wake.wait(), self._every_s)
+
+    def _beat(self) -> None:
+        self._heartbeats.beat(LOOP)
+        for topic in self._standing:
+            if topic not in self._feeds:
+                self._heartbeats.beat(topic.loop)
+
+    def refresh(self, session: str = "") -> None:
+        """Reads at once, because a user has just changed something.
+
+        The session that made the change gets no older data, which would not show it.
+        """
+        self._monitor.expire()
+        self._cached, self._cache_changed_at = None, time.monotonic()
+        if session in self._sessions:
+            self._acted[session] = time.monotonic()
+        self._wake.set()
+
+    def take(self, topic: Topic, *, user: str = "", session: str = "") -> "Listener":
+        """Registers one more stream for this account until the stream ends. Raises TooManyStreams."""
+        if topic not in self._feeds and len(self._feeds) >= MAX_TOPICS:
+            raise TooManyStreams(f"this server already updates {MAX_TOPICS} different pages")
+        if self._streams[user] >= MAX_STREAMS_PER_USER:
+            raise TooManyStreams(f"you already have {MAX_STREAMS_PER_USER} open streams")
+        feed = self._feeds.setdefault(topic, _Feed())
+        feed.listeners += 1
+        self._streams[user] += 1
+        self._sessions[session] += 1
+        self._wake.set()
+        return Listener(self, feed, session, Reservation(lambda: self._release(topic, feed, user, session)))
+
+    def _release(self, topic: Topic, feed: _Feed, user: str, session: str) -> None:
+        feed.listeners -= 1
+        if not feed.listeners:
+            self._feeds.pop(topic, None)
+        _count_down(self._streams, user)
+        _count_down(self._sessions, session)
+        if session not in self._sessions:
+            self._acted.pop(session, None)
+
+    def is_open(self, session: str) -> bool:
+        """False if the server stops or the session has ended."""
+        return not self._closed and session not in self._over
+
+    async def wait_for_news(self, feed: _Feed, seen: int, since: float, session: str) -> None:
+        """Waits for an update that was read after `since` and after the session's last change, or for the stop."""
+
+        def is_over() -> bool:
+            return self._closed or feed.has_news(seen, max(since, self._acted.get(session, since)))
+
+        async with feed.changed:
+            await feed.changed.wait_for(is_over)
+
+    async def _poll_safely(self) -> None:
+        try:
+            await self._poll()
+        except Exception:
+            # A defect must not end live updates until the next restart.
+            self._crashed(LOOP)
+
+    async def _poll(self) -> None:
+        at = time.monotonic()
+        try:
+            snapshot, self._over = await asyncio.gather(self.snapshot(), self._find_ended())
+        except LeaseforgeError as error:
+            log.warning(log_events.CONSOLE_POLL_FAILED, error=str(error))
+            await self._publish({topic: Update(at, trouble=str(error)) for topic in list(self._feeds)})
+        else:
+            topics = list(self._feeds)
+            found = await asyncio.gather(*(self._load(topic, snapshot, at) for topic in topics))
+            await self._publish(dict(zip(topics, found, strict=True)))
+
+    async def _find_ended(self) -> frozenset[str]:
+        watching = [session for session in list(self._sessions) if session]
+        return await self._sessions_ended(watching) if self._sessions_ended and watching else frozenset()
+
+    async def _load(self, topic: Topic, snapshot: Snapshot, at: float) -> Update | None:
+        """Reads one topic. Returns None after an unexpected error, so that other pages still get their updates."""
+        try:
+            return Update(at, snapshot, await topic.load(self._store, snapshot, *topic.args))
+        except (BulkNotFound, JobNotFound, QueueNotFound, WorkerNotFound):
+            return Update(at, snapshot, gone=True)
+        except LeaseforgeError as error:
+            return Update(at, snapshot, trouble=str(error))
+        except Exception:
+            self._crashed(topic.loop or LOOP)
+            return None
+
+    def _crashed(self, loop: str) -> None:
+        self._heartbeats.crashed(loop)
+        log.exception(log_events.CONSOLE_POLL_FAILED)
+
+    async def _publish(self, updates: Mapping[Topic, Update | None]) -> None:
+        for topic, update in updates.items():
+            if update is None:
+                continue
+            if topic.loop:
+                self._heartbeats.beat(topic.loop)
+            if (feed := self._feeds.get(topic)) is not None:
+                async with feed.changed:
+                    feed.number, feed.update = feed.number + 1, update
+                    feed.changed.notify_all()
+
+    async def _close_on(self, stop: asyncio.Event) -> None:
+        await stop.wait()
+        self._closed = True
+        self._wake.set()
+        for feed in list(self._feeds.values()):
+            async with feed.changed:
+                feed.changed.notify_all()
+
+
+class Listener:
+    """One stream that listens to a topic."""
+
+    def __init__(self, live: Live, feed: _Feed, session: str, reservation: Reservation) -> None:
+        self._live = live
+        self._feed = feed
+        self._session = session
+        self._reservation = reservation
+        self._since = time.monotonic()
+
+    async def updates(self, *, keepalive_s: float = 10.0) -> AsyncIterator[Update | None]:
+        """Yields updates, and None after `keepalive_s` without one. Ends when the server stops or the session ends.
+
+        May be called once.
+        """
+        feed, seen = self._feed, 0
+        with self._reservation:
+            while self._live.is_open(self._session):
+                try:
+                    async with asyncio.timeout(keepalive_s):
+                        await self._live.wait_for_news(feed, seen, self._since, self._session)
+                except TimeoutError:
+                    yield None
+                    continue
+                seen = feed.number
+                if feed.update is not None and self._live.is_open(self._session):
+                    yield feed.update
+
+
+def _count_down(counts: Counter[str], name: str) -> None:
+    counts[name] -= 1
+    if not counts[name]:
+        del counts[name]

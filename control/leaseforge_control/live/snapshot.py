@@ -1,0 +1,76 @@
+"""All queues and workers at one moment, as pages show them."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.features.bulk.actions import OpenOperations
+from leaseforge.features.workers.model import WorkerInfo, WorkerState, separate_claimed_ahead
+from leaseforge.model.jobs import JobState
+from leaseforge_control.incidents.model import Incident, IncidentRecord
+
+ALL_QUEUES = "*"
+"""In a worker's list of queues: all queues."""
+
+
+NO_OPERATIONS = OpenOperations()
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """Queues sorted by name, workers by host, and the number of open bulk operations.
+
+    `now` is the clock of Redis if known, so that ages do not depend on this machine's clock. `serving` maps
+    each queue to the workers that claim from it. `IncidentMonitor` adds `incidents` and `new_failures`, the number of
+    dead jobs with a new error. `incident_records` has the stored open incidents by key.
+    """
+
+    now: datetime
+    queues: tuple[QueueInfo, ...]
+    workers: tuple[WorkerInfo, ...]
+    operations: OpenOperations = NO_OPERATIONS
+    serving: Mapping[str, tuple[WorkerInfo, ...]] = field(default_factory=dict)
+    incidents: tuple[Incident, ...] = ()
+    new_failures: int = 0
+    incident_records: Mapping[str, IncidentRecord] = field(default_factory=dict)
+
+    @classmethod
+    def of(
+        cls,
+        queues: Iterable[QueueInfo],
+        workers: Iterable[WorkerInfo],
+        operations: OpenOperations = NO_OPERATIONS,
+    ) -> "Snapshot":
+        """Builds a snapshot from unsorted queues and workers."""
+        by_name = tuple(sorted(queues, key=lambda queue: queue.name))
+        read_at = max((queue.as_of_ms for queue in by_name), default=0)
+        now = datetime.fromtimestamp(read_at / 1000, UTC) if read_at else datetime.now(UTC)
+        in_order = tuple(sorted(workers, key=lambda worker: (worker.host, worker.pid, worker.id)))
+        by_name = tuple(separate_claimed_ahead(by_name, in_order))
+        return cls(now, by_name, in_order, operations, _serving(in_order))
+
+    @property
+    def unmuted_incidents(self) -> list[Incident]:
+        """The incidents that need attention."""
+        muted = {key for key, record in self.incident_records.items() if record.is_muted}
+        return [incident for incident in self.incidents if incident.key not in muted]
+
+    def total(self, state: JobState, queue: str = "") -> int:
+        """Number of jobs in this state, in one queue or in all."""
+        return sum(info.counts.get(state, 0) for info in self.queues if queue in ("", info.name))
+
+    def workers_of(self, queue: str) -> tuple[WorkerInfo, ...]:
+        """Workers that claim from this queue now: quiet, stopping and lost ones do not."""
+        return self.serving.get(queue) or self.serving.get(ALL_QUEUES, ())
+
+
+def _serving(workers: Sequence[WorkerInfo]) -> Mapping[str, tuple[WorkerInfo, ...]]:
+    """Maps each queue to the running workers that claim from it."""
+    found: dict[str, list[WorkerInfo]] = {}
+    names = {name for worker in workers if worker.state is WorkerState.RUNNING for name in worker.queues}
+    for worker in workers:
+        if worker.state is WorkerState.RUNNING:
+            for name in names if ALL_QUEUES in worker.queues else dict.fromkeys(worker.queues):
+                found.setdefault(name, []).append(worker)
+    return {name: tuple(serving) for name, serving in found.items()}

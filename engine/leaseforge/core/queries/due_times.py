@@ -1,0 +1,34 @@
+"""Counts delayed jobs by the time at which they fall due."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from leaseforge.core.queries.queues import read_each
+from leaseforge.store.call import Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+
+@dataclass(frozen=True, slots=True)
+class DueCounts:
+    """For each of some times, the number of jobs that are due before it."""
+
+    scheduled: Sequence[int]
+    retrying: Sequence[int]
+
+
+def count_due(queues: Sequence[str], times: Sequence[datetime]) -> Plan[DueCounts]:
+    """Adds up the counts of these queues. `times` must rise."""
+    none = DueCounts([0] * len(times), [0] * len(times))
+    replies = [none, *(yield from read_each(queues, lambda queue: due_call(queue, times), lambda *_: none))]
+    return DueCounts(
+        [sum(column) for column in zip(*(reply.scheduled for reply in replies), strict=True)],
+        [sum(column) for column in zip(*(reply.retrying for reply in replies), strict=True)],
+    )
+
+
+def due_call(queue: str, times: Sequence[datetime]) -> Call[DueCounts]:
+    """Reads the counts of one queue."""
+    keys = queue_keys(queue, "scheduled", "retrying")
+    before_ms = [round(time.timestamp() * 1000) for time in times]
+    return Call(ENGINE.load("count_due"), keys, (), lambda raw: DueCounts(*raw), before_ms)

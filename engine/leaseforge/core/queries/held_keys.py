@@ -1,0 +1,39 @@
+"""Reads the keys of a queue that have reached their limit."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from leaseforge.core.queries.jobs import Page, check_page
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.store.call import Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+
+@dataclass(frozen=True, slots=True)
+class HeldKey:
+    """A key with `held` jobs that wait for a slot. `limit` is missing just after an operator removed it."""
+
+    key: str
+    held: int
+    running: int
+    limit: int | None
+
+
+def list_held_keys(queue: str, *, offset: int = 0, limit: int = 50) -> Plan[Page[HeldKey]]:
+    """One page of the keys with held jobs, the key with the most first. Raises BadInput, QueueNotFound."""
+    check_page(offset, limit)
+    yield from get_queue(queue)
+    return (yield from held_keys_call(queue, offset, limit))
+
+
+def held_keys_call(queue: str, offset: int, limit: int) -> Call[Page[HeldKey]]:
+    """Reads one page of the keys with held jobs."""
+
+    def read(raw: Sequence[Any]) -> Page[HeldKey]:
+        total, rows = raw
+        keys = tuple(HeldKey(key.decode(errors="replace"), *numbers) for key, *numbers in rows)
+        return Page(keys, total, offset, limit)
+
+    args = (("offset", offset), ("limit", limit))
+    return Call(ENGINE.load("read_held_keys"), queue_keys(queue, "held_keys"), args, read)

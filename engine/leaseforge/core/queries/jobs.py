@@ -1,0 +1,111 @@
+"""Reads jobs, pages of jobs and job logs. One script reads each of them, so its parts always match."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.model import limits
+from leaseforge.model.decoding import read_fields, read_job, read_log_line
+from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
+from leaseforge.model.jobs import Job, JobState, LogLine
+from leaseforge.model.keys import queue_key
+from leaseforge.model.validation import check_queue_name, is_job_id
+from leaseforge.store.call import Batch, Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Page(Generic[T]):
+    """One page of a list. `total` is the length of the whole list at the same time."""
+
+    items: tuple[T, ...]
+    total: int
+    offset: int
+    limit: int
+
+
+def get_job(job_id: str, *, queue: str | None = None, with_deleted: bool = False) -> Plan[Job]:
+    """One job, searched in all queues unless `queue` is given.
+
+    Raises JobNotFound, also for a deleted job unless `with_deleted` is set.
+    """
+    return (yield from _job(job_id, queue, content=True, with_deleted=with_deleted))
+
+
+def get_job_summary(job_id: str, *, queue: str | None = None, with_deleted: bool = False) -> Plan[Job]:
+    """One job without payload, result and history. Faster if `queue` is given. Raises JobNotFound."""
+    return (yield from _job(job_id, queue, content=False, with_deleted=with_deleted))
+
+
+def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:
+    if is_job_id(job_id):
+        names = [queue] if queue is not None else (yield from list_queue_names())
+        replies = yield from Batch([job_call(name, job_id, content=content) for name in names])
+        # The id of a deleted job may be in use again in another queue.
+        for job in sorted(filter(None, replies), key=lambda job: job.state is JobState.DELETED):
+            if with_deleted or job.state is not JobState.DELETED:
+                return job
+    raise JobNotFound(job_id)
+
+
+def list_jobs(queue: str, state: JobState, *, offset: int = 0, limit: int = 50) -> Plan[Page[Job]]:
+    """One page of a queue's jobs in one state, without payloads.
+
+    Ready jobs are in the order of claims, scheduled and retrying ones by due time, running ones by lease expiry, ended
+    ones newest first.
+    """
+    check_queue_name(queue)
+    check_page(offset, limit)
+
+    def read(raw: Sequence[Any]) -> Page[Job]:
+        items = tuple(
+            read_job(queue, job_id.decode("utf-8", "replace"), read_fields(record), score=score)
+            for job_id, record, score in raw[1]
+        )
+        return Page(items, raw[0], offset, limit)
+
+    keys = (("guard", queue_key(queue, "guard")), ("set", queue_key(queue, state)))
+    args = (("state", state.value), ("offset", offset), ("limit", limit))
+    return (yield from Call(ENGINE.load("read_jobs"), keys, args, read))
+
+
+def check_page(offset: int, limit: int) -> None:
+    """Raises BadInput if `offset` or `limit` is out of range."""
+    problems = []
+    if not 0 <= offset <= limits.MAX_OFFSET:
+        problems.append(FieldProblem("offset", f"must be from 0 to {limits.MAX_OFFSET:,}"))
+    if not 1 <= limit <= limits.MAX_PAGE:
+        problems.append(FieldProblem("limit", f"must be from 1 to {limits.MAX_PAGE}"))
+    if problems:
+        raise BadInput(problems)
+
+
+def get_job_log(queue: str, job_id: str) -> Plan[list[LogLine]]:
+    """The last 200 log lines of a job, oldest first; empty for an unknown job."""
+    if not is_job_id(job_id):
+        return []
+    call: Call[list[LogLine]] = Call(
+        ENGINE.load("read_log"),
+        queue_keys(check_queue_name(queue)),
+        (("id", job_id),),
+        lambda raw: [read_log_line(entry) for entry in raw],
+    )
+    return (yield from call)
+
+
+def job_call(queue: str, job_id: str, *, content: bool = True) -> Call[Job | None]:
+    """One job of a queue, or None. Without `content` it has no payload, result and history."""
+
+    def read(raw: Sequence[Any]) -> Job | None:
+        if not raw:
+            return None
+        record, payload, result, history, score = raw
+        return read_job(
+            queue, job_id, read_fields(record), payload=payload, result=result, history=history, score=score
+        )
+
+    keys = queue_keys(queue, "running", "scheduled", "retrying")
+    return Call(ENGINE.load("read_job"), keys, (("id", job_id), ("content", int(content))), read)

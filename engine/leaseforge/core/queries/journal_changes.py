@@ -1,0 +1,379 @@
+"""The Redis side of the journal: which jobs have changed, all that Redis stores of them, and how to restore them.
+
+While the journal is on, each script that changes jobs adds their ids to the stream `changes` of the queue. A reader
+remembers the id of the last entry that it has copied, the cursor.
+"""
+
+import struct
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.model import limits
+from leaseforge.model.decoding import int_or_zero
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import system_key
+from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+UNFINISHED = ("scheduled", "retrying", "ready", "running")
+"""The order in which `list_unfinished_ids` reads the states. A job only moves on in this order, unless it is in a new
+entry of the stream. So none is missed."""
+_decode_texts = msgspec.msgpack.Decoder(list[str]).decode
+_decode_raw = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
+_LENGTH_BYTES = {0xD9: 2, 0xDA: 3, 0xDB: 5}
+"""Bytes before the text of a msgpack string, by its first byte; 1 for short strings."""
+_SETTING_KEYS = (("journal", system_key("journal")),)
+MAX_RESTORED = 100
+"""Jobs that one call restores. Other clients wait during the call."""
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """Jobs of a queue that changed after a cursor.
+
+    `ids` are distinct, in the order of their first change. `cursor` is the last entry read, or the given one if there
+    was none. `waiting` is the number of entries left.
+
+    With `has_gap`, some changes are missing: copy the whole queue, and these ids too. With `has_lost_data` as well,
+    Redis has lost its latest writes, for example in a failover. Then an unfinished job that Redis does not have may be
+    lost: restore it. Without `has_lost_data` it was deleted, or it ended and its retention is over.
+    """
+
+    queue: str
+    ids: tuple[str, ...]
+    cursor: str
+    has_gap: bool
+    waiting: int
+    has_lost_data: bool = False
+    is_on: bool = True
+    """False: the journal is off, or Redis has lost its setting."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobRecord:
+    """All that Redis stores of a job, except its log and its ended attempts.
+
+    `fields` are those of the record in docs/redis-layout.md. A scheduled or retrying job also has the field `due_at`:
+    Redis time in ms.
+    """
+
+    id: str
+    fields: Mapping[str, bytes]
+    payload: bytes | None
+    result: bytes | None
+
+
+@dataclass(frozen=True, slots=True)
+class QueueJournal:
+    """The journal of one queue.
+
+    `last` is the last entry of its stream, `copied` the last one that is in Postgres; both may be ''. `waiting` entries
+    follow after `copied`, the oldest was written `age_s` seconds ago.
+    """
+
+    queue: str
+    is_on: bool
+    last: str
+    copied: str
+    waiting: int
+    age_s: float
+
+    def has_copied(self, entry: str) -> bool:
+        """Returns whether Postgres has the changes up to this entry."""
+        return entry_number(self.copied) >= entry_number(entry)
+
+
+@dataclass(frozen=True, slots=True)
+class JournalState:
+    """The journal of all queues.
+
+    `when_full` is refuse, accept, off, or '' if the journal was never turned on or Redis has lost its data.
+    """
+
+    when_full: str
+    max_entries: int
+    queues: tuple[QueueJournal, ...]
+
+    @property
+    def is_on(self) -> bool:
+        """True if changes are written."""
+        return self.when_full in ("refuse", "accept")
+
+    @property
+    def waiting(self) -> int:
+        """Number of entries of all queues that Postgres does not have."""
+        return sum(queue.waiting for queue in self.queues)
+
+    @property
+    def behind_s(self) -> float:
+        """Age in seconds of the oldest of them."""
+        return max((queue.age_s for queue in self.queues), default=0.0)
+
+
+def read_changes(queue: str, after: str, *, limit: int = 1000) -> Plan[Changes]:
+    """Reads the jobs that changed after the entry `after`; '' at the beginning, which always has a gap.
+
+    Stops after about `limit` ids. Turns the journal on in a queue that was created since `enable_journal`. While the
+    journal is off it returns nothing.
+    """
+    reply = yield from _changes_call(queue, after, limit)
+    if reply is None and (yield from adopt_journal_setting(queue, is_known=after != "")):
+        reply = yield from _changes_call(queue, after, limit)
+    return reply or Changes(queue, (), after, has_gap=False, waiting=0, is_on=False)
+
+
+def read_records(queue: str, ids: Sequence[str]) -> Plan[list[JobRecord | None]]:
+    """Reads jobs in the order of `ids`. None: the job was deleted, or its retention is over.
+
+    May return fewer jobs than ids, at least one: it stops after 4 MiB of payloads and results, and after 200 jobs.
+    Other clients of Redis wait during the call.
+    """
+    if not ids:
+        return []
+    asked = ids[: limits.CHUNK]
+
+    def read(raw: Sequence[Any]) -> list[JobRecord | None]:
+        return [_read_record(job_id, row) for job_id, row in zip(asked, raw, strict=False)]
+
+    return (
+        yield from Call(ENGINE.load("read_records"), queue_keys(queue, "scheduled", "retrying"), (), read, list(asked))
+    )
+
+
+def trim_changes(queue: str, up_to: str) -> Plan[None]:
+    """Tells Redis that Postgres has all changes up to the entry `up_to`, and removes the entries before it.
+
+    `up_to` itself stays in the stream: `read_changes` uses it to notice a gap.
+    """
+    yield from Call(
+        ENGINE.load("trim_changes"), queue_keys(queue, "meta", "changes"), (("up_to", up_to),), lambda _: None
+    )
+
+
+def list_unfinished_ids(queue: str, cursor: str = "") -> Plan[tuple[list[str], str]]:
+    """Reads the ids of about 1,000 unfinished jobs and the cursor of the next page; '' after the last one.
+
+    Every job that is unfinished during all pages is returned, some more than once, unless `read_changes` names it.
+    """
+    state, _, place = (cursor or f"{UNFINISHED[0]} 0").partition(" ")
+    call: Call[tuple[list[str], str]] = Call(
+        ENGINE.load("list_unfinished"),
+        (*queue_keys(queue), ("set", queue_keys(queue, state)[1][1])),
+        (("place", place), ("limit", limits.MAX_BULK)),
+        lambda raw: ([entry.decode(errors="replace") for entry in raw[1]], raw[0].decode()),
+    )
+    ids, place = yield from call
+    if place != "0":
+        return ids, f"{state} {place}"
+    following = UNFINISHED.index(state) + 1
+    return ids, f"{UNFINISHED[following]} 0" if following < len(UNFINISHED) else ""
+
+
+def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) -> Plan[list[str]]:
+    """Stores up to 100 jobs that Redis has lost, and returns `restored`, `exists` or `ended` for each.
+
+    A scheduled or retrying job keeps its due time. A running one becomes ready; its old worker is fenced. Attempts and
+    failures are kept, and the job takes its unique key if no other job has it. An ended job that Redis lacks is not
+    stored. A job that Redis has is changed only if its rev is lower than the one in `revs`: then it gets the given
+    state, also an ended one.
+
+    Safe to repeat. Call `register_queue` first if the list of queues is lost too. Raises StoreFull if Redis is out of
+    memory.
+    """
+    if len(records) > MAX_RESTORED:
+        raise ValueError(f"restore_jobs takes up to {MAX_RESTORED} jobs, not {len(records)}")
+    if not records:
+        return []
+    rest: list[Arg] = []
+    for record, rev in zip(records, revs, strict=True):
+        fields = dict(record.fields)
+        due_at = int_or_zero(fields.pop("due_at", None))
+        contents = (record.payload, record.result)
+        rest += [
+            record.id,
+            rev,
+            due_at,
+            _pack_strings(text for name, value in fields.items() for text in (name.encode(), value)),
+            _pack_strings(b"0" if content is None else b"1" + content for content in contents),
+        ]
+    names = (
+        "meta",
+        "ready",
+        "running",
+        "scheduled",
+        "retrying",
+        "completed",
+        "cancelled",
+        "dead",
+        "deleted",
+        "groups",
+        "wake",
+    )
+    call: Call[list[str]] = Call(
+        ENGINE.load("restore_jobs"), queue_keys(queue, *names), (), lambda raw: [word.decode() for word in raw], rest
+    )
+    return (yield from call)
+
+
+def enable_journal(*, max_entries: int, when_full: str) -> Plan[None]:
+    """Turns the journal on in all queues, and in new ones. Safe to repeat; also changes the limits.
+
+    `max_entries` limits the entries of each queue that Postgres does not have yet. An entry takes about 40 bytes a job.
+    If the stream is full, `refuse` refuses new jobs with JournalFull, and `accept` drops the oldest entries: the writer
+    then copies the whole queue again.
+    """
+    problems = []
+    if when_full not in ("refuse", "accept"):
+        problems.append(FieldProblem("when_full", "must be refuse or accept"))
+    if not limits.MIN_JOURNAL_ENTRIES <= max_entries <= limits.MAX_JOURNAL_ENTRIES:
+        allowed = f"{limits.MIN_JOURNAL_ENTRIES:,} to {limits.MAX_JOURNAL_ENTRIES:,}"
+        problems.append(FieldProblem("max_entries", f"must be {allowed}"))
+    if problems:
+        raise BadInput(problems)
+    yield from _set_everywhere(f"{when_full}:{max_entries}")
+
+
+def disable_journal() -> Plan[None]:
+    """Turns the journal off and deletes the streams. Safe to repeat."""
+    yield from _set_everywhere("off")
+
+
+def adopt_journal_setting(queue: str, *, is_known: bool = False) -> Plan[bool]:
+    """Turns the journal on in a new queue if it is on in the others. Returns whether it is on.
+
+    Does nothing before the queue has had a job, unless it `is_known`: Redis has lost a queue that Postgres has.
+    """
+    setting = yield from _system_setting_call()
+    if _read_setting(setting)[1] == 0:
+        return False
+    return (yield from queue_setting_call(queue, setting, is_known=is_known, is_new=True)) is ResultCode.OK
+
+
+def is_journal_on() -> Plan[bool]:
+    """Returns whether jobs are copied to Postgres, those of new queues too."""
+    return _read_setting((yield from _system_setting_call()))[1] > 0
+
+
+def journal_state(unchanged: Collection[QueueJournal] = ()) -> Plan[JournalState]:
+    """Reads whether the journal is on, and how many entries of each queue wait for Postgres.
+
+    The queues in `unchanged` are not read again.
+    """
+    when_full, max_entries = _read_setting((yield from _system_setting_call()))
+    names = yield from list_queue_names()
+    queues = {queue.queue: queue for queue in unchanged}
+    for queue in (yield from Batch([read_journal_call(name) for name in names if name not in queues])):
+        queues[queue.queue] = queue
+    return JournalState(when_full, max_entries, tuple(queues[name] for name in names))
+
+
+def queues_to_copy(state: JournalState, known: Collection[str]) -> Plan[list[QueueJournal]]:
+    """Returns the queues that have a journal, and turns it on in new ones. `known` names the queues in Postgres.
+
+    Leaves out a queue that is listed before its first job, such as that of a new schedule.
+    """
+    if not state.is_on:
+        return []
+    new = [queue.queue for queue in state.queues if not queue.is_on and queue.queue not in known]
+    if not new:
+        return list(state.queues)
+    setting = yield from _system_setting_call()  # read again: it may have been turned off since
+    if _read_setting(setting)[1] == 0:
+        return list(state.queues)
+    answers = yield from Batch([queue_setting_call(name, setting, is_new=True) for name in new])
+    unused = {name for name, answer in zip(new, answers, strict=True) if answer is not ResultCode.OK}
+    return [queue for queue in state.queues if queue.queue not in unused]
+
+
+def read_journal_call(queue: str) -> Call[QueueJournal]:
+    """Reads the state of one queue's journal.
+
+    To wait until Postgres has a job: call it after the enqueue, remember `last`, and repeat it until
+    `has_copied(last)`.
+    """
+
+    def read(raw: Sequence[Any]) -> QueueJournal:
+        setting, last, copied, waiting, age_ms = raw
+        is_on = _read_setting(setting.decode())[1] > 0
+        return QueueJournal(queue, is_on, last.decode(), copied.decode(), waiting, age_ms / 1000)
+
+    return Call(ENGINE.load("read_journal"), queue_keys(queue, "meta", "changes"), (), read)
+
+
+def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
+    def read(raw: Sequence[Any]) -> Changes | None:
+        state, waiting, *entries = raw
+        if state == b"off":
+            return None
+        ids = dict.fromkeys(job_id for entry in entries[1::2] for job_id in entry.decode(errors="replace").split())
+        cursor = entries[-2].decode() if entries else after
+        return Changes(queue, tuple(ids), cursor, state != b"complete", waiting, state == b"lost")
+
+    return Call(
+        ENGINE.load("read_changes"), queue_keys(queue, "meta", "changes"), (("after", after), ("limit", limit)), read
+    )
+
+
+def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
+    if not row:
+        return None
+    packed, payload, result, due_at = row
+    fields = _unpack_fields(packed)
+    payload = fields.pop("payload", payload)
+    if due_at is not None:
+        fields["due_at"] = due_at
+    return JobRecord(job_id, fields, payload, result)
+
+
+def _unpack_fields(packed: bytes) -> dict[str, bytes]:
+    try:
+        texts = _decode_texts(packed)
+    except msgspec.MsgspecError:
+        # A small payload or a damaged field may hold any bytes.
+        flat = [_without_length(bytes(value)) for value in _decode_raw(packed)]
+        return {name.decode(errors="replace"): value for name, value in zip(flat[::2], flat[1::2], strict=True)}
+    return {name: value.encode() for name, value in zip(texts[::2], texts[1::2], strict=True)}
+
+
+def _without_length(packed: bytes) -> bytes:
+    """The bytes of one msgpack string."""
+    return packed[_LENGTH_BYTES.get(packed[0], 1) :]
+
+
+def _set_everywhere(setting: str) -> Plan[None]:
+    # New queues read the setting after they are in the list, so none is missed.
+    yield from Call(ENGINE.load("set_journal"), _SETTING_KEYS, (("setting", setting),), read_result_code)
+    names = yield from list_queue_names()
+    yield from Batch([queue_setting_call(name, setting) for name in names])
+
+
+def _system_setting_call() -> Call[str]:
+    return Call(ENGINE.load("read_journal_setting"), _SETTING_KEYS, (), lambda raw: raw.decode(errors="replace"))
+
+
+def queue_setting_call(queue: str, setting: str, *, is_known: bool = False, is_new: bool = False) -> Call[ResultCode]:
+    """Changes the journal of one queue: ok, or not_found if it never had a job and is not `is_known`."""
+    keys = queue_keys(queue, "meta", "changes")
+    args = (("setting", setting), ("is_known", int(is_known)), ("is_new", int(is_new)))
+    return Call(ENGINE.load("set_queue_journal"), keys, args, read_result_code)
+
+
+def _read_setting(setting: str) -> tuple[str, int]:
+    """Splits `refuse:1000000`. The number is 0 if the journal is off."""
+    when_full, _, max_entries = setting.partition(":")
+    return when_full, int_or_zero(max_entries)
+
+
+def entry_number(entry: str) -> tuple[int, int]:
+    """Ids of stream entries are compared as two numbers."""
+    ms, _, number = entry.partition("-")
+    return int_or_zero(ms), int_or_zero(number)
+
+
+def _pack_strings(values: Any) -> bytes:
+    return b"".join(struct.pack(">I", len(value)) + value for value in values)

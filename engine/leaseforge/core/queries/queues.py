@@ -1,0 +1,195 @@
+"""Reads queues: names, limits, number of jobs by state."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from math import isfinite
+from typing import Any, TypeVar
+
+from leaseforge.model.decoding import int_or_zero, read_fields
+from leaseforge.model.errors import QueueNotFound, WrongKeyType
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import system_key
+from leaseforge.model.limits import MAX_PAUSE_MS
+from leaseforge.model.validation import LIMIT_NAMES, check_queue_name, queue_name_problem
+from leaseforge.store.call import Batch, Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class QueueLimits:
+    """The limits of a queue. None means no limit, or the default retention.
+
+    `max_running` limits the running jobs of all workers together. `rate` limits the claims per second; an idle queue
+    can save up `burst` of them (default: a tenth of the rate). Completed and cancelled jobs are deleted after `keep_ms`
+    or when there are more than `keep` of each. `dead_keep_ms` and `dead_keep` are the same for dead jobs.
+    `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
+    A job that runs longer than `stuck_after_ms` opens an incident. It is not stopped.
+    """
+
+    max_running: int | None = None
+    rate: float | None = None
+    burst: int | None = None
+    keep_ms: int | None = None
+    keep: int | None = None
+    dead_keep_ms: int | None = None
+    dead_keep: int | None = None
+    key_limit: int | None = None
+    stuck_after_ms: int | None = None
+
+    @property
+    def keep_for(self) -> float | None:
+        """`keep_ms` in seconds."""
+        return None if self.keep_ms is None else self.keep_ms / 1000
+
+    @property
+    def dead_keep_for(self) -> float | None:
+        """`dead_keep_ms` in seconds."""
+        return None if self.dead_keep_ms is None else self.dead_keep_ms / 1000
+
+    @property
+    def stuck_after(self) -> float | None:
+        """`stuck_after_ms` in seconds."""
+        return None if self.stuck_after_ms is None else self.stuck_after_ms / 1000
+
+
+@dataclass(frozen=True, slots=True)
+class QueueInfo:
+    """The state of a queue at one time.
+
+    Pass `sequence` and `as_of_ms` (Redis time) to a purge, so that it deletes no newer jobs. `totals` counts all
+    transitions since the queue was created. With `error`, the queue could not be read, and all numbers are 0.
+
+    Redis counts every claimed job as running. `separate_claimed_ahead` moves those that still wait for a free slot of
+    their worker from `counts` to `claimed_ahead`.
+    """
+
+    name: str
+    paused: bool
+    counts: Mapping[JobState, int]
+    oldest_ready_s: float | None
+    totals: Mapping[str, int]
+    sequence: int
+    as_of_ms: int
+    limits: QueueLimits = QueueLimits()
+    error: str = ""
+    claimed_ahead: int = 0
+    held: int = 0
+    """Number of the scheduled jobs that wait for a slot of their key."""
+    paused_until: datetime | None = None
+    paused_by: str = ""
+
+    @property
+    def waiting(self) -> int:
+        """Number of the jobs that are due and have not started: ready, held by a key limit, or claimed ahead."""
+        return self.counts[JobState.READY] + self.held + self.claimed_ahead
+
+    @property
+    def size(self) -> int:
+        """Number of all jobs, including ended ones, but not deleted ones."""
+        return sum(self.counts.values()) - self.counts.get(JobState.DELETED, 0) + self.claimed_ahead
+
+
+SIZES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
+
+
+def list_queue_names() -> Plan[list[str]]:
+    """The sorted names of all queues, at most 1,000. Invalid names are left out."""
+    call: Call[list[str]] = Call(
+        ENGINE.load("read_queues"),
+        (("queues", system_key("queues")),),
+        (),
+        lambda raw: [name for entry in raw if not queue_name_problem(name := entry.decode("utf-8", "replace"))],
+    )
+    return (yield from call)
+
+
+def get_queue(name: str) -> Plan[QueueInfo]:
+    """One queue. Raises QueueNotFound."""
+    info = yield from _queue_call(check_queue_name(name))
+    if info is None:
+        raise QueueNotFound(name)
+    return info
+
+
+def list_queues() -> Plan[list[QueueInfo]]:
+    """All queues, sorted by name. They are read one after another. See `get_queues` for damaged ones."""
+    return (yield from get_queues((yield from list_queue_names())))
+
+
+def get_queues(names: Iterable[str]) -> Plan[list[QueueInfo]]:
+    """Several queues in the given order. Unknown ones are left out.
+
+    A queue with a key of the wrong type has an `error`. `get_queue` raises it.
+    """
+    infos = yield from read_each(list(names), _queue_call, _damaged_queue)
+    return [info for info in infos if info is not None]
+
+
+def read_each(
+    queues: Sequence[str], call_for: Callable[[str], Call[T]], otherwise: Callable[[str, WrongKeyType], T]
+) -> Plan[list[T]]:
+    """Runs one call for each queue.
+
+    `otherwise` gives the reply for a queue with a key of the wrong type, because it must not hide the other queues.
+    """
+    calls = [call_for(name) for name in queues]
+    try:
+        return (yield from Batch(calls))
+    except WrongKeyType:
+        replies = []
+        for name, call in zip(queues, calls, strict=True):
+            try:
+                replies.append((yield from call))
+            except WrongKeyType as error:
+                replies.append(otherwise(name, error))
+        return replies
+
+
+def sum_totals(infos: Iterable[QueueInfo]) -> Mapping[str, int]:
+    """Adds up the totals of several queues."""
+    sums: dict[str, int] = {}
+    for info in infos:
+        for name, value in info.totals.items():
+            sums[name] = sums.get(name, 0) + value
+    return sums
+
+
+def _queue_call(name: str) -> Call[QueueInfo | None]:
+    def read(raw: Sequence[Any]) -> QueueInfo | None:
+        if not raw:
+            return None
+        now, pause, sequence, oldest, sizes, counts, limit_values, held = raw
+        until_ms, user = pause or (0, b"")
+        return QueueInfo(
+            name=name,
+            paused=bool(pause),
+            counts={JobState(state): size for state, size in zip(SIZES, sizes, strict=True)},
+            oldest_ready_s=None if oldest < 0 else max(0.0, (now - oldest) / 1000),
+            totals={field: int_or_zero(value) for field, value in read_fields(counts).items()},
+            sequence=int_or_zero(sequence),
+            as_of_ms=now,
+            limits=_limits(limit_values),
+            held=held,
+            paused_until=datetime.fromtimestamp(until_ms / 1000, UTC) if 0 < until_ms - now <= MAX_PAUSE_MS else None,
+            paused_by=user.decode(errors="replace"),
+        )
+
+    return Call(ENGINE.load("read_queue"), queue_keys(name, "meta", "counts", *SIZES), (), read)
+
+
+def _damaged_queue(name: str, error: WrongKeyType) -> QueueInfo:
+    counts = dict.fromkeys(map(JobState, SIZES), 0)
+    return QueueInfo(name, False, counts, oldest_ready_s=None, totals={}, sequence=0, as_of_ms=0, error=str(error))
+
+
+def _limits(values: Sequence[bytes | None]) -> QueueLimits:
+    numbers: dict[str, float] = {}
+    for name, value in zip(LIMIT_NAMES, values, strict=True):
+        with suppress(ValueError):  # scripts ignore damaged limits too
+            if value is not None and isfinite(number := float(value)):
+                numbers[name] = number
+    return QueueLimits(**{name: number if name == "rate" else int(number) for name, number in numbers.items()})  # type: ignore[arg-type]  # only `rate` is a float

@@ -1,0 +1,131 @@
+"""Search fields: the payload fields that tasks declare with `@task(search=[...])`.
+
+A producer stores each value as a tag, such as `order:4711`. Workers publish the fields of their tasks, so that
+producers without the task's code derive the same tags.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+import msgspec
+
+from leaseforge.model import limits
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.keys import system_key
+from leaseforge.model.payloads import to_plain
+from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery
+from leaseforge.model.redaction import is_secret
+from leaseforge.store.call import Call, Plan
+from leaseforge.store.scripts import ENGINE
+
+FieldsByType = Mapping[str, Sequence[str]]
+FIELDS_KEY = ("fields", system_key("search-fields"))
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,23}")
+"""Short enough that a name and a UUID fit into one tag."""
+_decode_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
+
+
+@dataclass(frozen=True, slots=True)
+class SearchField:
+    """A field that the task of a job type declares. Jobs enqueued before `since` may not have it."""
+
+    name: str
+    type: str
+    since: datetime
+    position: int
+
+
+def check_search_fields(names: object) -> tuple[str, ...]:
+    """Returns the option `search` of a task as a tuple. The text of a ValueError continues "task 'name' ..."."""
+    if not isinstance(names, list | tuple) or len(names) > limits.MAX_SEARCH_TAGS:
+        raise ValueError(f'needs a list of up to {limits.MAX_SEARCH_TAGS} search fields, such as search=["order"]')
+    names = [to_plain(name) for name in names]
+    for name in names:
+        if not isinstance(name, str) or not _NAME.fullmatch(name):
+            raise ValueError(f"cannot search by {name!r}: name a top-level field, with up to 24 of A-Z a-z 0-9 _ -")
+        if name in RESERVED_NAMES:
+            raise ValueError(f"cannot search by {name!r}: queries reserve this name. Rename the field or use a tag")
+        if is_secret(name, "value"):
+            raise ValueError(f"cannot search by {name!r}: it looks like a secret, and search fields are not masked")
+    return tuple(dict.fromkeys(names))
+
+
+def list_search_fields() -> Call[list[SearchField]]:
+    """The fields that workers have published, sorted by name and job type."""
+
+    def read(raw: Sequence[bytes]) -> list[SearchField]:
+        return sorted(_read_fields(raw), key=lambda field: (field.name, field.type))
+
+    return Call(ENGINE.load("read_search_fields"), (FIELDS_KEY,), (), read)
+
+
+def read_declared_fields(query: JobQuery) -> Plan[tuple[str, ...]]:
+    """The names of the published fields. Only a query with a word needs them; any other gets none."""
+    if all(term.name != WORD for term in query.terms):
+        return ()
+    return tuple(dict.fromkeys(field.name for field in (yield from list_search_fields())))
+
+
+def publish_search_fields(fields: FieldsByType) -> Call[int]:
+    """Replaces the fields of these job types. Returns the number of fields of all types."""
+    rest = [word for job_type, names in fields.items() for word in (job_type, " ".join(names))]
+    args = (("limit", limits.MAX_PUBLISHED_SEARCH_FIELDS),)
+    return Call(ENGINE.load("publish_search_fields"), (FIELDS_KEY,), args, int, rest)
+
+
+def read_fields_by_type(raw: Sequence[bytes]) -> FieldsByType:
+    """Converts the members and scores of the key `search-fields`. The names are in declared order."""
+    fields: dict[str, list[str]] = {}
+    for field in sorted(_read_fields(raw), key=lambda field: field.position):
+        fields.setdefault(field.type, []).append(field.name)
+    return fields
+
+
+def _read_fields(raw: Sequence[bytes]) -> Iterator[SearchField]:
+    for entry, score in zip(raw[::2], raw[1::2], strict=True):
+        name, _, job_type = entry.decode(errors="replace").partition(" ")
+        with suppress(ValueError, OverflowError, OSError):  # a damaged score must not stop new jobs
+            ms, position = divmod(round(float(score) * 10), 10)
+            yield SearchField(name, job_type, datetime.fromtimestamp(ms / 1000, UTC), position)
+
+
+def with_search_tags(job: NewJob, fields: FieldsByType) -> NewJob:
+    """Adds the tags to a job that was created by name. A job created by its task already has them."""
+    if job.search or job.task is not None or not fields.get(job.type):
+        return job
+    return replace(job, search=search_tags(job.payload, fields[job.type]))
+
+
+def search_tags(payload: bytes, names: Sequence[str]) -> tuple[str, ...]:
+    """Returns up to 8 tags `name:value` for these fields of a JSON object. A list gives one tag for each item.
+
+    Values that cannot be a tag are left out: a search field never makes an enqueue fail.
+    """
+    if not names:
+        return ()
+    try:
+        fields = _decode_object(payload)
+    except _UNREADABLE:
+        return ()
+    # First values come before second values, so that a long list does not displace the other fields.
+    ranked = sorted(
+        (item for name in names if name in fields for item in enumerate(_tags(name, fields[name]))),
+        key=lambda item: item[0],
+    )
+    return tuple(dict.fromkeys(tag for _, tag in ranked))[: limits.MAX_SEARCH_TAGS]
+
+
+def _tags(name: str, raw: msgspec.Raw) -> Iterator[str]:
+    with suppress(*_UNREADABLE):
+        value = msgspec.json.decode(raw)
+        for item in value[: limits.MAX_SEARCH_TAGS] if isinstance(value, list) else [value]:
+            if isinstance(item, str | int | float) and item != "":
+                # Some languages write 12.0 as 12. Both must give the same tag.
+                text = item if isinstance(item, str) else str(item).lower().removesuffix(".0")
+                tag = f"{name}:{text}"
+                if len(tag.encode()) <= limits.MAX_TAG_BYTES and tag.isprintable():
+                    yield tag

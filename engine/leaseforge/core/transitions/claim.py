@@ -1,0 +1,91 @@
+"""Jobs that a worker has claimed, and how to read them from the reply of a claim."""
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from typing import Any
+
+import msgspec
+
+from leaseforge.model.decoding import int_or_zero, read_members, read_tags
+from leaseforge.model.jobs import NO_OPTIONS, Members, Options
+from leaseforge.model.validation import JSON
+
+_FIXED_COLUMNS = 7
+"""Number of columns that every job has. A list of names and values follows if it has optional fields."""
+_read_text = partial(bytes.decode, errors="replace")
+_OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
+    b"content_type": ("content_type", _read_text),
+    b"failures": ("failures", int_or_zero),
+    b"recoveries": ("recoveries", int_or_zero),
+    b"replays": ("replays", int_or_zero),
+    b"priority": ("priority", int_or_zero),
+    b"options": ("options", lru_cache(256)(Options.decode)),
+    b"tags": ("tags", read_tags),
+    b"traceparent": ("traceparent", _read_text),
+    b"tracestate": ("tracestate", _read_text),
+    b"root": ("root", _read_text),
+    b"batch": ("batch", _read_text),
+    b"batch_queue": ("batch_queue", _read_text),
+    b"scheduled_at": ("scheduled_at_ms", lambda raw: int_or_zero(raw) or None),
+    b"members": ("members", read_members),
+    b"key_limit": ("has_key_limit", bool),
+}
+"""For each optional field of claim.lua: the attribute of `Claim`, and the function that reads its value."""
+
+
+class Claim(msgspec.Struct, frozen=True, gc=False):
+    """A claimed job. `token` identifies the claim, `fence` is its rising integer part, for handlers.
+
+    `attempt` is 1 for the first attempt and is never reset. Times are Redis time in ms.
+    """
+
+    id: str
+    queue: str
+    token: str
+    fence: int
+    type: str
+    payload: bytes
+    attempt: int
+    created_at_ms: int
+    ready_at_ms: int
+    content_type: str = JSON
+    failures: int = 0
+    recoveries: int = 0
+    replays: int = 0
+    priority: int = 0
+    options: Options = NO_OPTIONS
+    tags: tuple[str, ...] = ()
+    traceparent: str | None = None
+    tracestate: str | None = None
+    scheduled_at_ms: int | None = None
+    root: str | None = None
+    batch: str | None = None
+    batch_queue: str | None = None
+    members: Members | None = None
+    has_key_limit: bool = False
+
+
+def read_claim(queue: str, row: Sequence[Any]) -> Claim:
+    """Reads one job of a claim's reply. Damaged fields count as unset, so that they do not block the whole claim."""
+    job_id, token, attempt, payload, job_type, created_at, ready_at = row[:_FIXED_COLUMNS]
+    claim = Claim(
+        job_id.decode("utf-8", "replace"),
+        queue,
+        token.decode(),
+        int(token.partition(b".")[0]),
+        job_type.decode("utf-8", "replace") if job_type else "",
+        payload,
+        int(attempt),
+        int_or_zero(created_at),
+        int_or_zero(ready_at),
+    )
+    return msgspec.structs.replace(claim, **_read_optional(row[-1])) if len(row) > _FIXED_COLUMNS else claim
+
+
+def _read_optional(flat: Sequence[bytes]) -> dict[str, Any]:
+    values = {}
+    for i in range(0, len(flat), 2):
+        if flat[i + 1]:
+            attribute, read = _OPTIONAL_FIELDS[flat[i]]
+            values[attribute] = read(flat[i + 1])
+    return values

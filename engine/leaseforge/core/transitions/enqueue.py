@@ -1,0 +1,272 @@
+"""Stores new jobs: registers their queue, packs them for the script and reads its reply."""
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache, partial
+from itertools import chain, repeat
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.queries.journal_changes import adopt_journal_setting
+from leaseforge.core.queries.search_fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
+from leaseforge.core.transitions.idempotency import idempotency_fields
+from leaseforge.core.transitions.journal_confirmation import check_journal_is_on, wait_for_postgres
+from leaseforge.model import limits
+from leaseforge.model.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
+from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
+from leaseforge.model.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
+from leaseforge.model.validation import JSON, check_job
+from leaseforge.observability import tracing
+from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+_pack = msgspec.msgpack.Encoder().encode
+_KEYS = ("meta", "counts", "ready", "running", "scheduled", "wake")
+_MAX_PLAIN_BYTES = 16 * 1024
+"""The same as LARGE_PAYLOAD in enqueue.lua."""
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+PackedJob = tuple[str, str, bytes, Arg, Arg, bytes]
+"""The arguments of the enqueue script for one job: id, type, payload, priority, delay_ms, extra."""
+
+
+class EnqueueReply(msgspec.Struct, frozen=True):
+    """The result for each job of one call, in order. `as_of_ms` is the Redis time of the call.
+
+    `first` is true if the queue had no jobs before.
+    """
+
+    first: bool
+    jobs: list[Enqueued]
+    as_of_ms: int
+
+
+MakeCall = Callable[[str, Sequence[NewJob]], Call[EnqueueReply]]
+"""Builds the call that stores jobs in a queue: `enqueue_call`, or a variant for batches."""
+
+
+def enqueue_call(queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
+    """Stores 1 to 1,000 validated jobs in one queue: each is created, duplicate or refused.
+
+    Raises ValueError for another number.
+    """
+    packed = pack_jobs(jobs)
+    return _plain_call(queue, packed, jobs[0].type, jobs[0].created_by) or enqueue_packed_call(queue, packed)
+
+
+def _plain_call(
+    queue: str, jobs: Sequence[PackedJob], job_type: str, created_by: str | None
+) -> Call[EnqueueReply] | None:
+    """Returns a call of enqueue_plain.lua, or None if the jobs do not meet the conditions in its header."""
+    plain_extra = _pack({"created_by": created_by}) if created_by else b""
+    arguments: list[Any] = []
+    for job_id, own_type, payload, priority, delay_ms, extra in jobs:
+        if own_type != job_type or priority or delay_ms or extra != plain_extra or len(payload) > _MAX_PLAIN_BYTES:
+            return None
+        arguments += job_id, payload
+    ids = arguments[::2]
+    if len(set(ids)) < len(ids):
+        return None
+    keys, shared = queue_keys(queue, *_KEYS), (("type", job_type), ("created_by", created_by or ""))
+    return Call(ENGINE.load("enqueue_plain"), keys, shared, partial(_read_reply, queue, ids), arguments)
+
+
+def store_jobs(
+    queue: str, jobs: Sequence[NewJob], *, replicated: bool = False, make_call: MakeCall = enqueue_call
+) -> Plan[EnqueueReply]:
+    """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
+    # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
+    fields = yield from register_queue(queue)
+    if fields:
+        jobs = [with_search_tags(job, fields) for job in jobs]
+    call = make_call(queue, jobs)
+    stored = yield from (Replicated(call) if replicated else call)
+    if stored.first:
+        # The store may have lost its data, and with it the list of queues, since this process registered the queue.
+        yield from register_queue(queue, anew=True)
+    for position, job in enumerate(jobs):
+        if job.search:
+            stored.jobs[position] = msgspec.structs.replace(stored.jobs[position], search=job.search)
+    return stored
+
+
+def due_ms(job: NewJob, created_ms: int) -> int:
+    """Unix time in ms at which a job created at `created_ms` is due. It can be in the past."""
+    return created_ms + job.delay_ms if job.at is None else _at_ms(job.at)
+
+
+def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
+    """Adds a queue to the list of all queues, and returns the published search fields. Raises TooManyQueues.
+
+    A store skips this for queues that it registered in the last 30 seconds, unless `anew`. With `anew` the queue also
+    gets the setting of the journal: call it so after the first job of a queue.
+    """
+    fields = yield from _register_call(queue, limits.MAX_QUEUES, anew=anew)
+    if anew:
+        yield from adopt_journal_setting(queue)
+    return fields
+
+
+@lru_cache(maxsize=1024)
+def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType]:
+    return Call(
+        ENGINE.load("register_queue"),
+        (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
+        (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION)),
+        partial(_read_registration, queue),
+        registers="" if anew else queue,
+    )
+
+
+def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
+    layout_version, fields = raw
+    if problem := layout_problem(layout_version):
+        raise StoreUnsuitable(f"{problem}: {layout_fix(layout_version)}")
+    if fields == b"refused":
+        raise TooManyQueues(f"there are {limits.MAX_QUEUES:,} queues already: use one of them instead of {queue}")
+    return read_fields_by_type(fields)
+
+
+def enqueue_packed_call(queue: str, jobs: Iterable[PackedJob]) -> Call[EnqueueReply]:
+    """Stores jobs that are validated and packed, such as follow-ups from an outbox."""
+    keys = queue_keys(queue, *_KEYS)
+    arguments: list[Any] = list(chain.from_iterable(jobs))
+    return Call(ENGINE.load("enqueue"), keys, (), partial(_read_reply, queue, arguments[::6]), arguments)
+
+
+def _read_reply(queue: str, ids: Sequence[str], raw: Sequence[Any]) -> EnqueueReply:
+    if raw[0] == b"journal_full":
+        raise JournalFull(
+            f"queue {queue} takes no new jobs: Postgres has not taken changes for a while. Start Postgres and "
+            "`leaseforge journal run`, or turn the journal off"
+        )
+    is_first, as_of_ms, *exceptions = raw
+    enqueued = list(map(Enqueued, ids, repeat(queue), repeat(ResultCode.CREATED)))
+    for position, answer, job_id in exceptions:
+        enqueued[position - 1] = Enqueued(job_id.decode(), queue, ResultCode(answer.decode()))
+    return EnqueueReply(is_first == 1, enqueued, as_of_ms)
+
+
+def pack_jobs(jobs: Sequence[NewJob]) -> list[PackedJob]:
+    """Packs the 1 to 1,000 jobs of one call. Raises ValueError for another number."""
+    if not 0 < len(jobs) <= limits.MAX_BULK:
+        raise ValueError(f"enqueue takes 1 to {limits.MAX_BULK} jobs, not {len(jobs)}")
+    return list(map(pack_job, jobs))
+
+
+def pack_job(job: NewJob) -> PackedJob:
+    """Converts a job to the arguments of the enqueue script."""
+    return job.id, job.type, job.payload, job.priority, job.delay_ms, _extra(job)
+
+
+def _extra(job: NewJob) -> bytes:
+    """Packs the fields that few jobs set as one msgpack map; empty if the job sets none."""
+    extra: dict[str, Any] = {}
+    if job.content_type != JSON:
+        extra["content_type"] = job.content_type
+    if options := job.options.encode():
+        extra["options"] = options
+    if job.tags:
+        extra["tags"] = msgspec.json.encode(job.tags).decode()
+    if job.search:
+        extra["search"] = msgspec.json.encode(job.search).decode()
+    if job.parent:
+        # Three fields, because Redis stores a record compactly only if all its values are short.
+        extra.update(parent=job.parent.id, parent_queue=job.parent.queue, parent_type=job.parent.type)
+    if job.root:
+        extra["root"] = job.root
+    if job.batch:
+        extra["batch"] = job.batch
+        if job.batch_queue:
+            extra["batch_queue"] = job.batch_queue
+    if job.traceparent:
+        extra["traceparent"] = job.traceparent
+        if job.tracestate:
+            extra["tracestate"] = job.tracestate
+    if job.created_by:
+        extra["created_by"] = job.created_by
+    if job.at is not None:
+        extra["at_ms"] = _at_ms(job.at)
+    if job.key:
+        extra["key"] = job.key
+        if job.key_limit:
+            extra["key_limit"] = str(job.key_limit)
+    if job.unique_key is not None:
+        extra["unique"] = job.unique_key
+        extra["unique_ttl"] = job.unique_ttl_ms
+    if job.idempotency_key is not None:
+        extra |= idempotency_fields(job)
+    return _pack(extra) if extra else b""
+
+
+def _at_ms(at: datetime) -> int:
+    """Unix time in ms, rounded up, so that a job never becomes ready too early."""
+    return -((_EPOCH - at) // timedelta(milliseconds=1))
+
+
+def enqueue_job(job: NewJob) -> Plan[Enqueued]:
+    """Stores one job: created, or duplicate with the id of the first job.
+
+    Raises BadInput, IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may or may not
+    be stored. Repeat the request with the same id or idempotency key: it is stored once.
+    """
+    [enqueued] = yield from enqueue_jobs([job])
+    if enqueued.answer is ResultCode.REFUSED:
+        raise IdempotencyConflict(job.idempotency_key or "", enqueued.id)
+    return enqueued
+
+
+def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> Plan[list[Enqueued]]:
+    """Stores many jobs and returns their results in the same order, `refused` ones included.
+
+    Jobs of one queue keep their order. They are stored in chunks of up to 1,000 jobs or 16 MiB. Each chunk is stored
+    completely or not at all. After an error the earlier chunks stay stored.
+
+    If a job has `Durability.REPLICATED`, its chunk waits up to a second for a replica. With `Durability.JOURNAL`, the
+    plan ends when Postgres has the job, or raises JournalLate after 10 seconds.
+    """
+    for job in jobs:
+        check_job(job)
+    if not jobs:
+        return []
+    journaled = _queues_with(Durability.JOURNAL, jobs)
+    if journaled:
+        yield from check_journal_is_on()
+    with tracing.trace_enqueue(jobs) as call:
+        enqueued = yield from _enqueue_by_queue(call.jobs, make_call)
+        call.stored(enqueued)
+    if journaled:
+        yield from wait_for_postgres(journaled)
+    return enqueued
+
+
+def _queues_with(durability: Durability, jobs: Sequence[NewJob]) -> set[str]:
+    return {job.queue for job in jobs if job.durability is durability}
+
+
+def _enqueue_by_queue(jobs: Sequence[NewJob], make_call: MakeCall) -> Plan[list[Enqueued]]:
+    by_queue: dict[str, list[NewJob]] = defaultdict(list)
+    for job in jobs:
+        by_queue[job.queue].append(job)
+    results: dict[str, deque[Enqueued]] = defaultdict(deque)
+    for queue, queue_jobs in by_queue.items():
+        for chunk in _chunks(queue_jobs):
+            is_replicated = queue in _queues_with(Durability.REPLICATED, chunk)
+            stored = yield from store_jobs(queue, chunk, replicated=is_replicated, make_call=make_call)
+            results[queue] += stored.jobs
+    return [results[job.queue].popleft() for job in jobs]
+
+
+def _chunks(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:
+    """Splits jobs into chunks that fit into one call."""
+    chunk: list[NewJob] = []
+    size = 0
+    for job in jobs:
+        size += len(job.payload)
+        if chunk and (len(chunk) == limits.MAX_BULK or size > limits.MAX_BULK_BYTES):
+            yield chunk
+            chunk, size = [], len(job.payload)
+        chunk.append(job)
+    if chunk:
+        yield chunk

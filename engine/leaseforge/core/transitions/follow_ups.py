@@ -1,0 +1,172 @@
+"""Follow-ups: jobs that a job enqueues and that are stored only if it completes.
+
+The script that settles the parent stores follow-ups for the same queue. It writes those for other queues to the outbox
+of the parent's queue, because in Redis Cluster one script cannot write to two queues. A worker then forwards them.
+"""
+
+import struct
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from leaseforge.core.queries.search_fields import FieldsByType, search_tags
+from leaseforge.core.transitions.batch_reports import batch_name, report_batch, report_batches
+from leaseforge.core.transitions.enqueue import PackedJob, enqueue_packed_call, pack_job, register_queue
+from leaseforge.core.transitions.idempotency import key_digest
+from leaseforge.model import limits
+from leaseforge.model.errors import (
+    BadInput,
+    JournalFull,
+    ScriptFault,
+    StoreError,
+    StoreFull,
+    StoreUnavailable,
+    TooManyQueues,
+)
+from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.validation import check_queue_name
+from leaseforge.store.call import Arg, Call, Plan, queue_keys, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+_CONFLICT = "its idempotency key was used for another job"
+FORWARDED_KEY_MS = 600_000
+"""After a follow-up has left the outbox, its queue refuses a second copy for this long."""
+_MOVED = "move:"
+"""Start of the `parent` of a job that an operator moves. The rest tells its moves apart."""
+
+
+@dataclass(frozen=True, slots=True)
+class ForwardResult:
+    """Number of follow-ups that were stored in their queue, refused for good, and are still in the outbox."""
+
+    moved: int
+    refused: int
+    left: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Waiting:
+    parent: str
+    queue: str
+    job: PackedJob
+    batch: str | None
+    own_key: str | None = None
+    """The digest of its idempotency key, if that is only its id."""
+
+
+def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
+    """Packs follow-ups of a job of `queue` for the settle script: strings, each with its length in front.
+
+    A follow-up for another queue may be forwarded twice. Its id is also its idempotency key, so that it does not run
+    again if it ran and was deleted in between.
+    """
+    parts: list[bytes] = []
+    for job in jobs:
+        is_own = job.queue == queue
+        parts.append(_packed("" if is_own else job.queue))
+        if not is_own and job.idempotency_key is None:
+            job = replace(job, idempotency_key=job.id)
+        parts += [_packed(word) for word in pack_job(job)]
+    return b"".join(parts)
+
+
+def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
+    """Moves up to about `limit` follow-ups from a queue's outbox to their queues, in order. Safe to repeat.
+
+    If one queue cannot store its jobs now, the others still get theirs. A follow-up that its queue refuses for good is
+    removed and noted in the log of its parent. At the end, the queue's due reports of batches are sent.
+    """
+    total, waiting, due_reports = yield from _read(queue, limit)
+    done: list[tuple[str, str, str]] = []
+    refused = 0
+    own_keys: dict[str, list[str]] = {}
+    by_queue: dict[str, list[_Waiting]] = {}
+    for entry in waiting:
+        by_queue.setdefault(entry.queue, []).append(entry)
+    for target, entries in by_queue.items():
+        try:
+            check_queue_name(target)
+            fields = yield from register_queue(target)
+            stored = yield from enqueue_packed_call(target, [_add_search_tags(entry.job, fields) for entry in entries])
+            if stored.first:
+                yield from register_queue(target, anew=True)
+            for batch in {entry.batch for entry in entries if entry.batch}:
+                yield from report_batch(target, batch)
+        except (BadInput, TooManyQueues) as error:
+            refusals = [str(error)] * len(entries)
+        except (JournalFull, StoreFull, StoreUnavailable, ScriptFault):
+            continue
+        else:
+            refusals = [_CONFLICT if job.answer is ResultCode.REFUSED else "" for job in stored.jobs]
+            own_keys[target] = [entry.own_key for entry in entries if entry.own_key]
+        for entry, refusal in zip(entries, refusals, strict=True):
+            if refusal and entry.parent.startswith(_MOVED):
+                continue  # it was accepted before, so it waits until the queue takes it
+            note = f"follow-up {entry.job[0]} refused: {refusal}" if refusal else ""
+            done.append((entry.job[0], entry.parent, note))
+            refused += bool(refusal)
+    if done:
+        yield from remove_forwarded_call(queue, done)
+    for target, digests in own_keys.items():
+        if digests:
+            with suppress(StoreError):  # the keys then expire after a day
+                yield from expire_forwarded_call(target, digests)
+    if due_reports or any(entry.batch for entry in waiting):
+        yield from report_batches(queue)
+    return ForwardResult(len(done) - refused, refused, max(0, total - len(done)))
+
+
+def _add_search_tags(job: PackedJob, fields: FieldsByType) -> PackedJob:
+    """Completes a follow-up whose task the parent's worker does not have."""
+    _, job_type, payload, _, _, extra = job
+    tags = search_tags(payload, fields.get(job_type, ()))
+    if not tags:
+        return job
+    values = {"search": msgspec.json.encode(tags).decode()} | msgspec.msgpack.decode(extra)
+    return (*job[:5], msgspec.msgpack.encode(values))
+
+
+def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting], int]]:
+    def read(raw: tuple[int, list[bytes], int]) -> tuple[int, list[_Waiting], int]:
+        return raw[0], [_waiting(entry) for entry in raw[1]], raw[2]
+
+    call: Call[tuple[int, list[_Waiting], int]] = Call(
+        ENGINE.load("read_outbox"), queue_keys(queue, "outbox", "reports"), (("limit", min(limit, limits.CHUNK)),), read
+    )
+    return (yield from call)
+
+
+def remove_forwarded_call(queue: str, done: Sequence[tuple[str, str, str]]) -> Call[int]:
+    """Removes follow-ups from the outbox, given as (id, parent id, reason of a refusal or '')."""
+    rest: list[Arg] = [word for entry in done for word in entry]
+    return Call(ENGINE.load("remove_forwarded"), queue_keys(queue, "counts", "outbox"), (), lambda raw: int(raw), rest)
+
+
+def expire_forwarded_call(queue: str, digests: Sequence[str]) -> Call[ResultCode]:
+    """Shortens the life of idempotency keys in the queue that follow-ups were forwarded to."""
+    args = (("ttl_ms", FORWARDED_KEY_MS),)
+    return Call(ENGINE.load("expire_forwarded"), queue_keys(queue), args, read_result_code, digests)
+
+
+def _packed(word: Arg) -> bytes:
+    raw = word if isinstance(word, bytes) else str(word).encode()
+    return struct.pack(">I", len(raw)) + raw
+
+
+def _unpacked(blob: bytes) -> Iterator[bytes]:
+    at = 0
+    while at < len(blob):
+        (size,) = struct.unpack_from(">I", blob, at)
+        yield blob[at + 4 : at + 4 + size]
+        at += 4 + size
+
+
+def _waiting(entry: bytes) -> _Waiting:
+    parent, queue, job_id, job_type, payload, priority, delay_ms, extra = _unpacked(entry)
+    job = (job_id.decode(), job_type.decode(), payload, priority.decode(), delay_ms.decode(), extra)
+    optional = msgspec.msgpack.decode(extra) if extra else {}
+    batch = batch_name(optional["batch_queue"], optional["batch"]) if "batch_queue" in optional else None
+    digest = key_digest(optional.get("created_by"), job[0])
+    return _Waiting(parent.decode(), queue.decode(), job, batch, digest if optional.get("idem") == digest else None)

@@ -1,0 +1,55 @@
+"""The hashes by which an idempotency key recognises a repeated request."""
+
+from hashlib import sha256
+
+import msgspec
+
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.payloads import sort_keys
+from leaseforge.model.validation import JSON
+
+_pack = msgspec.msgpack.Encoder().encode
+
+
+def idempotency_fields(job: NewJob) -> dict[str, str]:
+    """Returns the fields for `decide` in enqueue.lua. A repeat may match any of the hashes."""
+    key = job.idempotency_key if job.bulk_position is None else f"{job.idempotency_key}#{job.bulk_position}"
+    fields = {"idem": key_digest(job.created_by, key), "body": body_hash(job)}
+    if key and "#" in key:
+        # The first job of the list `order` and the single job `order#0` have the same digest. See `choose_idem`.
+        fields["idem_mark"] = "=" if job.bulk_position is None else "#"
+    if job.parent and job.idempotency_key == job.id:
+        return fields  # the key of a follow-up, which is only repeated byte for byte
+    payload = job.full_payload or job.payload
+    if job.key is None:
+        # Layout 1 had no option `key`.
+        fields["body_layout_1"] = _request_hash(job, payload, options=job.layout_1_options)
+    if job.content_type == JSON and (in_order := sort_keys(job.sorted_payload or payload)) != payload:
+        fields["body_sorted"] = _request_hash(job, job.key, in_order)
+    return fields
+
+
+def key_digest(created_by: str | None, idempotency_key: str | None) -> str:
+    """The name under which an idempotency key is stored. Each creator has its own keys."""
+    return sha256(f"{created_by or ''}\0{idempotency_key}".encode()).hexdigest()
+
+
+def body_hash(job: NewJob) -> str:
+    """SHA-256 of everything in a request but the job id. All processes of a layout must compute the same one."""
+    return _request_hash(job, job.key, job.full_payload or job.payload)
+
+
+def _request_hash(job: NewJob, *last_parts: object, options: str | None = None) -> str:
+    parts = (
+        job.type,
+        job.content_type,
+        job.queue,
+        job.priority,
+        job.delay_ms,
+        job.at.timestamp() if job.at else None,
+        options or job.options.encode(),
+        job.tags,
+        job.unique_key,
+        *last_parts,
+    )
+    return sha256(_pack(parts)).hexdigest()

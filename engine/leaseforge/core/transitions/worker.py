@@ -1,0 +1,357 @@
+"""Script calls that a worker makes for its jobs: exchange, renew, sweep, progress and log."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.transitions.claim import Claim, read_claim
+from leaseforge.core.transitions.fingerprints import fingerprint, first_line
+from leaseforge.core.transitions.follow_ups import pack_follow_ups
+from leaseforge.model import limits
+from leaseforge.model.decoding import TracedTransition, read_traced_transitions
+from leaseforge.model.errors import ScriptFault
+from leaseforge.model.jobs import JobState, NewJob, ResultCode
+from leaseforge.model.keys import claim_key
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.validation import truncate
+from leaseforge.store.call import Arg, Call, queue_keys, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+_pack = msgspec.msgpack.Encoder().encode
+_ALL_KEYS = (
+    "meta",
+    "counts",
+    "types",
+    "ready",
+    "running",
+    "scheduled",
+    "retrying",
+    "completed",
+    "cancelled",
+    "dead",
+    "groups",
+    "wake",
+)
+
+LEASE_LOST = "lease_lost"
+"""Error kind of an attempt whose worker did not renew the lease."""
+HELD_GIL = "held_gil"
+"""The same, because a task held Python's global interpreter lock. Also a reason of dead jobs."""
+
+
+class Outcome(StrEnum):
+    """The result of an attempt."""
+
+    COMPLETE = "complete"
+    FAIL = "fail"
+    SNOOZE = "snooze"
+    """The task raised `Retry(counts=False)`. The job waits like after a failure, but no failure is counted."""
+    CRASH = "crash"
+    """The child process died. Counts as a lost lease, not as a failure."""
+    RELEASE = "release"
+    """The worker stops and returns the unfinished job. Does not count against the job."""
+    CANCELLED = "cancelled"
+
+
+class Settlement(msgspec.Struct, frozen=True, gc=False):
+    """The result of one attempt. `token` is the one from its claim.
+
+    Completion: `result`, and up to 200 validated `follow_ups`, which are stored only if the completion is accepted.
+    The job stays readable for at least `keep_result_ms`.
+    Failure: the job is dead after `max_attempts` failures (0: no limit), or at once with the reason `permanent`.
+    Crash: the job is dead after more than `max_recoveries` crashes and lost leases.
+    Failure and crash: `delay_ms` is the pause before the next attempt. `job_type`, `error_kind`, `error_message` and
+    `frame` decide the error group. `release` is the version of the application's code.
+    Snooze: the job waits for `delay_ms`. The error is stored in its history only.
+    `abandoned`: the code of the attempt has not ended. `is_spared`: the worker is at fault, not the job. The first 100
+    such failures of a job are snoozes.
+    """
+
+    id: str
+    token: str
+    outcome: Outcome
+    result: bytes = b""
+    error_kind: str = ""
+    error_message: str = ""
+    traceback: str = ""
+    max_attempts: int = 0
+    delay_ms: int = 0
+    permanent: str = ""
+    timed_out: bool = False
+    max_recoveries: int = limits.MAX_RECOVERIES
+    job_type: str = ""
+    follow_ups: tuple[NewJob, ...] = ()
+    keep_result_ms: int = 0
+    frame: str = ""
+    release: str = ""
+    abandoned: bool = False
+    is_spared: bool = False
+
+
+class ExchangeResult(msgspec.Struct, frozen=True):
+    """The result of an exchange.
+
+    `settled` (ok, fenced or already_done) and `states` (None unless ok) are in the order of the settlements.
+    `status` is ok, empty, paused or already_done. The last means that the number was used before: `claimed` then holds
+    the jobs of that claim that still run. `wait_ms` is the time until the rate limit allows another claim.
+    `more` is true if more jobs can be claimed now.
+    """
+
+    settled: tuple[ResultCode, ...]
+    states: tuple[JobState | None, ...]
+    claimed: tuple[Claim, ...]
+    status: ResultCode
+    wait_ms: int | None
+    more: bool
+    moves: tuple[TracedTransition, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SweepResult:
+    """The result of a sweep.
+
+    `next_due_ms` is the time until the next delayed job or schedule is due, None without one. `full` is true if the
+    sweep reached a limit and should run again at once. `follow_ups` is the number that wait for other queues.
+    """
+
+    recovered: int
+    dead: int
+    promoted: int
+    trimmed: int
+    next_due_ms: int | None
+    full: bool
+    follow_ups: int = 0
+    moves: tuple[TracedTransition, ...] = ()
+    due_schedules: tuple[str, ...] = ()
+
+
+def exchange_call(
+    queue: str,
+    *,
+    run_id: str,
+    number: int,
+    lease_ms: int,
+    want: int,
+    settlements: Sequence[Settlement] = (),
+    lane: int = 0,
+) -> Call[ExchangeResult]:
+    """Settles ended attempts and claims up to `want` jobs in one round trip, at most 200 of each.
+
+    After a lost reply, send the same `number` again: nothing is settled or claimed twice. Raises ScriptFault if one
+    part failed inside Redis. Calls that are under way at the same time need different lanes.
+    """
+    if not 0 <= want <= limits.CHUNK or len(settlements) > limits.CHUNK:
+        raise ValueError(f"an exchange carries at most {limits.CHUNK} settlements and claims")
+    packed: list[Arg] = []
+    follow_ups = 0
+    for settlement in settlements:
+        outcome = settlement.outcome
+        packed += (
+            settlement.id,
+            settlement.token,
+            _OUTCOME_BYTES[outcome],
+            settlement.result,
+            _pack_error(settlement) if outcome in _WITH_ERROR else _pack_detail(settlement),
+            pack_follow_ups(queue, settlement.follow_ups) if settlement.follow_ups else b"",
+        )
+        follow_ups += len(settlement.follow_ups)
+    if follow_ups > limits.MAX_FOLLOW_UPS:
+        raise ValueError(f"an exchange carries at most {limits.MAX_FOLLOW_UPS} follow-ups")
+    keys = queue_keys(queue, *_ALL_KEYS, "outbox")
+    return Call(
+        ENGINE.load("exchange"),
+        (*keys, ("claim", claim_key(queue, run_id, lane))),
+        (("run_id", run_id), ("number", number), ("lease_ms", lease_ms), ("want", want)),
+        lambda raw: _read_exchange(queue, raw),
+        packed,
+    )
+
+
+def renew_call(queue: str, *, lease_ms: int, leases: Sequence[tuple[str, str]]) -> Call[tuple[ResultCode, ...]]:
+    """Renews up to 200 leases, given as (job id, token).
+
+    Each result is ok, cancelled (renewed, but the handler should stop), already_done or fenced.
+    """
+    if not 0 < len(leases) <= limits.CHUNK:
+        raise ValueError(f"renew takes 1 to {limits.CHUNK} leases, not {len(leases)}")
+    return Call(
+        ENGINE.load("renew"),
+        queue_keys(queue, "meta", "counts", "running"),
+        (("lease_ms", lease_ms),),
+        lambda raw: tuple(ResultCode(code.decode()) for code in raw),
+        [value for lease in leases for value in lease],
+    )
+
+
+def explain_loss(queue: str, leases: Sequence[tuple[str, str]], *, kind: str, message: str) -> Call[int]:
+    """Records in the history why up to 200 attempts, given as (job id, token), lost their leases.
+
+    `kind` is HELD_GIL or LEASE_LOST. Returns how many of the attempts had lost their lease.
+    """
+    if not 0 < len(leases) <= limits.CHUNK:
+        raise ValueError(f"explain_loss takes 1 to {limits.CHUNK} leases, not {len(leases)}")
+    return Call(
+        ENGINE.load("explain_loss"),
+        queue_keys(queue, "groups"),
+        (("kind", kind), ("message", truncate(message, limits.MAX_MESSAGE_BYTES))),
+        int,
+        [value for lease in leases for value in lease],
+    )
+
+
+def sweep_call(
+    queue: str,
+    *,
+    max_recoveries: int = limits.MAX_RECOVERIES,
+    backoff_base_ms: int = 1_000,
+    backoff_cap_ms: int = 60_000,
+    spread: int = 1_000,
+    lease_cap_ms: int = 10_000,
+    limit: int = limits.SWEEP,
+    trim_limit: int = limits.SWEEP_TRIM,
+    recent_ms: int = limits.KEEP_RECENT_MS,
+) -> Call[SweepResult]:
+    """Recovers, promotes and trims a limited number of jobs. Call it again at once while the result is `full`.
+
+    `spread` (0 to 1000) distributes recovered jobs over up to half of their backoff, so that they do not all return at
+    the same time.
+    """
+    keys = queue_keys(queue, *_ALL_KEYS, "outbox", "deleted")
+    return Call(
+        ENGINE.load("sweep"),
+        keys,
+        (
+            ("limit", limit),
+            ("max_recoveries", max_recoveries),
+            ("backoff_base_ms", backoff_base_ms),
+            ("backoff_cap_ms", backoff_cap_ms),
+            ("spread", spread),
+            ("lease_cap_ms", lease_cap_ms),
+            ("trim_limit", trim_limit),
+            ("recent_ms", recent_ms),
+            ("age_ms", limits.KEEP_ENDED_MS),
+            ("keep", limits.KEEP_ENDED),
+            ("dead_age_ms", limits.KEEP_DEAD_MS),
+            ("dead_keep", limits.KEEP_DEAD),
+        ),
+        _read_sweep,
+    )
+
+
+def check_idle_call(queue: str) -> Call[bool]:
+    """Returns whether the next sweep of a queue can be left out."""
+    return Call(ENGINE.load("check_idle"), queue_keys(queue, "meta"), (), bool)
+
+
+def _read_sweep(raw: Sequence[Any]) -> SweepResult:
+    recovered, dead, promoted, trimmed, due_ms, full, follow_ups = raw[:7]
+    next_due_ms = None if due_ms < 0 else due_ms
+    due_schedules = tuple(name.decode(errors="replace") for name in raw[7])
+    return SweepResult(
+        recovered,
+        dead,
+        promoted,
+        trimmed,
+        next_due_ms,
+        bool(full),
+        follow_ups,
+        read_traced_transitions(raw, 8),
+        due_schedules,
+    )
+
+
+_WITH_ERROR = frozenset({Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH})
+_SPARE = {"spare": 100, "spare_step": 250, "spare_delay": 10_000}
+"""The limit of spared failures, and their delays in milliseconds: about 13 minutes in all."""
+_OUTCOME_BYTES = {outcome: outcome.value.encode() for outcome in Outcome}
+
+
+def _pack_detail(settlement: Settlement) -> bytes:
+    if settlement.abandoned:
+        return _pack({"abandoned": True})
+    return _pack({"keep": settlement.keep_result_ms}) if settlement.keep_result_ms else b""
+
+
+def _pack_error(settlement: Settlement) -> bytes:
+    message = redact_and_cut(settlement.error_message, limits.MAX_MESSAGE_BYTES)
+    detail: dict[str, Any] = {
+        "kind": truncate(settlement.error_kind, limits.ERROR_HEAD_BYTES),
+        "head": truncate(message, limits.ERROR_HEAD_BYTES),
+        "message": message,
+        "traceback": redact_and_cut(settlement.traceback, limits.MAX_TRACEBACK_BYTES, keep_end=True),
+        "max": settlement.max_recoveries if settlement.outcome is Outcome.CRASH else settlement.max_attempts,
+        "delay": settlement.delay_ms,
+    }
+    if settlement.permanent:
+        detail["permanent"] = settlement.permanent
+    if settlement.timed_out:
+        detail["outcome"] = "timeout"
+    if settlement.abandoned:
+        detail["abandoned"] = True
+    if settlement.is_spared:
+        detail |= _SPARE
+    if settlement.release:
+        detail["release"] = settlement.release
+    if settlement.outcome is Outcome.FAIL:
+        detail["group"] = fingerprint(settlement.job_type, settlement.error_kind, message, settlement.frame)
+        detail["title"] = truncate(first_line(message), limits.GROUP_TEXT_BYTES)
+        detail["frame"] = truncate(settlement.frame, limits.GROUP_TEXT_BYTES)
+    return _pack(detail)
+
+
+def _read_exchange(queue: str, raw: Sequence[Any]) -> ExchangeResult:
+    for part, reply in zip(("settle", "promote", "claim"), raw[:3], strict=True):
+        if isinstance(reply, bytes):
+            raise ScriptFault(f"{part} failed in queue {queue}: {reply.decode(errors='replace')}")
+    results = raw[0]
+    status, wait_ms, more, jobs = raw[2]
+    return ExchangeResult(
+        settled=tuple([_SETTLED[result] for result in results]),
+        states=tuple([_STATES[result] for result in results]),
+        claimed=tuple([read_claim(queue, row) for row in jobs]),
+        status=ResultCode(status.decode()),
+        wait_ms=wait_ms,
+        more=bool(more),
+        moves=read_traced_transitions(raw, 3),
+    )
+
+
+# The script returns one word per settled job: its new state, fenced or already_done. Two tables translate it, because
+# creating enum members for each job is slow.
+_STATES: dict[bytes, JobState | None] = {state.value.encode(): state for state in JobState}
+_SETTLED = dict.fromkeys(_STATES, ResultCode.OK)
+for _code in (ResultCode.FENCED, ResultCode.ALREADY_DONE):
+    _SETTLED[_code.value.encode()] = _code
+    _STATES[_code.value.encode()] = None
+
+
+def progress_call(queue: str, job_id: str, token: str, *, percent: int, note: str = "") -> Call[ResultCode]:
+    """Stores the progress of a running job: ok, cancelled (the handler should stop) or fenced."""
+    if not 0 <= percent <= 100:
+        raise ValueError(f"progress is from 0 to 100 percent, not {percent}")
+    progress = f"{percent} {truncate(note, limits.MAX_PROGRESS_NOTE_BYTES)}".strip()
+    return Call(
+        ENGINE.load("progress"),
+        queue_keys(queue, "counts"),
+        (("id", job_id), ("token", token), ("progress", progress)),
+        read_result_code,
+    )
+
+
+def log_call(queue: str, job_id: str, token: str, *, first: int, lines: Sequence[str]) -> Call[ResultCode]:
+    """Adds lines to the log of a running job: ok, cancelled (the handler should stop) or fenced.
+
+    `first` is the number of the first line within the attempt, from 1. A number that is already stored is skipped.
+    """
+    if not 0 < len(lines) <= limits.MAX_LOG_LINES or first < 1:
+        raise ValueError(f"a call logs 1 to {limits.MAX_LOG_LINES} lines")
+    return Call(
+        ENGINE.load("log"),
+        queue_keys(queue, "counts"),
+        (("id", job_id), ("token", token), ("first", first)),
+        read_result_code,
+        [truncate(line, limits.MAX_LOG_LINE_BYTES) for line in lines],
+    )

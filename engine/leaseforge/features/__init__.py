@@ -1,0 +1,1 @@
+"""Features that stand on the core, one folder for each."""

@@ -1,0 +1,24 @@
+"""Calls of the alert scripts. They do not look into the rules."""
+
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import system_key
+from leaseforge.store.call import Call, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+MAX_RULES = 30
+_KEYS = (("rules", system_key("alerts")),)
+
+
+def save_rule_call(name: str, before: bytes, after: bytes) -> Call[ResultCode]:
+    """Replaces the rule `before`. Empty bytes stand for no rule."""
+    args = (("name", name), ("before", before), ("after", after), ("limit", MAX_RULES))
+    return Call(ENGINE.load("save_alert_rule"), _KEYS, args, read_result_code)
+
+
+def rules_call() -> Call[dict[str, bytes]]:
+    """Reads all rules by name."""
+    return Call(ENGINE.load("read_alert_rules"), _KEYS, (), _by_name)
+
+
+def _by_name(reply: list[bytes]) -> dict[str, bytes]:
+    return {name.decode(): rule for name, rule in zip(reply[::2], reply[1::2], strict=True)}

@@ -1,0 +1,153 @@
+"""Creates batches and adds members to them.
+
+A producer counts as an open member while it adds jobs, so the batch cannot end before the last one is stored.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from hashlib import sha256
+from itertools import chain, islice
+from typing import Literal
+from uuid import uuid4
+
+from leaseforge.core.transitions.batch_reports import batch_name, home_of, report_batch
+from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_jobs, enqueue_packed_call, pack_jobs
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, BatchOver, FieldProblem, IdempotencyConflict
+from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
+from leaseforge.model.validation import check_job, check_queue_name
+from leaseforge.store.call import Call, Plan, queue_keys, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+DEFAULT_WITHIN_MS = 30 * 86_400_000
+MAX_WITHIN_MS = 365 * 86_400_000
+
+
+def create_batch(jobs: Iterable[NewJob], then: NewJob, *, within_ms: int = DEFAULT_WITHIN_MS) -> Plan[Enqueued]:
+    """Stores `jobs`, and `then`, which runs when they have all ended or after `within_ms`.
+
+    After an error the batch stays open. To continue it, repeat the call with the same jobs in the same order, and the
+    same id or idempotency key on `then`. If `then` names a batch, it becomes a member of that one.
+
+    Raises BatchOver if an unfinished batch can no longer be continued. If the idempotency key of a member is refused,
+    IdempotencyConflict is raised after all other members are stored.
+    """
+    if not 0 < within_ms <= MAX_WITHIN_MS:
+        raise BadInput([FieldProblem("within", "must be more than 0 seconds and at most 365 days")])
+    if then.delay_ms or then.at:
+        raise BadInput([FieldProblem("then", "runs when the batch ends: remove `delay` and `at`, or use `within`")])
+    check_job(then)
+    jobs = _check_first_chunk(jobs)
+    producer_id = _producer_id(f"then {then.queue} {then.idempotency_key or then.id}")
+    stored = yield from _store_then(replace(then, delay_ms=within_ms), producer_id)
+    producer = _Producer(then.queue, stored.id, producer_id)
+    if stored.answer is ResultCode.CREATED or (yield from producer.begin("resume")):
+        yield from producer.add(jobs)
+        yield from producer.finish()
+    return stored
+
+
+def add_to_batch(
+    queue: str, batch_id: str, jobs: Iterable[NewJob], *, idempotency_key: str | None = None
+) -> Plan[None]:
+    """Adds members to the batch of the job `batch_id` in `queue`. Raises BatchOver if that job does not wait.
+
+    With an `idempotency_key`, the batch stays open after an error, and the same call continues it. Without one, the
+    batch goes on with the members stored so far; if Redis is not available, it ends at its deadline.
+    """
+    jobs = _check_first_chunk(jobs)
+    producer = _Producer(check_queue_name(queue), batch_id, _producer_id(f"add {idempotency_key or uuid4()}"))
+    if not (yield from producer.begin()):
+        return
+    try:
+        yield from producer.add(jobs)
+    except Exception:
+        if idempotency_key is None:
+            yield from producer.finish()
+        raise
+    yield from producer.finish()
+
+
+class _Producer:
+    """Adds one sequence of jobs to a batch."""
+
+    def __init__(self, home: str, batch_id: str, producer_id: str) -> None:
+        self._batch_id = batch_id
+        self._batch = batch_name(home, batch_id)
+        self._id = producer_id
+        self._sent: Counter[str] = Counter()
+        self._conflict: IdempotencyConflict | None = None
+
+    def begin(self, step: Literal["begin", "resume"] = "begin") -> Plan[bool]:
+        """Returns whether there is work left to do. Raises BatchOver."""
+        answer = yield from producer_call(self._batch, self._id, step)
+        if answer is ResultCode.CONFLICT:
+            raise BatchOver(self._batch_id)
+        return answer is ResultCode.OK
+
+    def add(self, jobs: Iterator[NewJob]) -> Plan[None]:
+        members = (replace(job, batch=self._batch_id, batch_queue=home_of(self._batch)) for job in jobs)
+        while chunk := list(islice(members, limits.MAX_BULK)):
+            results = yield from enqueue_jobs(chunk, self._add_call)
+            for job, result in zip(chunk, results, strict=True):
+                if result.answer is ResultCode.REFUSED:
+                    self._conflict = IdempotencyConflict(job.idempotency_key or "", result.id)
+
+    def finish(self, *other_queues: str) -> Plan[None]:
+        """Reports all queues that got members, then lets the batch end."""
+        for queue in (*self._sent, *other_queues):
+            yield from report_batch(queue, self._batch)
+        if (yield from producer_call(self._batch, self._id, "finish")) is ResultCode.NOT_FOUND:
+            raise BatchOver(self._batch_id)
+        if self._conflict:
+            raise self._conflict
+
+    def _add_call(self, queue: str, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
+        call = add_members_call(self._batch, self._id, self._sent[queue], jobs)
+        self._sent[queue] += len(jobs)
+        return call
+
+
+def start_batch_call(then: NewJob, producer_id: str) -> Call[EnqueueReply]:
+    """Stores the `then` job of a batch. Its delay is the deadline."""
+    args = (("batch", batch_name(then.queue, then.id)), ("producer", producer_id))
+    return replace(enqueue_packed_call(then.queue, pack_jobs([then])), script=ENGINE.load("start_batch"), args=args)
+
+
+def add_members_call(batch: str, producer_id: str, offset: int, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
+    """Stores members in one queue. `offset` counts the jobs that this producer has sent there before."""
+    args = (("batch", batch), ("producer", producer_id), ("offset", offset))
+    call = enqueue_packed_call(jobs[0].queue, pack_jobs(jobs))
+    return replace(call, script=ENGINE.load("add_members"), args=args)
+
+
+def producer_call(batch: str, producer_id: str, step: Literal["begin", "resume", "finish"]) -> Call[ResultCode]:
+    """Notes that a producer begins or finishes adding members."""
+    args = (("batch", batch), ("producer", producer_id), ("step", step))
+    return Call(ENGINE.load("set_batch_producer"), queue_keys(home_of(batch)), args, read_result_code)
+
+
+def _store_then(then: NewJob, producer_id: str) -> Plan[Enqueued]:
+    outer = _Producer(then.batch_queue, then.batch, producer_id) if then.batch and then.batch_queue else None
+    if outer:
+        yield from outer.begin()
+    [stored] = yield from enqueue_jobs([then], lambda _, jobs: start_batch_call(jobs[0], producer_id))
+    if outer:
+        yield from outer.finish(then.queue)
+    if stored.answer is ResultCode.REFUSED:
+        raise IdempotencyConflict(then.idempotency_key or "", stored.id)
+    return stored
+
+
+def _check_first_chunk(jobs: Iterable[NewJob]) -> Iterator[NewJob]:
+    """Reads ahead, so that a mistake in the first 1,000 jobs raises before anything is stored."""
+    rest = iter(jobs)
+    first = list(islice(rest, limits.MAX_BULK))
+    for job in first:
+        check_job(job)
+    return chain(first, rest)
+
+
+def _producer_id(text: str) -> str:
+    return sha256(text.encode(errors="surrogatepass")).hexdigest()[:24]

@@ -1,0 +1,287 @@
+"""Script calls of bulk operations."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from leaseforge.model.decoding import Fields, TracedTransition, int_or_zero, read_fields, read_traced_transitions
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import bulk_key, system_key
+from leaseforge.model.limits import KEEP_OPERATION_MS, MAX_OPERATIONS, MAX_OPERATIONS_ALIVE, MAX_OPERATIONS_OF_ONE
+from leaseforge.store.call import Arg, Call, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+LEADER_ROLE = "bulk"
+"""The process that is the leader for this role runs all bulk operations."""
+ALL = "bulk"
+OPEN = "bulk-alive"
+DROPPED = "dropped"
+"""State filter for operations that were aborted before they ran. "aborted" then means that they ran before."""
+
+
+@dataclass(frozen=True, slots=True)
+class QueueProgress:
+    """The progress of an operation in one queue.
+
+    `found` jobs were collected and `at` of them were handled: `done`, `changed`, `gone`, or `failed` by reason. See
+    BulkCounts for these and for `well` and `again`. `step` counts the calls that collected jobs.
+    `fault` is the text of the last script error. `type` is set if all jobs have the same. `errors` counts the failed
+    jobs by error group; the first `trial` jobs are a few of each.
+    """
+
+    is_collected: bool = False
+    step: int = 0
+    found: int = 0
+    searched: int = 0
+    at: int = 0
+    done: int = 0
+    changed: int = 0
+    gone: int = 0
+    well: int = 0
+    again: int = 0
+    failed: tuple[tuple[str, int], ...] = ()
+    fault: str = ""
+    type: str = ""
+    trial: int = 0
+    errors: tuple[tuple[str, int], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class BulkReply:
+    """Result of a call (ok, or why nothing was done) and the progress after it."""
+
+    result: str
+    progress: QueueProgress
+    moves: tuple[TracedTransition, ...] = ()
+
+
+Raw = tuple[str, Fields]
+"""An operation's id and its fields, as stored."""
+
+
+def collect_call(
+    queue: str,
+    operation_id: str,
+    *,
+    term: int,
+    step: int,
+    as_of_ms: int,
+    limit: int,
+    max_jobs: int,
+    matcher: bytes,
+    sources: Sequence[Sequence[str]],
+) -> Call[BulkReply]:
+    """Collects the next jobs of a queue: ok, already_done, fenced."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen", "seen"))
+    args: tuple[tuple[str, Arg], ...] = (
+        ("term", term),
+        ("step", step),
+        ("as_of_ms", as_of_ms),
+        ("limit", limit),
+        ("max_jobs", max_jobs),
+        ("matcher", matcher),
+        ("sources", msgspec.msgpack.encode(sources)),
+        ("keep_ms", KEEP_OPERATION_MS),
+    )
+    return Call(ENGINE.load("bulk_collect"), keys, args, _reply)
+
+
+def act_call(
+    queue: str,
+    operation_id: str,
+    action: str,
+    *,
+    term: int,
+    run: int,
+    at: int,
+    limit: int,
+    watch: int,
+    user: str = "",
+    value: Arg = "",
+) -> Call[BulkReply]:
+    """Changes the next jobs of a queue: ok, already_done, fenced, halted, not_found."""
+    states = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
+    keys = (
+        *queue_keys(queue, "meta", "counts", *states, "groups", "wake", "outbox"),
+        *_progress_keys(queue, operation_id, "chosen", "watched"),
+    )
+    args: tuple[tuple[str, Arg], ...] = (
+        ("term", term),
+        ("run", run),
+        ("at", at),
+        ("limit", limit),
+        ("action", action),
+        ("operation", operation_id),
+        ("watch", watch),
+        ("keep_ms", KEEP_OPERATION_MS),
+        ("user", user),
+        ("value", value),
+    )
+    return Call(ENGINE.load("bulk_act"), keys, args, _reply)
+
+
+def count_outcomes_call(queue: str, operation_id: str, *, limit: int) -> Call[BulkReply]:
+    """Counts which jobs completed or failed again: ok, not_found."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
+    return Call(ENGINE.load("bulk_count_outcomes"), keys, (("operation", operation_id), ("limit", limit)), _reply)
+
+
+def count_moved_call(queue: str, operation_id: str, counters: Mapping[str, str], *, limit: int) -> Call[list[str]]:
+    """Counts moved jobs, each as well, again or '' for neither. Returns the next `limit` jobs to check."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
+    script = ENGINE.load("bulk_count_moved")
+    return Call(script, keys, (("limit", limit),), lambda raw: [job_id.decode() for job_id in raw], _flat(counters))
+
+
+def halt_call(queue: str, operation_id: str, run: int) -> Call[BulkReply]:
+    """Refuses further changes by this run and earlier ones: ok, not_found."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id))
+    return Call(ENGINE.load("bulk_halt"), keys, (("run", run),), _reply)
+
+
+def read_progress_call(
+    queue: str, operation_id: str, *, sample: int = 0
+) -> Call[tuple[QueueProgress, list[list[str]]]]:
+    """Reads the progress in a queue, and the id, type and error group of the next `sample` jobs."""
+
+    def read(raw: Sequence[Any]) -> tuple[QueueProgress, list[list[str]]]:
+        rows = [[value.decode("utf-8", "replace") for value in row] for row in raw[1]]
+        return _progress(raw[0]), rows
+
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen"))
+    return Call(ENGINE.load("bulk_read_progress"), keys, (("sample", sample),), read)
+
+
+def drop_progress_call(queue: str, operation_id: str) -> Call[int]:
+    """Deletes the progress in a queue."""
+    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen", "seen", "watched"))
+    return Call(ENGINE.load("bulk_drop"), keys, (), lambda raw: int(raw))
+
+
+def create_call(operation_id: str, fields: Mapping[str, str], *, user: str) -> Call[tuple[ResultCode, tuple[str, ...]]]:
+    """Stores a new operation: ok, duplicate, or refused (too many unfinished operations).
+
+    If refused, also returns the ids of the user's unfinished operations, oldest first.
+    """
+
+    def read(raw: Sequence[bytes]) -> tuple[ResultCode, tuple[str, ...]]:
+        return ResultCode(raw[0].decode()), tuple(own.decode() for own in raw[1:])
+
+    args: tuple[tuple[str, Arg], ...] = (
+        ("id", operation_id),
+        ("user", user),
+        ("max_own", MAX_OPERATIONS_OF_ONE),
+        ("max_alive", MAX_OPERATIONS_ALIVE),
+        ("max_listed", MAX_OPERATIONS),
+        ("keep_ms", KEEP_OPERATION_MS),
+    )
+    keys = (*_guard(), _operation(operation_id), ("operations", system_key(ALL)), ("alive", system_key(OPEN)))
+    return Call(ENGINE.load("bulk_create"), keys, args, read, _flat(fields))
+
+
+def change_state_call(
+    operation_id: str, verb: str, *, user: str, reason: str, fields: Mapping[str, str] | None = None
+) -> Call[tuple[ResultCode, str, int]]:
+    """Changes the state for an operator: ok, already_done, not_found, conflict; the state, and the number of the run.
+
+    `fields` are stored if the state changes.
+    """
+    args = (("verb", verb), ("user", user), ("reason", reason), ("keep_ms", KEEP_OPERATION_MS))
+    keys = (*_guard(), _operation(operation_id))
+    return Call(
+        ENGINE.load("bulk_change_state"),
+        keys,
+        args,
+        lambda raw: (ResultCode(raw[0].decode()), raw[1].decode(), int(raw[2])),
+        _flat(fields or {}),
+    )
+
+
+def save_progress_call(
+    operation_id: str, fields: Mapping[str, str], *, term: int, before: str, after: str, is_over: bool = False
+) -> Call[tuple[ResultCode, str]]:
+    """Stores the progress: ok, fenced, not_found, or conflict.
+
+    A conflict means that an operator changed the state in the meantime. The fields are stored, but not the new state.
+    """
+    args: tuple[tuple[str, Arg], ...] = (
+        ("term", term),
+        ("id", operation_id),
+        ("before", before),
+        ("after", after),
+        ("is_over", int(is_over)),
+        ("keep_ms", KEEP_OPERATION_MS),
+    )
+    leader = ("leader", system_key(f"leader:{LEADER_ROLE}"))
+    keys = (*_guard(), leader, _operation(operation_id), ("alive", system_key(OPEN)))
+    return Call(
+        ENGINE.load("bulk_save_progress"),
+        keys,
+        args,
+        lambda raw: (ResultCode(raw[0].decode()), raw[1].decode()),
+        _flat(fields),
+    )
+
+
+def read_operation_call(operation_id: str) -> Call[Raw | None]:
+    """Reads an operation, or None."""
+    keys = (*_guard(), _operation(operation_id))
+    return Call(ENGINE.load("bulk_read"), keys, (), lambda raw: (operation_id, read_fields(raw)) if raw else None)
+
+
+def list_operations_call(
+    index: str, *, offset: int, limit: int, states: Sequence[str] = ()
+) -> Call[tuple[int, list[Raw]]]:
+    """Reads a page of the index ALL or OPEN, newest first, and the total. `states` limits both to these states."""
+
+    def read(raw: Sequence[Any]) -> tuple[int, list[Raw]]:
+        return raw[0], [(operation_id.decode(), read_fields(fields)) for operation_id, fields in raw[1]]
+
+    keys = (*_guard(), ("operations", system_key(index)))
+    return Call(ENGINE.load("bulk_list"), keys, (("offset", offset), ("limit", limit)), read, tuple(states))
+
+
+def _guard() -> tuple[tuple[str, str], ...]:
+    return (("guard", system_key("guard")),)
+
+
+def _operation(operation_id: str) -> tuple[str, str]:
+    return ("operation", system_key(f"bulk:{operation_id}"))
+
+
+def _progress_keys(queue: str, operation_id: str, *others: str) -> tuple[tuple[str, str], ...]:
+    return (
+        ("progress", bulk_key(queue, operation_id)),
+        *((name, bulk_key(queue, operation_id, name)) for name in others),
+    )
+
+
+def _flat(fields: Mapping[str, str]) -> tuple[str, ...]:
+    return tuple(word for pair in fields.items() for word in pair)
+
+
+def _reply(raw: Sequence[Any]) -> BulkReply:
+    return BulkReply(raw[0].decode(), _progress(raw[1]), read_traced_transitions(raw, 2))
+
+
+def _progress(flat: Sequence[bytes]) -> QueueProgress:
+    fields = read_fields(flat)
+    numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
+    return QueueProgress(
+        **numbers,
+        is_collected=bool(fields.get("collected")),
+        failed=_counters(fields, "failed:"),
+        fault=fields.get("fault", ""),
+        type=fields.get("type", ""),
+        errors=_counters(fields, "error:"),
+    )
+
+
+def _counters(fields: Fields, prefix: str) -> tuple[tuple[str, int], ...]:
+    names = sorted(name for name in fields if name.startswith(prefix))
+    return tuple((name.removeprefix(prefix), int_or_zero(fields[name])) for name in names)
+
+
+_NUMBERS = ("step", "found", "searched", "at", "done", "changed", "gone", "well", "again", "trial")

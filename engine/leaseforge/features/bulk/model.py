@@ -1,0 +1,246 @@
+"""Data types of bulk operations."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+
+from leaseforge.features.bulk.calls import QueueProgress
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import JobQuery
+
+
+class BulkAction(StrEnum):
+    """The action that an operation applies to each job."""
+
+    RETRY = "retry"
+    REQUEUE = "requeue"
+    CANCEL = "cancel"
+    DELETE = "delete"
+    PROMOTE = "promote"
+    RESTORE = "restore"
+    ERASE = "erase"
+    """Removes deleted jobs for good."""
+    MOVE = "move"
+    REPRIORITISE = "reprioritise"
+    RESCHEDULE = "reschedule"
+
+
+_WAITING = (JobState.SCHEDULED, JobState.RETRYING, JobState.READY)
+ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
+    BulkAction.RETRY: (JobState.DEAD,),
+    BulkAction.REQUEUE: (JobState.COMPLETED, JobState.CANCELLED, JobState.DEAD),
+    BulkAction.CANCEL: (JobState.SCHEDULED, JobState.RETRYING, JobState.READY, JobState.RUNNING),
+    BulkAction.DELETE: tuple(state for state in JobState if state not in (JobState.RUNNING, JobState.DELETED)),
+    BulkAction.PROMOTE: (JobState.SCHEDULED, JobState.RETRYING),
+    BulkAction.RESTORE: (JobState.DELETED,),
+    BulkAction.ERASE: (JobState.DELETED,),
+    BulkAction.MOVE: _WAITING,
+    BulkAction.REPRIORITISE: _WAITING,
+    BulkAction.RESCHEDULE: _WAITING,
+}
+"""States of the jobs that an action can change."""
+
+REPLAY_ACTIONS = (BulkAction.RETRY, BulkAction.REQUEUE)
+"""Actions that run jobs again."""
+WATCHED_ACTIONS = (*REPLAY_ACTIONS, BulkAction.PROMOTE, BulkAction.MOVE, BulkAction.REPRIORITISE)
+"""Actions that can stop when too many of their jobs fail."""
+TRIAL_PER_ERROR = 5
+"""An operation starts with this many jobs of each error in each queue."""
+
+
+@dataclass(frozen=True, slots=True)
+class BulkChange:
+    """The new value: `to_queue` for move, `priority` for reprioritise, `at` for reschedule."""
+
+    to_queue: str | None = None
+    priority: int | None = None
+    at: datetime | None = None
+
+    def __str__(self) -> str:
+        if self.to_queue is not None:
+            return f"to queue {self.to_queue}"
+        if self.priority is not None:
+            return f"to priority {self.priority}"
+        return "" if self.at is None else f"to {self.at.isoformat(timespec='seconds')}"
+
+
+class BulkState(StrEnum):
+    """State of an operation. Done, aborted and failed are final."""
+
+    COLLECTING = "collecting"
+    """Collecting the jobs that match. No job is changed."""
+    READY = "ready"
+    """All jobs are collected. Waiting to be run."""
+    RUNNING = "running"
+    PAUSED = "paused"
+    STOPPED = "stopped"
+    """Stopped because too many jobs failed again. It can be run again or aborted."""
+    DONE = "done"
+    ABORTED = "aborted"
+    FAILED = "failed"
+    """Ended by an error inside Redis."""
+
+    @property
+    def is_over(self) -> bool:
+        """True if the state is final."""
+        return self in (BulkState.DONE, BulkState.ABORTED, BulkState.FAILED)
+
+
+@dataclass(frozen=True, slots=True)
+class BulkGroup:
+    """A group of dead jobs of a queue that failed with a similar error."""
+
+    queue: str
+    group: str
+
+
+@dataclass(frozen=True, slots=True)
+class BulkRequest:
+    """A request for a bulk operation. It changes at most `rate_per_second` jobs a second.
+
+    With `stop_at_failure_rate` (0 to 1, for WATCHED_ACTIONS), the operation stops when a larger share of the jobs
+    failed again.
+    """
+
+    action: BulkAction
+    query: JobQuery
+    created_by: str
+    reason: str = ""
+    rate_per_second: int = 1000
+    stop_at_failure_rate: float | None = None
+    about: str = ""
+    """Description of the jobs for operators, which is still shown after the jobs are deleted."""
+    groups: tuple[BulkGroup, ...] = ()
+    """Limits each of these queues to its own groups. A query cannot say "group a in mail and group b in shop"."""
+    change: BulkChange = field(default_factory=BulkChange)
+
+    @property
+    def states(self) -> tuple[JobState, ...]:
+        """The states that match the query and that the action can change."""
+        # A query leaves out deleted jobs by default, but restore and erase are meant for them.
+        is_for_deleted = ACTION_STATES[self.action] == (JobState.DELETED,)
+        matching = (self.query.narrow(state=JobState.DELETED) if is_for_deleted else self.query).states
+        return tuple(state for state in ACTION_STATES[self.action] if state in matching)
+
+    def query_in(self, queue: str) -> JobQuery:
+        """Returns the query for the jobs of one queue."""
+        return self.query.narrow(group=[group.group for group in self.groups if group.queue == queue] or None)
+
+    def may_overlap(self, other: "BulkRequest") -> bool:
+        """Returns whether a job can match both requests."""
+        if set(self.states).isdisjoint(other.states):
+            return False
+        if self.groups and other.groups and set(self.groups).isdisjoint(other.groups):
+            return False
+        pairs = ((self.query.values(name), other.query.values(name)) for name in ("queue", "group", "type", "id"))
+        return not any(mine and others and set(mine).isdisjoint(others) for mine, others in pairs)
+
+
+@dataclass(frozen=True, slots=True)
+class BulkPace:
+    """Rate and failure limit of a run, as in `BulkRequest`."""
+
+    rate_per_second: int
+    stop_at_failure_rate: float | None = None
+    pause_after: int = 0
+    """Makes this run a trial: it pauses when the operation has handled this many jobs."""
+
+
+@dataclass(frozen=True, slots=True)
+class BulkCounts:
+    """Counts of an operation's jobs.
+
+    `done` jobs were changed. Jobs that another action had `changed`, or that were `gone`, were skipped. `failed` counts
+    the jobs that could not be changed, by reason. Of the jobs that ran again and were checked, `well` completed and
+    `again` failed again.
+    """
+
+    total: int = 0
+    searched: int = 0
+    done: int = 0
+    changed: int = 0
+    gone: int = 0
+    failed: Mapping[str, int] = field(default_factory=dict)
+    well: int = 0
+    again: int = 0
+
+    @property
+    def taken(self) -> int:
+        """Jobs that were handled, with any result."""
+        return self.done + self.changed + self.gone + sum(self.failed.values())
+
+
+@dataclass(frozen=True, slots=True)
+class BulkSample:
+    """One of the first jobs of an operation, as an example."""
+
+    id: str
+    queue: str
+    type: str
+
+
+@dataclass(frozen=True, slots=True)
+class BulkError:
+    """The failed jobs of an operation that have one error. `trial_ids` are the first of them."""
+
+    group: str
+    title: str
+    count: int
+    queue: str
+    """The queue that has the jobs of `trial_ids`."""
+    trial_ids: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class BulkOperation:
+    """A stored operation.
+
+    Jobs match if they existed at `created_at`. `run` counts how often the operation was started. The last run began at
+    `run_at`, after `run_from` jobs. With `is_cut`, more jobs matched than one operation can have. `error` is the reason
+    why it failed or stopped. `queues` are the queues with matching jobs. `errors` are the most frequent errors of
+    its failed jobs. The first `trial_size` jobs cover all errors.
+    """
+
+    id: str
+    order: BulkRequest
+    state: BulkState
+    counts: BulkCounts
+    is_cut: bool
+    sample: tuple[BulkSample, ...]
+    queues: tuple[str, ...]
+    run: int
+    run_by: str | None
+    run_reason: str
+    run_at: datetime | None
+    run_from: int
+    reported: int
+    error: str
+    created_at: datetime | None
+    ready_at: datetime | None
+    started_at: datetime | None
+    ended_at: datetime | None
+    ended_by: str | None
+    as_of_ms: int
+    pause_after: int = 0
+    errors: tuple[BulkError, ...] = ()
+    trial_size: int = 0
+
+
+def sum_progress(parts: Iterable[QueueProgress], *, searched: int = 0) -> BulkCounts:
+    """Adds up the progress of all queues. `searched` is the lowest value for the number of searched jobs."""
+    all_parts = list(parts)
+    failed: dict[str, int] = {}
+    for part in all_parts:
+        for kind, n in part.failed:
+            failed[kind] = failed.get(kind, 0) + n
+    return BulkCounts(
+        total=sum(part.found for part in all_parts),
+        searched=max(searched, sum(part.searched for part in all_parts)),
+        done=sum(part.done for part in all_parts),
+        changed=sum(part.changed for part in all_parts),
+        gone=sum(part.gone for part in all_parts),
+        failed=failed,
+        well=sum(part.well for part in all_parts),
+        again=sum(part.again for part in all_parts),
+    )

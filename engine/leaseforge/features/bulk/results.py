@@ -1,0 +1,63 @@
+"""Reads the jobs of an operation: examples, and the current states of those that it has run again."""
+
+from collections import Counter
+
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.features.bulk.model import BulkOperation
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.features.search.scanner import SetScanner
+from leaseforge.features.search.sets import choose_sets
+from leaseforge.model import limits
+from leaseforge.model.jobs import ENDED, Job, JobState
+from leaseforge.model.query import JobQuery
+from leaseforge.store.call import Batch, Plan
+
+MAX_READ = 20_000
+"""Records that one count reads in each state."""
+_STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYING, JobState.READY, JobState.SCHEDULED)
+
+
+def list_examples(operation: BulkOperation) -> Plan[list[Job]]:
+    """Returns the first jobs that their search fields or tags tell apart."""
+    jobs = yield from Batch([job_call(job.queue, job.id, content=False) for job in operation.sample])
+    return list({job.search or job.tags: job for job in jobs if job and (job.search or job.tags)}.values())
+
+
+def count_results(operation: BulkOperation) -> Plan[Counter[JobState]]:
+    """Counts the jobs by state. Leaves out jobs that were removed or changed since, and those beyond MAX_READ."""
+    if not operation.counts.done:
+        return Counter()
+    query = JobQuery().narrow(operation=operation.id)
+    # A trial takes jobs from every queue, but the sample has those of the first ones.
+    if operation.counts.taken <= len(operation.sample) and not (operation.errors and operation.queues[1:]):
+        sample = operation.sample[: operation.counts.taken]
+        query = query.narrow(id=[job.id for job in sample], queue=sorted({job.queue for job in sample}))
+        return Counter((yield from count_jobs(query)).by_state or {})
+    counts: Counter[JobState] = Counter()
+    for state in _STATES:
+        # A job that changes its state during the count can be found twice.
+        if missing := operation.counts.done - counts.total():
+            counts[state] = min(missing, (yield from _count_in_state(operation, query, state)))
+    return +counts
+
+
+def count_trial_results(operation: BulkOperation) -> Plan[dict[str, Counter[JobState]]]:
+    """Counts the trial jobs of each error group by state. Leaves out jobs that were removed or changed since."""
+    results = {}
+    for error in operation.errors:
+        if error.trial_ids:
+            query = JobQuery().narrow(operation=operation.id, queue=error.queue, id=error.trial_ids)
+            results[error.group] = Counter((yield from count_jobs(query)).by_state or {})
+    return results
+
+
+def _count_in_state(operation: BulkOperation, query: JobQuery, state: JobState) -> Plan[int]:
+    selection = yield from choose_sets(query.narrow(state=state))
+    scanners = [SetScanner(each, selection.matcher) for each in selection.sets if each.queue in operation.queues]
+    for scanner in scanners:
+        while scanner.has_more and sum(each.searched for each in scanners) < MAX_READ:
+            scanner.advance((yield from scanner.next_call(limits.CHUNK)))
+            # Ended jobs come newest first, so the rest ended before the operation.
+            if state in ENDED and scanner.position.score < operation.as_of_ms:
+                break
+    return sum(len(scanner.matches) for scanner in scanners)

@@ -1,0 +1,273 @@
+"""Steps of the runner of bulk operations.
+
+Each step is one script call. All progress is stored in Redis, so that another process can continue after any step. The
+runner keeps a copy in `BulkProgress`.
+"""
+
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+
+from leaseforge.core.queries.error_groups import get_error_group
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.search_fields import read_declared_fields
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.features.bulk.calls import (
+    QueueProgress,
+    act_call,
+    collect_call,
+    count_moved_call,
+    count_outcomes_call,
+    drop_progress_call,
+    read_progress_call,
+)
+from leaseforge.features.bulk.model import (
+    BulkChange,
+    BulkCounts,
+    BulkError,
+    BulkOperation,
+    BulkRequest,
+    BulkSample,
+    sum_progress,
+)
+from leaseforge.features.search.matcher import pack_matcher
+from leaseforge.features.search.sets import index_names
+from leaseforge.model import limits
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import WORD
+from leaseforge.model.validation import truncate
+from leaseforge.observability import tracing
+from leaseforge.store.call import Batch, Plan
+
+SAMPLE_SIZE = 20
+MAX_LISTED_ERRORS = 20
+MAX_ERROR_TITLE = 200
+MAX_WATCHED = 1000
+"""Jobs of a queue that are checked at the same time for whether they failed again. Others are not checked."""
+
+
+@dataclass(slots=True)
+class BulkProgress:
+    """The progress of an operation in each of its queues."""
+
+    operation: BulkOperation
+    queues: tuple[str, ...]
+    by_queue: dict[str, QueueProgress] = field(default_factory=dict)
+    is_cut: bool = False
+    declared_fields: tuple[str, ...] = ()
+    forwarded: set[str] = field(default_factory=set)
+    """Queues whose outbox is known to hold no moved job."""
+
+    @property
+    def found(self) -> int:
+        """Number of jobs collected so far."""
+        return sum(progress.found for progress in self.by_queue.values())
+
+    def counts(self) -> BulkCounts:
+        """Returns the totals of all queues."""
+        return sum_progress(self.by_queue.values(), searched=self.operation.counts.searched)
+
+    @property
+    def trial_size(self) -> int:
+        """Number of jobs that come first, so that each error is tried."""
+        return sum(progress.trial for progress in self.by_queue.values())
+
+    @property
+    def job_type(self) -> str:
+        """The type that all jobs have, or ''."""
+        types = {progress.type for progress in self.by_queue.values() if progress.found}
+        return types.pop() if len(types) == 1 else ""
+
+    def next_to_act_on(self) -> str | None:
+        """Returns the next queue with jobs to change, or None. The trial jobs of all queues come first."""
+        unfinished = [queue for queue in self.queues if self.by_queue[queue].at < self.by_queue[queue].found]
+        return min(unfinished, key=lambda queue: self.by_queue[queue].at >= self.by_queue[queue].trial, default=None)
+
+    def fault(self) -> str:
+        """Returns the text of a script error that affected a single job, or ''."""
+        return next((progress.fault for progress in self.by_queue.values() if progress.fault), "")
+
+
+def load_progress(operation: BulkOperation) -> Plan[BulkProgress]:
+    """Reads the progress of an operation from Redis."""
+    queues: Sequence[str] = operation.queues
+    if operation.ready_at is None:
+        query = operation.order.query
+        names = query.values("queue") or (yield from list_queue_names())
+        queues = [name for name in names if query.allows("queue", name) and name != operation.order.change.to_queue]
+    replies = yield from Batch([read_progress_call(queue, operation.id) for queue in queues])
+    progress_by_queue = {queue: progress for queue, (progress, _) in zip(queues, replies, strict=True)}
+    declared = yield from read_declared_fields(operation.order.query)
+    return BulkProgress(operation, tuple(queues), progress_by_queue, declared_fields=declared)
+
+
+FINISHED = "over"
+NOT_FOUND = "not_found"
+
+
+def collect_jobs(
+    work: BulkProgress, *, term: int, max_jobs: int, entries_per_step: int = limits.OPERATION_CHUNK
+) -> Plan[str]:
+    """Collects the next jobs. Returns ok, already_done, fenced, or FINISHED after the last job.
+
+    An operation has at most `max_jobs` jobs; if more match, it is cut. Each step reads `entries_per_step` jobs.
+    """
+    remaining = max_jobs - work.found
+    queue = next((queue for queue in work.queues if not work.by_queue[queue].is_collected), None)
+    if queue is None:
+        return FINISHED
+    if remaining <= 0:
+        work.is_cut = True
+        return FINISHED
+    operation = work.operation
+    if operation.order.query.values("id"):
+        # Every call carries all ids, so smaller steps would only add load.
+        entries_per_step = limits.OPERATION_CHUNK
+    matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms, work.declared_fields)
+    reply = yield from collect_call(
+        queue,
+        operation.id,
+        term=term,
+        step=work.by_queue[queue].step,
+        as_of_ms=operation.as_of_ms,
+        limit=entries_per_step,
+        max_jobs=remaining,
+        matcher=matcher,
+        sources=sources,
+    )
+    work.by_queue[queue] = reply.progress
+    return reply.result
+
+
+def sample_jobs(work: BulkProgress) -> Plan[list[BulkSample]]:
+    """Returns the first 20 jobs of an operation."""
+    samples: list[BulkSample] = []
+    for queue in (queue for queue in work.queues if work.by_queue[queue].found):
+        if len(samples) >= SAMPLE_SIZE:
+            break
+        _, rows = yield from read_progress_call(queue, work.operation.id, sample=SAMPLE_SIZE - len(samples))
+        samples += [BulkSample(job_id, queue, job_type) for job_id, job_type, _ in rows]
+    return samples
+
+
+def list_errors(work: BulkProgress) -> Plan[list[BulkError]]:
+    """Returns the 20 most frequent errors of the collected jobs."""
+    by_queue = {queue: dict(progress.errors) for queue, progress in work.by_queue.items()}
+    totals = sum(map(Counter, by_queue.values()), Counter[str]())
+    errors, trial_jobs = [], {}
+    for key, count in totals.most_common(MAX_LISTED_ERRORS):
+        _, queue = max((counts.get(key, 0), name) for name, counts in by_queue.items())
+        if queue not in trial_jobs:
+            _, trial_jobs[queue] = yield from read_progress_call(
+                queue, work.operation.id, sample=work.by_queue[queue].trial
+            )
+        group = yield from get_error_group(queue, key)
+        title = "Unknown error" if group is None else "Various errors" if group.is_mixed else group.title
+        ids = tuple(job_id for job_id, _, job_group in trial_jobs[queue] if job_group == key)
+        errors.append(BulkError(key, truncate(title, MAX_ERROR_TITLE), count, queue, ids))
+    return errors
+
+
+def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Plan[tuple[str, int]]:
+    """Changes the next jobs of a queue. Returns the result and the number of jobs that were handled.
+
+    The result is ok, already_done, fenced, halted, or NOT_FOUND if the collected jobs are no longer stored.
+    """
+    order, progress = work.operation.order, work.by_queue[queue]
+    work.forwarded.discard(queue)
+    if work.operation.pause_after and progress.at < progress.trial:
+        limit = min(limit, progress.trial - progress.at)
+    started_ns = time.time_ns()
+    reply = yield from act_call(
+        queue,
+        work.operation.id,
+        order.action,
+        term=term,
+        run=work.operation.run,
+        at=progress.at,
+        limit=limit,
+        user=work.operation.run_by or order.created_by,
+        watch=MAX_WATCHED if order.stop_at_failure_rate is not None else 0,
+        value=_script_value(order.change),
+    )
+    tracing.record_transitions(reply.moves, since_ns=started_ns)
+    if reply.result == NOT_FOUND:
+        return reply.result, 0
+    work.by_queue[queue] = reply.progress
+    if reply.result == "ok" and reply.progress.at == progress.at:
+        return NOT_FOUND, 0
+    return reply.result, max(0, reply.progress.at - progress.at)
+
+
+def _script_value(change: BulkChange) -> str | int:
+    if change.at is not None:
+        return round(change.at.timestamp() * 1000)
+    return change.priority if change.priority is not None else change.to_queue or ""
+
+
+def forward_moved_jobs(work: BulkProgress) -> Plan[bool]:
+    """Stores moved jobs in their new queue, because the old one may have no worker. Returns whether all are there."""
+    if work.operation.order.change.to_queue is None or not work.operation.run:
+        return True
+    for queue in work.queues:
+        if queue not in work.forwarded:
+            if (yield from forward_follow_ups(queue, limit=limits.OPERATION_CHUNK)).left:
+                return False
+            work.forwarded.add(queue)
+    return True
+
+
+def count_outcomes(work: BulkProgress) -> Plan[None]:
+    """Checks whether jobs that ran again completed or failed again, up to 100 in each queue."""
+    queues = [queue for queue in work.queues if work.by_queue[queue].at]
+    if (to_queue := work.operation.order.change.to_queue) is not None:
+        for queue in queues:
+            yield from _count_moved(work, queue, to_queue)
+        return
+    calls = [count_outcomes_call(queue, work.operation.id, limit=limits.OPERATION_CHUNK) for queue in queues]
+    for queue, reply in zip(queues, (yield from Batch(calls)), strict=True):
+        if reply.result == "ok":
+            work.by_queue[queue] = reply.progress
+
+
+def _count_moved(work: BulkProgress, queue: str, to_queue: str) -> Plan[None]:
+    ids = yield from count_moved_call(queue, work.operation.id, {}, limit=limits.OPERATION_CHUNK)
+    jobs = yield from Batch([job_call(to_queue, job_id, content=False) for job_id in ids])
+    counters = {}
+    for job_id, job in zip(ids, jobs, strict=True):
+        if job is None or job.state in (JobState.CANCELLED, JobState.DELETED):
+            counters[job_id] = ""
+        elif job.state is JobState.COMPLETED:
+            counters[job_id] = "well"
+        elif job.state is JobState.DEAD or job.failures:
+            counters[job_id] = "again"
+    yield from count_moved_call(queue, work.operation.id, counters, limit=0)
+    work.by_queue[queue], _ = yield from read_progress_call(queue, work.operation.id)
+
+
+def drop_empty_queues(work: BulkProgress) -> Plan[None]:
+    """Deletes the progress in queues without matching jobs."""
+    empty = [queue for queue in work.queues if not work.by_queue[queue].found]
+    yield from Batch([drop_progress_call(queue, work.operation.id) for queue in empty])
+    work.queues = tuple(queue for queue in work.queues if queue not in set(empty))
+    work.by_queue = {queue: work.by_queue[queue] for queue in work.queues}
+
+
+def drop_progress(work: BulkProgress) -> Plan[None]:
+    """Deletes the progress of a finished operation in all queues."""
+    yield from Batch([drop_progress_call(queue, work.operation.id) for queue in work.queues])
+
+
+@lru_cache(maxsize=limits.MAX_OPERATIONS_ALIVE)
+def _plan_search(
+    request: BulkRequest, queue: str, as_of_ms: int, declared: tuple[str, ...]
+) -> tuple[bytes, list[Sequence[str]]]:
+    """Returns the matcher and the sources for bulk_collect.lua. The sources must be the same at every step."""
+    query = request.query_in(queue)
+    # The sets of a word depend on the declared fields, which can change between two steps.
+    conditions = [condition for condition in query.conditions if condition.name != WORD]
+    indexes = [names for condition in conditions if (names := index_names(condition))]
+    return pack_matcher(query, now_ms=as_of_ms, declared=declared, states=request.states), [request.states, *indexes]

@@ -1,0 +1,1 @@
+"""A Redis-compatible server as a child process, for development and tests."""

@@ -1,0 +1,79 @@
+"""Creates and updates the journal's tables."""
+
+from importlib.resources import files
+
+from leaseforge.features.journal.postgres import Connection, connect
+from leaseforge.model.errors import JournalUnavailable
+
+_LOCK = 4_713_200_641
+"""Key of the advisory lock that two migrations at the same time share."""
+
+
+async def migrate(dsn: str) -> list[str]:
+    """Creates or updates the tables in the schema `leaseforge` and returns the names of the applied migrations.
+
+    Each migration is one transaction. Several processes may call it at the same time. Raises JournalUnavailable if
+    Postgres cannot be reached, refuses a migration, or has the tables of a newer version.
+    """
+    applied = []
+    async with connect(dsn) as connection:
+        for version, (name, sql) in enumerate(_migrations(), start=1):
+            async with connection.transaction():
+                await connection.execute("SELECT pg_advisory_xact_lock($1)", _LOCK)
+                if await _prepare(connection) < version:
+                    await connection.execute(sql)
+                    await connection.execute("INSERT INTO leaseforge.migrations VALUES ($1, $2)", version, name)
+                    applied.append(name)
+        await check_schema(connection)
+    return applied
+
+
+async def list_pending(dsn: str) -> list[str]:
+    """Returns the names of the migrations that `migrate` would apply. Raises JournalUnavailable as it does."""
+    async with connect(dsn) as connection:
+        pending = [name for name, _ in _migrations()[await read_version(connection) :]]
+        if not pending:
+            await check_schema(connection)
+    return pending
+
+
+async def check_schema(connection: Connection) -> None:
+    """Raises JournalUnavailable if the tables are missing, or not those of this version."""
+    known = len(_migrations())
+    version = await read_version(connection)
+    if version < known:
+        raise JournalUnavailable(
+            "The journal's tables in Postgres are missing or old: run `leaseforge journal migrate`"
+        )
+    if version > known:
+        raise JournalUnavailable(
+            f"The journal's tables in Postgres have version {version}, but this program knows only {known}: "
+            "update Leaseforge"
+        )
+
+
+async def read_version(connection: Connection) -> int:
+    """Returns the version of the tables; 0 if there are none."""
+    if await connection.fetchval("SELECT to_regclass('leaseforge.migrations')") is None:
+        return 0
+    return int(await connection.fetchval("SELECT coalesce(max(version), 0) FROM leaseforge.migrations"))
+
+
+async def _prepare(connection: Connection) -> int:
+    version = await read_version(connection)
+    if version == 0:
+        # IF NOT EXISTS would need the right to create a schema, also if the schema exists.
+        if not await connection.fetchval("SELECT true FROM pg_namespace WHERE nspname = 'leaseforge'"):
+            await connection.execute("CREATE SCHEMA leaseforge")
+        await connection.execute(
+            "CREATE TABLE IF NOT EXISTS leaseforge.migrations "
+            "(version integer PRIMARY KEY, name text NOT NULL, applied_at timestamptz NOT NULL DEFAULT now())"
+        )
+    return version
+
+
+def _migrations() -> list[tuple[str, str]]:
+    """The names and texts of all migrations, in order."""
+    folder = files("leaseforge.features.journal") / "migrations"
+    found = sorted((file for file in folder.iterdir() if file.name.endswith(".sql")), key=lambda file: file.name)
+    return [(file.name.removesuffix(".sql"), file.read_text("utf-8")) for file in found]

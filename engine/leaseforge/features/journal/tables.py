@@ -1,0 +1,247 @@
+"""Reads and writes the journal's tables in Postgres."""
+
+from collections.abc import AsyncIterator, Collection, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import StrEnum
+from itertools import islice
+from typing import NamedTuple
+
+import msgspec
+
+from leaseforge.core.queries.journal_changes import JobRecord
+from leaseforge.features.journal.postgres import Connection, Row
+from leaseforge.model.decoding import datetime_or_none, int_or_zero, read_tags
+from leaseforge.model.jobs import ENDED, JobState
+from leaseforge.model.validation import is_job_id
+
+REMOVED = "removed"
+"""State of a deleted job. Its row has no content, and keeps the job from being restored."""
+FIRST_ID = "00000000-0000-0000-0000-000000000000"
+PAGE = 1000
+"""Jobs read at once."""
+_PAGE_WITH_CONTENT = 10
+
+# One statement for all jobs is faster than one for each. Postgres has no arrays of arrays of different lengths, so the
+# tags of a job are one text. A job can be enqueued again under its old id, so `created_at` decides before `rev`.
+_WRITE_JOBS = r"""
+INSERT INTO leaseforge.jobs AS stored
+    (queue, id, type, state, rev, priority, created_at, due_at, finished_at, tags, created_by, error,
+     record, payload, result)
+SELECT $1, id, type, state, rev, priority, created_at, due_at, finished_at, string_to_array(tags, E'\x1f'), created_by,
+     error, record, payload, result
+FROM unnest($2::uuid[], $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::timestamptz[], $8::timestamptz[],
+     $9::timestamptz[], $10::text[], $11::text[], $12::text[], $13::bytea[], $14::bytea[], $15::bytea[])
+    AS new (id, type, state, rev, priority, created_at, due_at, finished_at, tags, created_by, error,
+     record, payload, result)
+ON CONFLICT (queue, id) DO UPDATE SET
+    type = excluded.type, state = excluded.state, rev = excluded.rev, priority = excluded.priority,
+    created_at = excluded.created_at, due_at = excluded.due_at, finished_at = excluded.finished_at,
+    tags = excluded.tags, created_by = excluded.created_by, error = excluded.error, record = excluded.record,
+    payload = excluded.payload, result = excluded.result, updated_at = now(), missing_since = NULL
+WHERE (stored.created_at, stored.rev) <= (excluded.created_at, excluded.rev)
+"""
+_READ_CURSORS = "SELECT queue, entry, coverage, gaps FROM leaseforge.cursors"
+
+
+class Coverage(StrEnum):
+    """Completeness of the changes that Postgres has of a queue, up to its cursor."""
+
+    COMPLETE = "complete"
+    GAP = "gap"
+    """Some changes were never written to the stream, so the whole queue has to be copied."""
+    LOST = "lost"
+    """Redis has lost data, and its jobs are not all restored yet."""
+
+
+@dataclass(slots=True)
+class Cursor:
+    """The last entry of a queue's stream that Postgres has."""
+
+    queue: str
+    entry: str
+    coverage: Coverage
+    gaps: int
+    """Number of gaps found so far."""
+
+    def add_gap(self, coverage: Coverage) -> None:
+        """Notes that changes are missing. If Redis has lost data, that stays until its jobs are restored."""
+        self.gaps += 1
+        if self.coverage is not Coverage.LOST:
+            self.coverage = coverage
+
+
+class Setting(NamedTuple):
+    """The journal's setting: refuse, accept, off or '' if it was never on, and the maximum number of entries."""
+
+    when_full: str
+    max_entries: int
+
+
+async def lock_cursor(connection: Connection, queue: str) -> Cursor:
+    """Reads a queue's cursor and locks it until the transaction ends. Take this lock before you write jobs."""
+    await connection.execute("INSERT INTO leaseforge.cursors (queue) VALUES ($1) ON CONFLICT DO NOTHING", queue)
+    row = await connection.fetchrow(f"{_READ_CURSORS} WHERE queue = $1 FOR UPDATE", queue)
+    assert row is not None  # noqa: S101 - inserted above, and never deleted
+    return _to_cursor(row)
+
+
+async def save_cursor(connection: Connection, cursor: Cursor) -> None:
+    """Saves a cursor that this transaction has locked."""
+    await connection.execute(
+        "UPDATE leaseforge.cursors SET entry = $2, coverage = $3, gaps = $4, updated_at = now() WHERE queue = $1",
+        cursor.queue,
+        cursor.entry,
+        cursor.coverage,
+        cursor.gaps,
+    )
+
+
+async def read_cursors(connection: Connection) -> dict[str, Cursor]:
+    """Reads the cursors of all queues, by name."""
+    return {row["queue"]: _to_cursor(row) for row in await connection.fetch(f"{_READ_CURSORS} ORDER BY queue")}
+
+
+async def read_copied_at(connection: Connection) -> datetime | None:
+    """Returns when changes were last copied."""
+    copied_at: datetime | None = await connection.fetchval("SELECT max(updated_at) FROM leaseforge.cursors")
+    return copied_at
+
+
+async def write_jobs(connection: Connection, queue: str, jobs: Sequence[JobRecord]) -> None:
+    """Stores the jobs, except those that Postgres has in a newer state."""
+    rows = {job.id: _to_row(job) for job in jobs if is_job_id(job.id)}
+    if rows:
+        await connection.execute(_WRITE_JOBS, queue, *zip(*rows.values(), strict=True))
+
+
+async def mark_removed(connection: Connection, queue: str, ids: Sequence[str]) -> None:
+    """Notes that the jobs were deleted, and erases their content."""
+    await connection.execute(
+        "UPDATE leaseforge.jobs SET"
+        " missing_since = now(), updated_at = now(), finished_at = coalesce(finished_at, now()),"
+        " rev = CASE WHEN finished_at IS NULL THEN rev + 1 ELSE rev END,"
+        " state = $3, tags = '{}', created_by = NULL, error = NULL, record = '', payload = NULL, result = NULL"
+        " WHERE queue = $1 AND id = ANY($2::uuid[]) AND missing_since IS NULL",
+        queue,
+        [job_id for job_id in ids if is_job_id(job_id)],
+        REMOVED,
+    )
+
+
+async def list_unfinished(connection: Connection, queue: str, after: str) -> list[str]:
+    """Returns the ids of the next unfinished jobs after an id."""
+    rows = await connection.fetch(
+        "SELECT id FROM leaseforge.jobs WHERE queue = $1 AND finished_at IS NULL AND id > $2 ORDER BY id LIMIT $3",
+        queue,
+        after,
+        PAGE,
+    )
+    return [str(row["id"]) for row in rows]
+
+
+async def find_newer(connection: Connection, queue: str, ids: Sequence[str]) -> list[str]:
+    """Returns those jobs that this transaction wanted to write, but Postgres has in a newer state."""
+    rows = await connection.fetch(
+        "SELECT id FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND updated_at < now()",
+        queue,
+        [job_id for job_id in ids if is_job_id(job_id)],
+    )
+    return [str(row["id"]) for row in rows]
+
+
+async def read_jobs(
+    connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
+) -> AsyncIterator[tuple[JobRecord, int]]:
+    """Yields the jobs as Redis last stored them, each with its rev. Deleted ones are cancelled."""
+    query = (
+        "SELECT id, type, state, rev, record, payload, result FROM leaseforge.jobs"
+        " WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
+    )
+    # No cursor: after an error its named statement would stay on a connection that PgBouncer gives to others.
+    remaining = iter(ids)
+    while page := list(islice(remaining, _PAGE_WITH_CONTENT)):
+        for row in await connection.fetch(query, queue, page, only_unfinished):
+            if row["state"] == REMOVED:
+                fields = {"type": row["type"].encode(), "state": JobState.CANCELLED.encode()}
+            else:
+                fields = read_record_fields(row)
+            yield JobRecord(str(row["id"]), fields, row["payload"], row["result"]), row["rev"]
+
+
+def read_record_fields(row: Row) -> dict[str, bytes]:
+    """The fields of the job in Redis, from the column `record`."""
+    return msgspec.msgpack.decode(row["record"], type=dict[str, bytes])
+
+
+async def delete_old_jobs(connection: Connection, *, keep_days: int) -> int:
+    """Deletes up to 1,000 jobs that ended more than `keep_days` days ago. Returns their number."""
+    answer = await connection.execute(
+        "DELETE FROM leaseforge.jobs WHERE (queue, id) IN (SELECT queue, id FROM leaseforge.jobs"
+        " WHERE finished_at < now() - make_interval(days => $1) LIMIT $2 FOR UPDATE SKIP LOCKED)",
+        keep_days,
+        PAGE,
+    )
+    return int(answer.split()[-1])
+
+
+async def read_setting(connection: Connection) -> Setting:
+    """Returns the journal's setting as Redis last had it."""
+    row = await connection.fetchrow("SELECT when_full, max_entries FROM leaseforge.setting")
+    return Setting(row["when_full"], row["max_entries"]) if row else Setting("", 0)
+
+
+async def save_setting(connection: Connection, when_full: str, max_entries: int) -> None:
+    """Keeps the journal's setting, because Redis can lose it."""
+    await connection.execute(
+        "INSERT INTO leaseforge.setting (when_full, max_entries) VALUES ($1, $2)"
+        " ON CONFLICT (id) DO UPDATE SET when_full = excluded.when_full, max_entries = excluded.max_entries",
+        when_full,
+        max_entries,
+    )
+
+
+def _to_cursor(row: Row) -> Cursor:
+    return Cursor(row["queue"], row["entry"], Coverage(row["coverage"]), row["gaps"])
+
+
+def _to_row(job: JobRecord) -> tuple[object, ...]:
+    if job.fields.get("state") == JobState.DELETED.encode():
+        # Only Redis keeps the content. A restored job has a higher rev and is copied again.
+        kept = {name: job.fields[name] for name in ("type", "rev", "created_at") if name in job.fields}
+        job = JobRecord(job.id, kept | {"state": REMOVED.encode()}, None, None)
+    fields = job.fields
+    state = _text(fields.get("state", b""))
+    finished_at = None
+    if state in ENDED or state == REMOVED:
+        finished_at = datetime_or_none(_text(fields.get("finished_at", b""))) or datetime.now(UTC)
+    error = ": ".join(_text(fields[name]) for name in ("error_kind", "error") if name in fields)
+    return (
+        job.id,
+        _text(fields.get("type", b"unknown")),
+        state,
+        _rev(job),
+        int_or_zero(fields.get("priority")),
+        _created_at(job),
+        datetime_or_none(_text(fields.get("due_at", b""))),
+        finished_at,
+        _text("\x1f".join(read_tags(fields.get("tags"))).encode("utf-8", "replace")),
+        _text(fields["created_by"]) if "created_by" in fields else None,
+        error or None,
+        b"" if state == REMOVED else msgspec.msgpack.encode(job.fields),
+        job.payload,
+        job.result,
+    )
+
+
+def _created_at(job: JobRecord) -> datetime:
+    return datetime_or_none(_text(job.fields.get("created_at", b""))) or datetime.fromtimestamp(0, UTC)
+
+
+def _rev(job: JobRecord) -> int:
+    return int_or_zero(job.fields.get("rev"))
+
+
+def _text(value: bytes) -> str:
+    """Postgres refuses text with NUL characters."""
+    return value.decode("utf-8", "replace").replace("\0", "\N{REPLACEMENT CHARACTER}")

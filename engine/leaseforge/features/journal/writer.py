@@ -1,0 +1,172 @@
+"""Copies changed jobs from Redis to Postgres, in a loop."""
+
+import asyncio
+import secrets
+import time
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+
+import structlog
+
+from leaseforge.core.queries.journal_changes import QueueJournal, queues_to_copy
+from leaseforge.features.journal.copying import copy_changes
+from leaseforge.features.journal.migrate import check_schema
+from leaseforge.features.journal.postgres import Connection, connect
+from leaseforge.features.journal.reconcile import compare_queue, sync_setting
+from leaseforge.features.journal.tables import Coverage, delete_old_jobs
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.keys import queue_key
+from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.observability import log_events
+from leaseforge.observability.heartbeats import LoopHeartbeats
+from leaseforge.store.async_store import Store
+from leaseforge.store.leader import elect_leader
+from leaseforge.store.retry import CLIENT_ERRORS
+
+KEEP_DAYS = 90
+_LEADER_MS = 10_000
+_CLEAN_EVERY_S = 60.0
+_URGENT = 0.1
+"""Copies without pauses while more than this share of a stream's maximum length waits."""
+_LONGEST_PAUSE_S = 1.0
+_MANY_QUEUES = 10
+_READ_ALL_EVERY_S = 2.0
+"""Queues without new entries are still read this often, to notice that Redis has lost their last ones."""
+
+log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class JournalProgress:
+    """Progress of this process's loop, for metrics and health checks. `run_journal` updates it."""
+
+    is_leader: bool = False
+    """True if this process copies jobs. The others wait to take over."""
+    copied: int = 0
+    """Number of changes copied to Postgres since the start."""
+    restored: int = 0
+    """Number of jobs restored in Redis since the start."""
+    error: str = ""
+    """Why nothing can be copied now; empty while it works."""
+
+
+async def run_journal(
+    store: Store,
+    dsn: str,
+    *,
+    stop: asyncio.Event,
+    heartbeats: LoopHeartbeats | None = None,
+    progress: JournalProgress | None = None,
+    keep_days: int = KEEP_DAYS,
+    every_s: float = 0.2,
+) -> None:
+    """Copies changed jobs to Postgres until `stop` is set.
+
+    Several processes may run it; one of them copies, the others wait to take over. While Redis or Postgres is away it
+    tries again with growing delays. If Redis has lost data, it restores the lost jobs. Deletes jobs from Postgres that
+    ended more than `keep_days` days ago. Its heartbeats have the name `journal`.
+    """
+    writer = _Writer(store, stop, heartbeats or LoopHeartbeats(), progress or JournalProgress())
+    delays = RetryDelays(first_s=0.5, longest_s=10.0)
+    clean_at = time.monotonic()
+    while not stop.is_set():
+        writer.heartbeats.beat("journal")
+        try:
+            async with connect(dsn) as connection:
+                await check_schema(connection)
+                while not stop.is_set():
+                    started = time.monotonic()
+                    waiting = await writer.copy_all(connection)
+                    delays.reset()
+                    writer.progress.error = ""
+                    if time.monotonic() >= clean_at and await delete_old_jobs(connection, keep_days=keep_days) == 0:
+                        clean_at = time.monotonic() + _CLEAN_EVERY_S
+                    await _pause(stop, pause_after_copy(time.monotonic() - started, waiting, every_s=every_s))
+        except LeaseforgeError as error:
+            writer.progress.error = str(error)
+            delay_s = delays.next_s()
+            log.warning(log_events.JOURNAL_LATE, error=str(error), retry_in_s=round(delay_s, 1))
+            await _pause(stop, delay_s)
+
+
+class _Writer:
+    """Copies the changes of all queues, one after another."""
+
+    def __init__(
+        self, store: Store, stop: asyncio.Event, heartbeats: LoopHeartbeats, progress: JournalProgress
+    ) -> None:
+        self.heartbeats = heartbeats
+        self.progress = progress
+        self._store = store
+        self._stop = stop
+        self._holder = secrets.token_hex(8)
+        self._idle: list[QueueJournal] = []
+        self._read_all_at = 0.0
+
+    async def copy_all(self, connection: Connection) -> float:
+        """Copies the next changes of each queue.
+
+        Returns how full the fullest stream still is: 0 if nothing waits, 1 at its maximum length.
+        """
+        if not await self._is_leader():
+            return 0.0
+        state, cursors = await sync_setting(self._store, connection, await self._find_unchanged())
+        self._idle = []
+        waiting = 0
+        for queue in await self._store.run(queues_to_copy(state, cursors)):
+            cursor = cursors.get(queue.queue)
+            # Redis remembers the last copied entry. If it is another one than in Postgres, one of them has lost data.
+            if queue.waiting or not cursor or cursor.entry != queue.copied or cursor.coverage is not Coverage.COMPLETE:
+                waiting = max(waiting, await self._copy_queue(connection, queue.queue))
+            elif queue.is_on and queue.copied:
+                self._idle.append(queue)
+        return waiting / max(state.max_entries, 1)
+
+    async def _find_unchanged(self) -> list[QueueJournal]:
+        """Finds the idle queues that still have no new entry, with one command. A cluster does not allow that."""
+        is_useful = len(self._idle) >= _MANY_QUEUES and self._store.address.kind != "cluster"
+        if not is_useful or time.monotonic() >= self._read_all_at:
+            self._read_all_at = time.monotonic() + _READ_ALL_EVERY_S
+            return []
+        streams = {queue_key(queue.queue, "changes"): queue for queue in self._idle}
+        entries = [queue.copied for queue in self._idle]
+        try:
+            changed = dict(await self._store.sender()("XREAD", "COUNT", 1, "STREAMS", *streams, *entries) or ())
+        except CLIENT_ERRORS:
+            return []  # perhaps a failover: reading each queue retries, and notices lost data
+        return [queue for key, queue in streams.items() if key.encode() not in changed]
+
+    async def _is_leader(self) -> bool:
+        self.heartbeats.beat("journal")
+        term = await self._store.run(elect_leader("journal", holder=self._holder, ttl_ms=_LEADER_MS))
+        self.progress.is_leader = term > 0
+        return self.progress.is_leader
+
+    async def _copy_queue(self, connection: Connection, queue: str) -> int:
+        cursor, changes = await copy_changes(self._store, connection, queue)
+        self.progress.copied += len(changes.ids)
+        if cursor.coverage is not Coverage.COMPLETE:
+            restored = 0
+            async with aclosing(compare_queue(self._store, connection, queue)) as pages:
+                async for jobs in pages:
+                    await self._is_leader()
+                    restored += jobs
+                    self.progress.restored += jobs
+                    if self._stop.is_set():
+                        return 0  # the next writer compares the queue again
+            log.warning(log_events.JOURNAL_COMPARED, queue=queue, cause=cursor.coverage.value, restored=restored)
+        return changes.waiting
+
+
+def pause_after_copy(took_s: float, waiting: float, *, every_s: float) -> float:
+    """Returns how many seconds to wait after a copy that took `took_s`. `waiting` is the result of `copy_all`."""
+    if waiting >= _URGENT:
+        return 0.0
+    # Leaves the processors to workers. Jobs that end meanwhile are written once instead of twice. A copy that compared
+    # a whole queue can take minutes, so the pause has a limit.
+    return max(every_s, min(2 * took_s, _LONGEST_PAUSE_S)) if waiting else every_s
+
+
+async def _pause(stop: asyncio.Event, seconds: float) -> None:
+    with suppress(TimeoutError):
+        await asyncio.wait_for(stop.wait(), seconds)

@@ -1,0 +1,110 @@
+"""Reads all running jobs, and the time that jobs of their types usually take."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+import msgspec
+
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.core.queries.queues import QueueInfo, read_each
+from leaseforge.features.statistics.history import DAY_S, BucketSize, quantile, read_type_fields, type_statistics_call
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.store.call import Batch, Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+MAX_RUNNING = 50_000
+"""A scan ends after about this many jobs."""
+STUCK_S = 600
+STUCK_FACTOR = 10
+_Row = tuple[str, str, str, float]
+_decode_rows = msgspec.json.Decoder(list[_Row]).decode
+
+
+class RunningJob(NamedTuple):
+    """The facts of a running job that filters and the order need. `started_ms` is the Redis time of its claim."""
+
+    id: str
+    type: str
+    worker: str
+    started_ms: float
+    queue: str
+
+    def running_s(self, now: datetime) -> float:
+        """Seconds since the claim."""
+        return max(now.timestamp() - self.started_ms / 1000, 0)
+
+
+@dataclass(frozen=True, slots=True)
+class UsualTime:
+    """The median and the p95 of a job type's run time, in seconds."""
+
+    median_s: float
+    p95_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class UsualTimes:
+    """Run times by queue and job type."""
+
+    times: Mapping[tuple[str, str], UsualTime]
+
+    def of(self, queue: str, job_type: str) -> UsualTime | None:
+        """Returns None for a type without a finished run. Statistics count types beyond the first 100 as `other`."""
+        return self.times.get((queue, job_type)) or self.times.get((queue, "other"))
+
+
+def stuck_after_s(queue: QueueInfo, usual: UsualTime | None) -> float:
+    """The run time after which a job is stuck: the queue's setting, or ten times the p95 and at least 10 minutes."""
+    return queue.limits.stuck_after or max(STUCK_S, STUCK_FACTOR * usual.p95_s if usual else 0)
+
+
+def list_running(queues: Iterable[QueueInfo]) -> Plan[list[RunningJob]]:
+    """Returns the jobs that have a lease, the longest running first. Leaves out damaged queues."""
+    cursors = {queue.name: b"0" for queue in queues if queue.counts[JobState.RUNNING] or queue.claimed_ahead}
+    jobs: dict[tuple[str, str], RunningJob] = {}
+    while cursors and len(jobs) < MAX_RUNNING:
+        names = list(cursors)
+        replies = yield from read_each(names, lambda name: scan_call(name, cursors[name]), lambda *_: (b"0", []))
+        for name, (cursor, rows) in zip(names, replies, strict=True):
+            jobs |= {(name, row[0]): RunningJob(*row, name) for row in rows}
+            cursors[name] = cursor
+            if cursor == b"0":
+                del cursors[name]
+    return sorted(jobs.values(), key=attrgetter("started_ms", "id"))
+
+
+def scan_call(queue: str, cursor: bytes = b"0") -> Call[tuple[bytes, list[_Row]]]:
+    """Reads the next cursor and some running jobs of a queue."""
+
+    def read(raw: Sequence[Any]) -> tuple[bytes, list[_Row]]:
+        return raw[0], _decode_rows(raw[1].decode(errors="replace")) if raw[1] else []
+
+    return Call(ENGINE.load("scan_running"), queue_keys(queue, "running"), (("cursor", cursor),), read)
+
+
+def read_running_jobs(listed: Iterable[RunningJob]) -> Plan[list[Job]]:
+    """Reads the records of listed jobs, without payloads. Leaves out those that have ended since."""
+    jobs = yield from Batch([job_call(job.queue, job.id, content=False) for job in listed])
+    return [job for job in jobs if job and job.state is JobState.RUNNING]
+
+
+def get_usual_times(queues: Iterable[str], now: datetime) -> Plan[UsualTimes]:
+    """Reads the run times of the last eight days, so that weekly jobs have one too."""
+    names, today = sorted(set(queues)), int(now.timestamp()) // DAY_S
+    sums = {name: Counter[str]() for name in names}
+    for newest in (today, today - 4):
+        call = partial(type_statistics_call, step=BucketSize.DAY, newest=newest, buckets=4)
+        for name, (_, fields) in zip(names, (yield from read_each(names, call, lambda *_: (0, {}))), strict=True):
+            sums[name].update(fields)
+    times = {}
+    for name in names:
+        for statistics in read_type_fields(sums[name]):
+            median_ms, p95_ms = quantile(statistics.run, 0.5), quantile(statistics.run, 0.95)
+            if median_ms is not None and p95_ms is not None:
+                times[name, statistics.type] = UsualTime(median_ms / 1000, p95_ms / 1000)
+    return UsualTimes(times)

@@ -1,0 +1,152 @@
+"""Finds work that neither ends nor fails: stuck jobs, blocked schedules and stalled batches."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from leaseforge.core.queries.jobs import job_call, list_jobs
+from leaseforge.core.queries.queues import QueueInfo, read_each
+from leaseforge.features.leases.running import (
+    RunningJob,
+    UsualTime,
+    get_usual_times,
+    list_running,
+    read_running_jobs,
+    stuck_after_s,
+)
+from leaseforge.model import limits
+from leaseforge.model.decoding import datetime_or_epoch, int_or_zero, read_members
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.validation import queue_name_problem
+from leaseforge.store.call import Batch, Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+SKIPPED_RUNS = 3
+STALLED_AFTER = timedelta(hours=1)
+MAX_FOUND = 20
+"""Stalled batches, queues whose ready jobs are checked for them, and blocked schedules of one queue."""
+_UNFINISHED = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING)
+
+
+@dataclass(frozen=True, slots=True)
+class StuckJobs:
+    """The jobs of one type and queue that run too long. `limit_s` is the queue's setting, if it has one."""
+
+    oldest: Job
+    count: int
+    usual: UsualTime | None
+    limit_s: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class BlockedSchedule:
+    """A schedule that skips its runs until `job` ends. `skips` and `since` cover the last 50 runs."""
+
+    name: str
+    job: Job
+    skips: int
+    since: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class StalledBatch:
+    """A batch whose counts have not changed `since`. `type` is that of its `then` job, and `member` is due."""
+
+    id: str
+    queue: str
+    type: str
+    open: int
+    since: datetime
+    member: Job
+
+
+@dataclass(frozen=True, slots=True)
+class Stalls:
+    """All work that does not move."""
+
+    jobs: Sequence[StuckJobs] = ()
+    schedules: Sequence[BlockedSchedule] = ()
+    batches: Sequence[StalledBatch] = ()
+
+
+def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
+    """Checks these queues. The cost depends on the number of running jobs and schedules, not on the backlog."""
+    running = yield from list_running(queues)
+    return Stalls(
+        jobs=(yield from _find_stuck_jobs(queues, running, now)),
+        schedules=(yield from _find_blocked_schedules(queues)),
+        batches=(yield from _find_stalled_batches(queues, running, now)),
+    )
+
+
+def _find_stuck_jobs(queues: Sequence[QueueInfo], running: list[RunningJob], now: datetime) -> Plan[list[StuckJobs]]:
+    by_name = {queue.name: queue for queue in queues}
+    shortest_s = {queue.name: stuck_after_s(queue, None) for queue in queues}
+    suspects = [job for job in running if job.running_s(now) >= shortest_s[job.queue]]
+    usual = yield from get_usual_times((job.queue for job in suspects), now)
+    stuck: dict[tuple[str, str], list[RunningJob]] = {}
+    for job in suspects:
+        if job.running_s(now) >= stuck_after_s(by_name[job.queue], usual.of(job.queue, job.type)):
+            stuck.setdefault((job.queue, job.type), []).append(job)
+    oldest = yield from read_running_jobs([jobs[0] for jobs in stuck.values()][: limits.MAX_PAGE])
+    return [
+        StuckJobs(job, len(jobs), usual.of(job.queue, job.type), by_name[job.queue].limits.stuck_after)
+        for job in oldest
+        if (jobs := stuck.get((job.queue, job.type)))
+    ]
+
+
+def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSchedule]]:
+    # Skipped runs are expected while an operator has paused the queue.
+    names = [queue.name for queue in queues if not queue.paused and any(queue.counts[state] for state in _UNFINISHED)]
+    replies = yield from read_each(names, blocked_schedules_call, lambda *_: [])
+    rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
+    jobs = yield from Batch([job_call(queue, job_id, content=False) for queue, _, job_id, _, _ in rows])
+    return [
+        BlockedSchedule(name, job, skips, since)
+        for (_, name, _, skips, since), job in zip(rows, jobs, strict=True)
+        if job
+    ]
+
+
+def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetime]]]:
+    """Reads name, blocking job, skipped runs and first skipped due time of a queue's blocked schedules."""
+
+    def read(raw: Sequence[Any]) -> list[tuple[str, str, int, datetime]]:
+        return [(name.decode(), job.decode(), skips, datetime_or_epoch(ms)) for name, job, skips, ms in raw]
+
+    args = (("skips", SKIPPED_RUNS), ("limit", MAX_FOUND))
+    return Call(ENGINE.load("read_blocked_schedules"), queue_keys(queue, "schedules"), args, read)
+
+
+def _find_stalled_batches(
+    queues: Sequence[QueueInfo], running: list[RunningJob], now: datetime
+) -> Plan[list[StalledBatch]]:
+    """Batches have no index, so this starts from the jobs that have been running or ready for long."""
+    hour_s = STALLED_AFTER.total_seconds()
+    due = yield from read_running_jobs(job for job in running[: limits.MAX_PAGE] if job.running_s(now) >= hour_s)
+    for queue in [queue for queue in queues if (queue.oldest_ready_s or 0) >= hour_s][:MAX_FOUND]:
+        page = yield from list_jobs(queue.name, JobState.READY, limit=limits.MAX_PAGE)
+        due += [job for job in page.items if job.ready_at and now - job.ready_at >= STALLED_AFTER]
+    members: dict[tuple[str, str], Job] = {}
+    for job in due:
+        if job.batch and job.batch_queue and not queue_name_problem(job.batch_queue):
+            members.setdefault((job.batch_queue, job.batch), job)
+    changes = yield from Batch([batch_change_call(*batch) for batch in members])
+    return [
+        StalledBatch(batch_id, queue, *change, member)
+        for ((queue, batch_id), member), change in zip(members.items(), changes, strict=True)
+        if change and now - change[2] >= STALLED_AFTER
+    ][:MAX_FOUND]
+
+
+def batch_change_call(queue: str, batch_id: str) -> Call[tuple[str, int, datetime] | None]:
+    """Reads the type of a batch's `then` job, its open members and its last change. None if the batch is over."""
+
+    def read(raw: Sequence[Any] | None) -> tuple[str, int, datetime] | None:
+        if not raw or not (members := read_members(raw[2])):
+            return None
+        return (raw[1] or b"").decode(errors="replace"), members.open, datetime_or_epoch(int_or_zero(raw[0]) // 1000)
+
+    return Call(ENGINE.load("read_batch_change"), queue_keys(queue), (("batch", f"{queue}/{batch_id}"),), read)

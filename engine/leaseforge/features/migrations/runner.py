@@ -1,0 +1,131 @@
+"""Finds the steps that stored data needs, and runs them."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.features.migrations import (
+    step_01_accounts,
+    step_02_saved_views,
+    step_03_jobs,
+    step_04_error_groups,
+    step_05_search_index,
+    step_06_statistics,
+    step_07_bulk_operations,
+)
+from leaseforge.features.migrations.step import (
+    AUTH_PREFIX,
+    MigrationFailed,
+    MigrationStep,
+    StepContext,
+    command_call,
+    read_hash,
+    script_call,
+)
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.model.errors import ScriptFault
+from leaseforge.model.keys import LAYOUT_VERSION, MIGRATING, SYSTEM, old_layout, system_key
+from leaseforge.store.call import Batch, Plan
+from leaseforge.store.server_check import check_layout, enforce
+
+STEPS = (
+    step_01_accounts.STEP,
+    step_02_saved_views.STEP,
+    step_03_jobs.STEP,
+    step_04_error_groups.STEP,
+    step_05_search_index.STEP,
+    step_06_statistics.STEP,
+    step_07_bulk_operations.STEP,
+)
+"""Layout 5 needs no step: today's code reads all its data. Only the version changes, which locks its processes out."""
+
+_LEADERS = {
+    "till": ("office:bulk", "office:stats"),
+    "expires_at": ("leader:alerts", "leader:bulk", "leader:incidents", "leader:journal", "leader:stats"),
+}
+"""The keys that servers and journal writers renew, by the field that holds the end of their time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Migration:
+    """The steps from the stored `layout` to the current one."""
+
+    layout: int
+    steps: tuple[MigrationStep, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """Receives the progress: the start of a step, the items it has handled since the last call, and its end."""
+
+    start: Callable[[MigrationStep], None] = lambda _: None
+    advance: Callable[[int], None] = lambda _: None
+    end: Callable[[MigrationStep], None] = lambda _: None
+    warn: Callable[[str], None] = lambda _: None
+
+
+def find_migration() -> Plan[Migration | None]:
+    """Returns None if the store is current or empty. Raises StoreUnsuitable for a newer or unknown layout."""
+    stored = yield from command_call("GET", system_key("schema"))
+    layout = old_layout(stored)
+    if layout is None:
+        enforce([check_layout(stored)])
+        return None
+    return Migration(layout, tuple(step for step in STEPS if layout <= step.last_layout))
+
+
+def find_live_processes() -> Plan[list[str]]:
+    """Describes the workers, servers and journal writers that have a recent heartbeat."""
+    workers = yield from list_all_workers()
+    found = [f"worker {worker.id}" for worker in workers if worker.state is not WorkerState.LOST]
+    now_s, _ = yield from command_call("TIME")
+    for field, names in _LEADERS.items():
+        for name in names:
+            leader = yield from read_hash(system_key(name))
+            if int(leader.get(field, 0)) > int(now_s) * 1000:
+                found.append(f"{'journal writer' if name == 'leader:journal' else 'server'} {leader['holder']}")
+    return list(dict.fromkeys(found))
+
+
+def run_migration(migration: Migration, reporter: Reporter) -> Plan[None]:
+    """Converts the data, and then sets the layout version. Check `find_live_processes` first.
+
+    Until the end, the version is one that no release accepts. Raises MigrationFailed and StoreUnsuitable.
+    """
+    if migration.steps:
+        yield from _check_permissions()
+    unfinished = f"{migration.layout}{MIGRATING}"
+    stored = yield from script_call("replace_layout", SYSTEM, migration.layout, unfinished)
+    while stored == unfinished.encode():
+        queues = yield from list_queue_names()
+        servers = yield from _identify_servers(queues)
+        for step in migration.steps:
+            reporter.start(step)
+            yield from step.run(StepContext(queues, reporter.advance, reporter.warn))
+            reporter.end(step)
+        if servers == (yield from _identify_servers(queues)):
+            stored = yield from script_call("replace_layout", SYSTEM, unfinished, LAYOUT_VERSION)
+        else:
+            # A failover can lose confirmed writes, and another server does not know our cursors.
+            reporter.warn("Redis restarted or failed over, so the steps run again")
+            stored = yield from script_call("replace_layout", SYSTEM, migration.layout, unfinished)
+    enforce([check_layout(stored)])
+
+
+def _check_permissions() -> Plan[None]:
+    """Fails before the first change if the Redis user is not the one for migrations."""
+    try:
+        yield from command_call("SCAN", 0, "COUNT", 1)
+        yield from command_call("EXISTS", f"{AUTH_PREFIX}accounts")
+    except ScriptFault as error:
+        raise MigrationFailed(
+            f"Redis refuses a command ({error}): connect as the user leaseforge-migrate of `leaseforge acl`"
+        ) from error
+
+
+def _identify_servers(queues: Sequence[str]) -> Plan[list[list[bytes]]]:
+    """Returns the id of the Redis process that has each queue."""
+    reports = yield from Batch([command_call("INFO", "server", queue=queue) for queue in (SYSTEM, *queues)])
+    return [re.findall(rb"run_id:(\w+)", report) for report in reports]

@@ -1,0 +1,64 @@
+"""What a migration step is, and the calls that steps use.
+
+A step works in small calls. It can be interrupted after any call, and running it again changes nothing.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from importlib.resources import files
+from typing import Any
+
+from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.keys import SYSTEM
+from leaseforge.store.call import Arg, Call, Plan, queue_keys
+from leaseforge.store.permissions import JOB_KEYS, Permissions, library_commands, library_scripts
+from leaseforge.store.scripts import ENGINE, ScriptLibrary
+
+# The engine's library skips this folder, so that only the Redis user for migrations gets these commands.
+SCRIPTS = ScriptLibrary(files("leaseforge.features.migrations") / "_scripts", base=ENGINE)
+AUTH_PREFIX = "lf-auth:{sys}:"
+
+
+class MigrationFailed(LeaseforgeError):
+    """A step cannot continue. The text says what to do before running the migration again."""
+
+
+@dataclass(frozen=True, slots=True)
+class StepContext:
+    """The queues to convert. A step calls `advance` with the number of items it has handled since the last time."""
+
+    queues: Sequence[str]
+    advance: Callable[[int], None]
+    warn: Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class MigrationStep:
+    """One conversion. It applies to data of layout `last_layout` and earlier. `unit` names the items that it counts."""
+
+    description: str
+    unit: str
+    last_layout: int
+    run: Callable[[StepContext], Plan[None]]
+
+
+def script_call(name: str, queue: str, *arguments: Arg) -> Call[Any]:
+    """Calls a script of this folder on the server that has the queue."""
+    return Call(SCRIPTS.load(name), queue_keys(queue), (), lambda reply: reply, arguments)
+
+
+def command_call(*words: Arg, queue: str = SYSTEM) -> Call[Any]:
+    """Runs one command on the server that has the queue. Its keys must have the queue's hash tag."""
+    return script_call("run_command", queue, *words)
+
+
+def read_hash(key: str) -> Plan[dict[str, str]]:
+    """Returns the fields of a hash that belongs to no queue."""
+    texts = [text.decode(errors="replace") for text in (yield from command_call("HGETALL", key))]
+    return dict(zip(texts[::2], texts[1::2], strict=True))
+
+
+def migration_permissions() -> Permissions:
+    """All keys, the commands of the engine, and those that find and rename keys."""
+    commands = library_commands(ENGINE) | library_commands(SCRIPTS) | {"smembers"}
+    return Permissions((JOB_KEYS, f"{AUTH_PREFIX}*"), commands, library_scripts(SCRIPTS))

@@ -1,0 +1,277 @@
+"""Creates, reads, changes and deletes schedules.
+
+Without `queue`, a plan searches all queues for the name. Plans for one schedule raise ScheduleNotFound. A plan that
+writes starts again if the schedule has changed since it read it.
+"""
+
+import re
+import uuid
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import datetime
+
+from leaseforge.core.queries.queues import list_queue_names, read_each
+from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.features.schedules.calls import (
+    NewRun,
+    Snapshot,
+    delete_call,
+    hand_over_call,
+    names_call,
+    pack_definition,
+    read_call,
+    write_call,
+)
+from leaseforge.features.schedules.firing import record_run, run_id
+from leaseforge.features.schedules.model import (
+    DECLARE_EVERY,
+    MAX_PAYLOAD_BYTES,
+    MAX_SCHEDULES,
+    ScheduleInfo,
+    SchedulePage,
+    ScheduleRun,
+)
+from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound, ScriptFault
+from leaseforge.model.jobs import Durability, NewJob, ResultCode
+from leaseforge.model.limits import MAX_PAGE, MAX_TYPE_BYTES
+from leaseforge.model.schedule import Schedule, due_times, has_same_times, to_unix_ms
+from leaseforge.model.validation import check_action_id, check_job, check_queue_name
+from leaseforge.store.call import Arg, Batch, Plan
+
+_NAME = re.compile(rf"[A-Za-z0-9._:/-]{{1,{MAX_TYPE_BYTES}}}")
+_ABANDONED_AFTER_MS = 10_000
+"""A run that is this late shows that no worker with its version of the code is left."""
+
+
+def list_schedules(
+    *, queue: str | None = None, offset: int = 0, limit: int = 100, runs: int = 20
+) -> Plan[SchedulePage]:
+    """Lists schedules by queue and name, each with its last `runs` runs. Unreadable ones are left out."""
+    if not 1 <= limit <= MAX_PAGE or offset < 0:
+        raise BadInput([FieldProblem("limit", f"must be from 1 to {MAX_PAGE}, with an offset of 0 or more")])
+    queues = (yield from list_queue_names()) if queue is None else [check_queue_name(queue)]
+    sizes = yield from read_each(queues, lambda name: names_call(name, 0), lambda *_: (0, []))
+    page: list[tuple[str, str]] = []
+    for queue_name, (size, _) in zip(queues, sizes, strict=True):
+        if offset < size and len(page) < limit:
+            _, names = yield from names_call(queue_name, MAX_SCHEDULES)
+            page += [(queue_name, name) for name in names[offset:]]
+        offset = max(0, offset - size)
+    found = yield from Batch([read_call(*entry, runs=runs) for entry in page[:limit]])
+    return SchedulePage(
+        [stored.info for stored in found if stored.info and not stored.has_moved], sum(size for size, _ in sizes)
+    )
+
+
+def get_schedule(name: str, *, queue: str | None = None) -> Plan[ScheduleInfo]:
+    """Reads a schedule with its last 50 runs."""
+    info, _ = yield from _read(name, queue)
+    return info
+
+
+def save_schedule(name: str, job: NewJob, when: Schedule) -> Plan[ScheduleInfo]:
+    """Creates or replaces a schedule in the job's queue. Its runs and its pause stay. Raises ScheduleInCode."""
+    check_definition(name, job, when)
+    queues = yield from _search(name, None)
+    if queues and job.queue not in queues:
+        raise BadInput([FieldProblem("name", f"is used in queue {min(queues)}: delete that schedule first")])
+    while True:
+        stored = yield from read_call(job.queue, name, runs=0)
+        if stored.info and stored.info.is_declared:
+            raise ScheduleInCode(name)
+        due_ms = _due_after_change(name, when, stored)
+        if (yield from _define(name, job, when, stored.rev, due_ms, {"declared_at": ""})):
+            return (yield from get_schedule(name, queue=job.queue))
+
+
+def declare_schedule(name: str, job: NewJob, when: Schedule, *, is_starting: bool) -> Plan[str]:
+    """Stores a schedule from a worker's code, and returns its queue. Workers call it at their start and every minute.
+
+    In a rolling deploy the worker that started last wins, as long as a worker declares and fires its version. If the
+    code names another queue, the schedule moves there with its due time and its pause.
+    """
+    while True:
+        own = yield from read_call(job.queue, name, runs=0)
+        queue, stored = (
+            (job.queue, own) if own.rev and not own.has_moved else (yield from _find_declared(name, job, own))
+        )
+        due_ms = _due_after_change(name, when, stored)
+        if (info := stored.info) and info.declared_at:
+            if not stored.has_moved and pack_definition(info.job, info.when) == pack_definition(job, when):
+                if info.as_of - info.declared_at < DECLARE_EVERY / 2:
+                    return queue
+            elif not is_starting:
+                if info.is_declared and (stored.due_ms is None or stored.now_ms - stored.due_ms < _ABANDONED_AFTER_MS):
+                    return queue
+                if stored.due_ms and not info.is_paused and not has_same_times(info.when, when):
+                    # The other version has stopped, and its late run is not one of ours.
+                    after_ms = min(to_unix_ms(info.declared_at, "declared_at"), stored.due_ms - 1)
+                    due_ms = next(due_times(when, name, after_ms), None)
+        fields: dict[str, Arg] = {"declared_at": own.now_ms}
+        if info and queue != job.queue:
+            fields["paused_until"] = to_unix_ms(info.paused_until, "until") if info.paused_until else ""
+            yield from register_queue(job.queue)  # raises for a queue too many, while the schedule still runs
+            if (yield from hand_over_call(queue, name, stored)) is not ResultCode.OK:
+                continue
+        if (yield from _define(name, job, when, own.rev, due_ms, fields)):
+            return job.queue
+
+
+def _find_declared(name: str, job: NewJob, own: Snapshot) -> Plan[tuple[str, Snapshot]]:
+    """Returns where code declared this name last. That is a schedule that has moved only if the move is unfinished."""
+    found = yield from _search(name, None, with_moved=True)
+    declared = [
+        (not stored.has_moved, stored.info.declared_at, queue)
+        for queue, stored in found.items()
+        if stored.info and stored.info.declared_at
+    ]
+    queue = max(declared)[-1] if declared else job.queue
+    return queue, own if queue == job.queue else found[queue]
+
+
+def pause_schedule(name: str, *, queue: str | None = None, until: datetime | None = None) -> Plan[ScheduleInfo]:
+    """Pauses a schedule until it is resumed, or until a time. Runs in the pause are not made up for."""
+    until_ms = None if until is None else to_unix_ms(until, "until")
+    while True:
+        info, stored = yield from _read(name, queue)
+        if until_ms is not None and until_ms <= stored.now_ms:
+            raise BadInput([FieldProblem("until", "must be in the future")])
+        due_ms = None if until_ms is None else next(due_times(info.when, name, until_ms - 1), None)
+        answer = yield from write_call(info.queue, name, info.rev, due_ms, {"paused_until": until_ms or ""})
+        if answer is not ResultCode.CONFLICT:
+            return (yield from get_schedule(name, queue=info.queue))
+
+
+def resume_schedule(name: str, *, queue: str | None = None) -> Plan[ScheduleInfo]:
+    """Ends a pause. The schedule continues with its next future due time."""
+    while True:
+        info, stored = yield from _read(name, queue)
+        if not info.is_paused:
+            return info
+        due_ms = next(due_times(info.when, name, stored.now_ms), None)
+        if (yield from write_call(info.queue, name, info.rev, due_ms, {"paused_until": ""})) is not ResultCode.CONFLICT:
+            return (yield from get_schedule(name, queue=info.queue))
+
+
+def run_schedule(name: str, *, queue: str | None = None, action_id: str | None = None) -> Plan[ScheduleRun]:
+    """Adds a run now, also during a pause. The overlap policy applies. A repeated `action_id` returns the first run."""
+    cause = _cause("run", action_id)
+    while True:
+        info, stored = yield from _read(name, queue)
+        new_id = run_id(info, cause)
+        if run := next((run for run in info.runs if run.id == new_id), None):
+            return run
+        yield from record_run(info, NewRun(new_id, stored.now_ms, stored.due_ms, is_manual=True))
+
+
+def skip_next_run(name: str, *, queue: str | None = None, action_id: str | None = None) -> Plan[ScheduleInfo]:
+    """Skips the next run, or the late one. A repeated `action_id` skips no second run."""
+    cause = _cause("skip", action_id)
+    while True:
+        info, stored = yield from _read(name, queue)
+        new_id = run_id(info, cause)
+        if any(run.id == new_id for run in info.runs):
+            return info
+        if stored.due_ms is None:
+            raise BadInput([FieldProblem("name", "the schedule is paused and has no next run: resume it first")])
+        next_due_ms = next(due_times(info.when, name, max(stored.due_ms, stored.now_ms)), None)
+        yield from record_run(info, NewRun(new_id, stored.due_ms, next_due_ms, "skipped"))
+
+
+def delete_schedule(name: str, *, queue: str | None = None) -> Plan[None]:
+    """Deletes a schedule and its runs, but not its jobs. Raises ScheduleInCode."""
+    while True:
+        queue, stored = yield from _find(name, queue)
+        if stored.info and stored.info.is_declared:
+            raise ScheduleInCode(name)
+        if (yield from delete_call(queue, name, stored.rev)) is ResultCode.OK:
+            return
+
+
+def check_definition(name: str, job: object, when: object) -> None:
+    """Raises BadInput if a schedule cannot be stored."""
+    _check_name(name)
+    if not isinstance(job, NewJob):
+        raise BadInput([FieldProblem("job", "must be created with task.job(...) or named_job(...)")])
+    if not isinstance(when, Schedule):
+        raise BadInput([FieldProblem("schedule", 'must be a Schedule, such as Schedule("0 3 * * *")')])
+    if problems := list(_template_problems(check_job(replace(job, id=str(uuid.uuid4()))), when)):
+        raise BadInput(problems)
+
+
+def _template_problems(job: NewJob, when: Schedule) -> Iterator[FieldProblem]:
+    options = {
+        "delay": job.delay_ms,
+        "at": job.at,
+        "idempotency_key": job.idempotency_key,
+        "unique": job.unique_key,
+        "durability": job.durability is not Durability.LOCAL,
+    }
+    yield from (FieldProblem(name, "must be left out in a schedule") for name, value in options.items() if value)
+    if when.overlap == "queue" and job.key is not None:
+        yield FieldProblem("key", "must be left out with the overlap policy queue, which sets the key")
+    if len(job.payload) > MAX_PAYLOAD_BYTES:
+        yield FieldProblem("payload", f"must be at most {MAX_PAYLOAD_BYTES:,} bytes in a schedule")
+
+
+def _define(
+    name: str, job: NewJob, when: Schedule, rev: str, due_ms: int | None, fields: Mapping[str, Arg]
+) -> Plan[bool]:
+    """Writes a definition and other fields. Returns False if the schedule has changed since `rev`."""
+    yield from register_queue(job.queue, anew=not rev)
+    answer = yield from write_call(job.queue, name, rev, due_ms, {"definition": pack_definition(job, when), **fields})
+    if answer is ResultCode.REFUSED:
+        raise BadInput([FieldProblem("queue", f"has {MAX_SCHEDULES:,} schedules: delete one or use another queue")])
+    return answer is ResultCode.OK
+
+
+def _due_after_change(name: str, when: Schedule, stored: Snapshot) -> int | None:
+    """A run that is due stays due, so that a deploy at that time loses nothing."""
+    after_ms = stored.now_ms
+    if old := stored.info:
+        if has_same_times(old.when, when) or stored.due_ms is None or stored.due_ms <= stored.now_ms:
+            return stored.due_ms
+        if old.paused_until:
+            after_ms = round(old.paused_until.timestamp() * 1000) - 1
+    return next(due_times(when, name, after_ms), None)
+
+
+def _read(name: str, queue: str | None) -> Plan[tuple[ScheduleInfo, Snapshot]]:
+    _, stored = yield from _find(name, queue)
+    if stored.info is None:
+        raise ScriptFault(stored.error)
+    return stored.info, stored
+
+
+def _find(name: str, queue: str | None) -> Plan[tuple[str, Snapshot]]:
+    found = yield from _search(name, queue)
+    if not found:
+        raise ScheduleNotFound(name)
+    if len(found) > 1:
+        raise BadInput([FieldProblem("queue", f"is needed: schedule {name} exists in {', '.join(found)}")])
+    return found.popitem()
+
+
+def _search(name: str, queue: str | None, *, with_moved: bool = False) -> Plan[dict[str, Snapshot]]:
+    """Returns the schedules of this name by queue."""
+    _check_name(name)
+    queues = (yield from list_queue_names()) if queue is None else [check_queue_name(queue)]
+    found = yield from read_each(queues, lambda queue: read_call(queue, name), lambda *_: Snapshot(0, ""))
+    return {
+        queue: stored
+        for queue, stored in zip(queues, found, strict=True)
+        if stored.rev and (with_moved or not stored.has_moved)
+    }
+
+
+def _check_name(name: object) -> None:
+    if not isinstance(name, str) or not _NAME.fullmatch(name):
+        raise BadInput([FieldProblem("name", f"must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")])
+    if name in (".", ".."):
+        raise BadInput([FieldProblem("name", "must not be . or .., which cannot be part of a URL")])
+
+
+def _cause(verb: str, action_id: str | None) -> str:
+    if action_id is not None:
+        check_action_id(action_id)
+    return f"{verb} {action_id or uuid.uuid4()}"

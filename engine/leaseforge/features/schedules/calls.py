@@ -1,0 +1,163 @@
+"""The script calls of schedules. Each write names the revision that was read, and fails if that has changed."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.transitions.enqueue import pack_job
+from leaseforge.features.schedules.model import MAX_SCHEDULES, RunOutcome, ScheduleInfo, ScheduleRun
+from leaseforge.model.errors import BadInput, JournalFull
+from leaseforge.model.jobs import ENDED, JobState, NewJob, ResultCode
+from leaseforge.model.keys import queue_key
+from leaseforge.model.schedule import Schedule, build_schedule, from_unix_ms
+from leaseforge.store.call import Arg, Call, queue_keys, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """The result of reading a schedule. `rev` is empty if it does not exist.
+
+    `error` says why an existing schedule has no `info`, for example because this system lacks its time zone. If it
+    `has_moved` to another queue, `due_ms` is the due time that it handed over.
+    """
+
+    now_ms: int
+    rev: str
+    due_ms: int | None = None
+    info: ScheduleInfo | None = None
+    error: str = ""
+    has_moved: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class NewRun:
+    """A run to record, and the due time that follows it."""
+
+    id: str
+    due_ms: int
+    next_due_ms: int | None
+    outcome: RunOutcome = "enqueued"
+    missed: int = 0
+    is_manual: bool = False
+
+
+def pack_definition(job: NewJob, when: Schedule) -> bytes:
+    """Packs a job template and its times. Equal definitions give equal bytes."""
+    return msgspec.msgpack.encode((replace(job, id="", task=None, traceparent=None, tracestate=None), when))
+
+
+def names_call(queue: str, limit: int) -> Call[tuple[int, list[str]]]:
+    """Reads the number of a queue's schedules, and up to `limit` names."""
+    return Call(
+        ENGINE.load("read_schedule_names"),
+        queue_keys(queue, "schedules"),
+        (("limit", limit),),
+        lambda raw: (raw[0], sorted(name.decode(errors="replace") for name in raw[1])),
+    )
+
+
+def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
+    """Reads a schedule with its last `runs` runs."""
+
+    def read(raw: Sequence[Any]) -> Snapshot:
+        now_ms, due, (rev, definition, paused_until, declared_at, moved_due), entries = raw
+        if rev is None:
+            return Snapshot(now_ms, "")
+        due = moved_due or due
+        due_ms = None if due in (None, b"inf") else int(float(due))
+        try:
+            job, when = msgspec.msgpack.decode(definition, type=tuple[NewJob[Any], dict[str, Any]])
+            info = ScheduleInfo(
+                name=name,
+                queue=queue,
+                when=build_schedule(**when),
+                job=job,
+                next_run_at=_time(due_ms),
+                paused_until=_time(paused_until) if int(paused_until or 0) > now_ms else None,
+                declared_at=_time(declared_at),
+                runs=tuple(_read_run(*entry) for entry in entries),
+                as_of=from_unix_ms(now_ms),
+                rev=rev.decode(),
+            )
+        except (BadInput, msgspec.MsgspecError, TypeError, ValueError) as error:
+            return Snapshot(now_ms, rev.decode(), error=f"cannot read schedule {name} of queue {queue}: {error}")
+        return Snapshot(now_ms, info.rev, due_ms, info, has_moved=bool(moved_due))
+
+    return Call(ENGINE.load("read_schedule"), _keys(queue, name), (("name", name), ("limit", runs)), read)
+
+
+def write_call(queue: str, name: str, rev: str, due_ms: int | None, fields: Mapping[str, Arg]) -> Call[ResultCode]:
+    """Sets fields and the next due time of a schedule. Without a due time it is paused."""
+    return _write_call(queue, name, rev, due_ms or "inf", fields)
+
+
+def hand_over_call(queue: str, name: str, stored: Snapshot) -> Call[ResultCode]:
+    """Stops and hides a schedule that moves to another queue. It keeps its due time for the new one."""
+    return _write_call(
+        queue, name, stored.rev, "moved", {"moved_due": stored.due_ms or "inf", "declared_at": stored.now_ms}
+    )
+
+
+def _write_call(queue: str, name: str, rev: str, next_due: Arg, fields: Mapping[str, Arg]) -> Call[ResultCode]:
+    args = (("name", name), ("rev", rev), ("next_due", next_due), ("limit", MAX_SCHEDULES))
+    rest = [word for pair in fields.items() for word in pair]
+    return Call(ENGINE.load("write_schedule"), _keys(queue, name), args, read_result_code, rest)
+
+
+def delete_call(queue: str, name: str, rev: str) -> Call[ResultCode]:
+    """Deletes a schedule and its runs."""
+    return Call(ENGINE.load("delete_schedule"), _keys(queue, name), (("name", name), ("rev", rev)), read_result_code)
+
+
+def fire_call(name: str, rev: str, overlap: str, job: NewJob, run: NewRun) -> Call[tuple[str, bool]]:
+    """Records a run and stores its job. Returns the outcome or `conflict`, and whether the queue had no job before."""
+
+    def read(raw: Sequence[Any]) -> tuple[str, bool]:
+        if raw[0] == b"journal_full":
+            raise JournalFull(f"schedule {name} cannot run: the journal of queue {job.queue} is full. Start Postgres")
+        return raw[0].decode(), bool(raw[1])
+
+    job_keys = queue_keys(job.queue, "meta", "counts", "ready", "running", "scheduled", "retrying", "cancelled", "wake")
+    args = (
+        ("name", name),
+        ("rev", rev),
+        ("next_due", run.next_due_ms or "inf"),
+        ("due_ms", run.due_ms),
+        ("outcome", run.outcome),
+        ("overlap", overlap),
+        ("missed", run.missed),
+        ("is_manual", int(run.is_manual)),
+    )
+    keys = _keys(job.queue, name) + job_keys[1:]
+    return Call(ENGINE.load("fire_schedule"), keys, args, read, pack_job(replace(job, id=run.id)))
+
+
+def _keys(queue: str, name: str) -> tuple[tuple[str, str], ...]:
+    return (
+        *queue_keys(queue, "schedules"),
+        *((key, queue_key(queue, f"{key}:{name}")) for key in ("schedule", "runs")),
+    )
+
+
+def _read_run(run_id: bytes, packed: bytes, job: Sequence[bytes | None]) -> ScheduleRun:
+    due_ms, fired_ms, outcome, missed, is_manual = msgspec.msgpack.decode(packed)
+    state = next((state for state in JobState if state.encode() == job[0]), None)
+    return ScheduleRun(
+        id=run_id.decode(),
+        due_at=from_unix_ms(due_ms),
+        fired_at=from_unix_ms(fired_ms),
+        outcome=outcome,
+        missed=missed,
+        is_manual=is_manual,
+        state=state,
+        started_at=_time(job[1]),
+        finished_at=_time(job[2]) if state in ENDED else None,
+    )
+
+
+def _time(ms: bytes | int | None) -> datetime | None:
+    return from_unix_ms(int(ms)) if ms else None

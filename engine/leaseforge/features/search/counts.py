@@ -1,0 +1,131 @@
+"""Counts the jobs of a query. A count is exact or missing, never an estimate."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from leaseforge.core.queries.queues import read_each
+from leaseforge.features.search.scanner import SetScanner
+from leaseforge.features.search.sets import Selection, choose_sets, index_names, select_queues
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model import limits
+from leaseforge.model.jobs import JobState
+from leaseforge.model.query import WORD, JobQuery
+from leaseforge.store.call import Batch, Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+MAX_COMPARED = 100_000
+"""Entries that one count may look up in other sets, in all queues together. Each takes Redis about a microsecond."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobCounts:
+    """The number of matching jobs, without zeros. None means too many to count: at most `candidates` match."""
+
+    total: int | None
+    by_state: Mapping[JobState, int] | None
+    by_type: Mapping[str, int] | None
+    candidates: int
+
+
+def count_jobs(query: JobQuery) -> Plan[JobCounts]:
+    """Counts the matching jobs by state and type, as far as that is cheap. Raises QueueNotFound."""
+    query = yield from resolve_query(query)
+    if not query.without("queue", "state", "type").terms and (counts := (yield from _read_counters(query))):
+        return counts
+    selection = yield from choose_sets(query)
+    if selection.size <= limits.MAX_SEARCHED and (counts := (yield from _check_each_job(query, selection))):
+        return counts
+    by_state = yield from _compare_sets(query, selection)
+    total = sum(by_state.values()) if by_state is not None else selection.size if selection.is_exact else None
+    return JobCounts(total, by_state, None, selection.size)
+
+
+def _read_counters(query: JobQuery) -> Plan[JobCounts | None]:
+    """Adds up the counters of the queues. Returns None if one is damaged or has too many types."""
+    sums: Counter[bytes] = Counter()
+    fields = [f"{state}:{job_type}" for state in query.states for job_type in query.types]
+    queues = yield from select_queues(query)
+    for reply in (yield from read_each(queues, lambda queue: counters_call(queue, fields), lambda *_: None)):
+        if reply is None or len(reply) % 2:
+            return None
+        for field, count in zip(reply[::2], reply[1::2], strict=True):
+            sums[field] += int(count) if count.isdigit() else 0
+    rows = [(*field.partition(b":")[::2], count) for field, count in sums.items()]
+    return _add_up(query, rows)
+
+
+def _check_each_job(query: JobQuery, selection: Selection) -> Plan[JobCounts | None]:
+    """Reads all records. Returns None if the sets grow too fast to reach their end."""
+    scanners = [SetScanner(job_set, selection.matcher) for job_set in selection.sets]
+    while unfinished := [scanner for scanner in scanners if scanner.has_more]:
+        if sum(scanner.searched for scanner in scanners) > 2 * limits.MAX_SEARCHED:
+            return None
+        calls = [scanner.next_call(min(limits.CHUNK, scanner.job_set.size + 1)) for scanner in unfinished]
+        for scanner, reply in zip(unfinished, (yield from Batch(calls)), strict=True):
+            scanner.advance(reply)
+    unique = {(match.job_set.queue, match.member): match for scanner in scanners for match in scanner.matches}
+    sums = Counter((match.state, match.type) for match in unique.values())
+    return _add_up(query, [(*key, count) for key, count in sums.items()])
+
+
+def _add_up(query: JobQuery, rows: Iterable[tuple[bytes, bytes, int]]) -> JobCounts:
+    """Sums rows of state, type and count."""
+    states = {state.encode(): state for state in query.states}
+    by_state: Counter[JobState] = Counter()
+    by_type: Counter[str] = Counter()
+    for state, raw_type, count in rows:
+        if count and state in states and query.allows("type", job_type := raw_type.decode("utf-8", "replace")):
+            by_state[states[state]] += count
+            by_type[job_type] += count
+    return JobCounts(by_state.total(), dict(by_state), dict(by_type.most_common()), by_state.total())
+
+
+def _compare_sets(query: JobQuery, selection: Selection) -> Plan[dict[JobState, int] | None]:
+    """Counts by state without reading records. Needs one index for each condition, and small enough sets."""
+    states, conditions = query.states, query.without("queue", "state").conditions
+    if selection.is_exact and len(states) == 1:
+        return {states[0]: selection.size}
+    if any(condition.name in ("id", WORD) or len(index_names(condition)) != 1 for condition in conditions):
+        return None
+    indexes = [name for condition in conditions for name in index_names(condition)]
+    if states == tuple(JobState):
+        selection = yield from choose_sets(query, source=0)  # Also reads the sizes of the states.
+
+    # Members of `ready` start with a sequence, so Redis cannot compare them: they are all jobs minus the other states.
+    subtracts = bool(indexes) and JobState.READY in states
+    by_state: Counter[JobState] = Counter()
+    calls: list[tuple[JobState, int, Call[int]]] = []
+    for queue, sizes in selection.sizes.items():
+        for state in JobState if subtracts else states:
+            names = indexes if subtracts and state is JobState.READY else [*indexes, state.value]
+            smallest = min(sizes[name] for name in names if name in sizes)
+            if len(names) == 1:
+                by_state[state] += smallest
+            elif smallest:
+                calls.append((state, smallest, common_call(queue, names)))
+    costs = [cost for _, cost, _ in calls]
+    if sum(costs) > MAX_COMPARED or max(costs, default=0) > limits.MAX_SEARCHED:
+        return None
+    for (state, _, _), count in zip(calls, (yield from Batch([call for _, _, call in calls])), strict=True):
+        by_state[state] += count
+    if subtracts:
+        by_state[JobState.READY] -= sum(count for state, count in by_state.items() if state is not JobState.READY)
+    return {state: by_state[state] for state in states if by_state[state] > 0}
+
+
+def counters_call(queue: str, fields: Sequence[str] = ()) -> Call[list[bytes] | None]:
+    """Reads these fields of `type_counts` with their values, by default all. None if there are too many."""
+
+    def read(raw: bytes | None) -> list[bytes] | None:
+        if raw is None:
+            return None
+        return raw.split(b"\xff") if raw else []
+
+    keys = queue_keys(queue, "type_counts")
+    return Call(ENGINE.load("count_by_type"), keys, (("limit", limits.MAX_SEARCHED),), read, fields)
+
+
+def common_call(queue: str, names: Sequence[str]) -> Call[int]:
+    """Counts the jobs that are in all of these sets."""
+    return Call(ENGINE.load("count_common"), queue_keys(queue), (), int, names)

@@ -1,0 +1,144 @@
+"""Finds jobs in all queues, one page at a time. The cost of a page is limited, however many jobs there are."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import isnan
+from typing import Any
+
+from leaseforge.core.queries.jobs import check_page
+from leaseforge.features.search.scanner import Match, Position, SetScanner, set_keys
+from leaseforge.features.search.sets import JobSet, choose_sets
+from leaseforge.features.search.spelling import resolve_query
+from leaseforge.model import limits
+from leaseforge.model.decoding import read_fields, read_job
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import JobQuery
+from leaseforge.store.call import Batch, Call, Plan
+from leaseforge.store.scripts import ENGINE
+
+_SECTIONS: dict[str, int] = {JobState.RUNNING: 0, JobState.READY: 1, JobState.SCHEDULED: 2, JobState.RETRYING: 2}
+"""A list shows its sections one after another. The sets of a section have comparable scores and are merged."""
+_LAST_SECTION = 3
+"""All other states, and indexes: newest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobPage:
+    """One page of jobs, without payloads.
+
+    `next` is the cursor of the following page, or None at the end. A page checks about 5,000 jobs at most, so it can be
+    short or empty before the end: it checked `searched` of `candidates` jobs. `total` is None unless the number of all
+    matches is known without more work; see `count_jobs`. No queue was read before `as_of_ms` (Redis time).
+    """
+
+    items: tuple[Job, ...]
+    total: int | None
+    searched: int
+    candidates: int
+    next: str | None
+    as_of_ms: int
+
+
+def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) -> Plan[JobPage]:
+    """Returns the page of matching jobs that starts at `cursor`. Raises BadInput and QueueNotFound.
+
+    Jobs from an index are newest first. Otherwise running jobs come by lease expiry, then ready ones in claim order,
+    scheduled and retrying ones by due time, and ended ones newest first. Jobs that change in the meantime may appear
+    twice or not at all, all others exactly once.
+    """
+    check_page(0, limit)
+    source, first_section, after = (None, 0, None) if cursor is None else _parse_cursor(cursor)
+    selection = yield from choose_sets((yield from resolve_query(query)), source=source)
+    if source not in (None, selection.source):
+        raise _bad_cursor()
+    scan_matcher = b"" if selection.is_exact else selection.matcher
+
+    matches: list[Match] = []
+    searched, next_cursor = 0, None
+    for section in range(first_section, _LAST_SECTION + 1):
+        sets = [job_set for job_set in selection.sets if _SECTIONS.get(job_set.name, _LAST_SECTION) == section]
+        if not sets:
+            continue
+        if len(matches) == limit or searched >= limits.MAX_SEARCHED:
+            next_cursor = f"{selection.source}:{section}"
+            break
+        scanners = [SetScanner(job_set, scan_matcher, after if section == first_section else None) for job_set in sets]
+        found, stop = yield from _merge(scanners, limit - len(matches), limits.MAX_SEARCHED - searched)
+        matches += found
+        searched += sum(scanner.searched for scanner in scanners)
+        if stop is not None:
+            next_cursor = f"{selection.source}:{section}:{stop.score!r}:{stop.member.hex()}"
+            break
+
+    jobs = yield from _read_jobs(matches, selection.matcher)
+    is_only_page = cursor is None and next_cursor is None
+    total = len(jobs) if is_only_page else selection.size if selection.is_exact else None
+    return JobPage(jobs, total, searched, selection.size, next_cursor, selection.as_of_ms)
+
+
+def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tuple[list[Match], Position | None]]:
+    """Returns the first `limit` matches of all sets, and the position to continue after, or None at the end."""
+    size = sum(scanner.job_set.size for scanner in scanners)
+    steps = {scanner: 2 + limit * scanner.job_set.size // size for scanner in scanners}
+    while True:
+        replies = yield from Batch([scanner.next_call(count) for scanner, count in steps.items()])
+        for scanner, reply in zip(steps, replies, strict=True):
+            scanner.advance(reply)
+
+        # A job with two of the tags has the same position in both sets.
+        unique = {(match.position, match.job_set.queue): match for scanner in scanners for match in scanner.matches}
+        unfinished = [scanner for scanner in scanners if scanner.has_more]
+        # All sets were read up to here, so no later step can find an earlier match.
+        reached = min((scanner.position for scanner in unfinished), default=None)
+        matches = [unique[key] for key in sorted(unique) if reached is None or key[0] <= reached]
+        if len(matches) > limit:
+            return matches[:limit], matches[limit - 1].position
+        left = budget - sum(scanner.searched for scanner in scanners)
+        if reached is None or left <= 0:
+            return matches, reached
+
+        # Sets that are far ahead wait: the next page would have to read their entries again.
+        horizon = sorted(scanner.position for scanner in unfinished)[:8][-1]
+        behind = [scanner for scanner in unfinished if scanner.step_start <= horizon]
+        steps = {scanner: min(3 * scanner.searched, limits.CHUNK, 1 + left // len(behind)) for scanner in behind}
+
+
+def _read_jobs(matches: Sequence[Match], matcher: bytes) -> Plan[tuple[Job, ...]]:
+    members: dict[JobSet, list[bytes]] = {}
+    for match in matches:
+        members.setdefault(match.job_set, []).append(match.member)
+    replies = yield from Batch([matches_call(job_set, listed, matcher) for job_set, listed in members.items()])
+    by_set = dict(zip(members, replies, strict=True))
+    jobs = [job for match in matches if (job := by_set[match.job_set].get(match.member))]
+    # A job that changed its state during the search can be in two sets.
+    return tuple({(job.queue, job.id): job for job in jobs}.values())
+
+
+def matches_call(job_set: JobSet, members: Sequence[bytes], matcher: bytes) -> Call[dict[bytes, Job]]:
+    """Reads the jobs that still match, by their member in the set."""
+
+    def read(raw: Sequence[Any]) -> dict[bytes, Job]:
+        return {
+            member: read_job(job_set.queue, job_id.decode("utf-8", "replace"), read_fields(record), score=score)
+            for member, job_id, record, score in raw
+        }
+
+    return Call(ENGINE.load("read_matches"), set_keys(job_set), (("matcher", matcher),), read, members)
+
+
+def _parse_cursor(cursor: str) -> tuple[int, int, tuple[float, bytes] | None]:
+    """Returns the source, the section, and score and member of the last position."""
+    parts = cursor.split(":")
+    try:
+        source, section = int(parts[0]), int(parts[1])
+        after = (float(parts[2]), bytes.fromhex(parts[3])) if len(parts) > 2 else None
+    except (ValueError, IndexError):
+        raise _bad_cursor() from None
+    if len(parts) > 4 or source < 0 or not 0 <= section <= _LAST_SECTION or (after and isnan(after[0])):
+        raise _bad_cursor()
+    return source, section, after
+
+
+def _bad_cursor() -> BadInput:
+    return BadInput([FieldProblem("cursor", "does not belong to this search: start again without a cursor")])

@@ -1,0 +1,139 @@
+"""Chooses the sets that a search reads: those of its states, or the indexes of one condition if they are smaller."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+
+import msgspec
+
+from leaseforge.core.queries.queues import list_queue_names, read_each
+from leaseforge.core.queries.search_fields import read_declared_fields
+from leaseforge.features.search.matcher import pack_matcher
+from leaseforge.model.errors import QueueNotFound
+from leaseforge.model.jobs import ENDED, JobState
+from leaseforge.model.query import WORD, Condition, JobQuery, word_tags
+from leaseforge.model.ranges import parse_range
+from leaseforge.model.validation import is_job_id
+from leaseforge.store.call import Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+_INDEX_KINDS = {"tag": "tag", "creator": "creator", "batch": "batch", "family": "family", "group": "error"}
+_ALL_SCORES = (-inf, inf)
+
+
+@dataclass(frozen=True, slots=True)
+class JobSet:
+    """A sorted set of a queue. Only the `size` jobs within `scores` can match."""
+
+    queue: str
+    name: str
+    size: int
+    scores: tuple[float, float] = _ALL_SCORES
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The sets that hold all jobs of a query.
+
+    `source` numbers the choice, so that later pages can keep it: 0 for states, higher for indexes. `is_exact` means
+    that every entry matches and that no job is in two sets. `sizes` has all sets that were compared, by queue and name.
+    """
+
+    sets: tuple[JobSet, ...]
+    source: int
+    is_exact: bool
+    sizes: Mapping[str, Mapping[str, int]]
+    as_of_ms: int
+    matcher: bytes
+
+    @property
+    def size(self) -> int:
+        """The number of entries in all sets."""
+        return sum(job_set.size for job_set in self.sets)
+
+
+def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection]:
+    """Chooses the smallest source, or `source` if it exists. Leaves out damaged queues. Raises QueueNotFound."""
+    conditions = [condition for condition in query.conditions if condition.name not in ("queue", "state")]
+    declared = yield from read_declared_fields(query)
+    indexed = [names for condition in conditions if (names := index_names(condition, declared))]
+    sources = dict(enumerate([tuple(state.value for state in query.states), *indexed]))
+    if indexed and source != 0 and query.states == tuple(JobState) and not query.values("type"):
+        del sources[0]  # All states together are never smaller than an index.
+    queues = yield from select_queues(query)
+
+    now_ms = (yield from _read_sizes(queues, {}))[1] if query.values("finished") else 0
+    scores = {name: _score_range(conditions, name, now_ms) for names in sources.values() for name in names}
+    sizes, as_of_ms = yield from _read_sizes(queues, scores, query.types)
+    if source is None or source not in sources:
+        totals = {key: sum(row[name] for row in sizes.values() for name in names) for key, names in sources.items()}
+        # An index wins a tie, so that the jobs of a tag are newest first even if there are no others.
+        source = min(reversed(totals), key=totals.__getitem__)
+
+    sets = tuple(
+        JobSet(queue, name, by_name[name], scores[name])
+        for queue, by_name in sizes.items()
+        for name in sources[source]
+        if by_name[name]
+    )
+    is_exact = not conditions
+    if source and len(conditions) == 1 and conditions[0].name == "group":
+        is_exact = JobState.DEAD in query.states
+    elif source and len(conditions) == 1:
+        is_exact = query.states == tuple(JobState) and len({job_set.name for job_set in sets}) <= 1
+    now_ms = now_ms or as_of_ms
+    return Selection(sets, source, is_exact, sizes, now_ms, pack_matcher(query, now_ms=now_ms, declared=declared))
+
+
+def select_queues(query: JobQuery) -> Plan[list[str]]:
+    """The queues that a query allows. Raises QueueNotFound for an unknown queue that it names."""
+    queues = yield from list_queue_names()
+    for name in query.values("queue"):
+        if name not in queues and not (yield from sizes_call(name, {})):
+            raise QueueNotFound(name)
+    allowed = set(query.values("queue") or queues)
+    for condition in query.conditions:
+        if condition.name == "queue":
+            allowed = allowed - set(condition.values) if condition.is_negated else allowed & set(condition.values)
+    return sorted(allowed)
+
+
+def index_names(condition: Condition, fields: Iterable[str] = ()) -> tuple[str, ...]:
+    """The sets that together hold the jobs of a condition; none if it has no index. `fields` are the declared ones."""
+    if condition.is_negated:
+        return ()
+    if condition.name == "id":
+        return tuple(f"job:{value}" for value in condition.values)
+    if condition.name == WORD:
+        [word] = condition.values
+        tags = tuple(f"index:tag:{tag}" for tag in word_tags(word, fields))
+        return (*tags, f"job:{word}") if is_job_id(word) else tags
+    kind = _INDEX_KINDS.get(condition.name)
+    return tuple(f"index:{kind}:{value}" for value in condition.values) if kind else ()
+
+
+def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()) -> Call[list[int]]:
+    """Reads the Redis time, then the number of entries of each set within its scores. Empty for an unknown queue."""
+    rest = [part for name, (low, high) in scores.items() for part in (name, str(low), str(high))]
+    args = (("types", msgspec.msgpack.encode(types)),)
+    return Call(ENGINE.load("read_set_sizes"), queue_keys(queue, "meta", "type_counts"), args, list, rest)
+
+
+def _read_sizes(
+    queues: Sequence[str], scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()
+) -> Plan[tuple[dict[str, dict[str, int]], int]]:
+    replies = yield from read_each(queues, lambda queue: sizes_call(queue, scores, types), lambda *_: [])
+    found = {queue: reply for queue, reply in zip(queues, replies, strict=True) if reply}
+    sizes = {queue: dict(zip(scores, reply[1:], strict=True)) for queue, reply in found.items()}
+    return sizes, min((reply[0] for reply in found.values()), default=0)
+
+
+def _score_range(conditions: Iterable[Condition], set_name: str, now_ms: int) -> tuple[float, float]:
+    """Ended jobs are sorted by their end, and ready jobs by their negated priority."""
+    sorted_by = "finished" if set_name in ENDED else "priority" if set_name == JobState.READY else None
+    low, high = _ALL_SCORES
+    for condition in conditions:
+        if condition.name == sorted_by and not condition.is_negated:
+            ranges = [parse_range(condition.name, value, now_ms=now_ms) for value in condition.values]
+            low, high = max(low, min(first for first, _ in ranges)), min(high, max(last for _, last in ranges))
+    return (-high, -low) if sorted_by == "priority" else (low, high)

@@ -1,0 +1,41 @@
+"""Estimates how much memory the jobs of each queue and state take."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from leaseforge.core.queries.queues import read_each
+from leaseforge.model.jobs import JobState
+from leaseforge.store.call import Call, Plan, queue_keys
+from leaseforge.store.scripts import ENGINE
+
+_OVERHEAD_BYTES = 400
+"""What Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryUse:
+    """The jobs of a queue in one state. `size` is an estimate in bytes."""
+
+    queue: str
+    state: JobState
+    jobs: int
+    size: int
+
+
+def estimate_memory(queues: Sequence[str]) -> Plan[list[MemoryUse]]:
+    """Returns the states that have jobs, largest first."""
+    replies = yield from read_each(queues, job_sizes_call, lambda *_: [])
+    return sorted((use for reply in replies for use in reply), key=lambda use: -use.size)
+
+
+def job_sizes_call(queue: str) -> Call[list[MemoryUse]]:
+    """Estimates the states of one queue from a sample."""
+
+    def read(raw: Sequence[Sequence[int]]) -> list[MemoryUse]:
+        return [
+            MemoryUse(queue, state, jobs, jobs * (size // measured + _OVERHEAD_BYTES))
+            for state, (jobs, measured, size) in zip(JobState, raw, strict=True)
+            if jobs
+        ]
+
+    return Call(ENGINE.load("sample_job_sizes"), queue_keys(queue), (), read, [state.value for state in JobState])

@@ -1,0 +1,68 @@
+"""Records why a worker process crashed, and reads the jobs that it held."""
+
+from dataclasses import dataclass
+
+from leaseforge.core.queries.jobs import job_call
+from leaseforge.features.workers.leases import get_reported_leases, lost_jobs
+from leaseforge.features.workers.model import WorkerInfo, WorkerReport, WorkerState
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.jobs import Job
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.store.call import Batch, Plan
+
+MAX_LOG_BYTES = 4096
+MAX_JOBS = 100
+
+
+def record_crash(host: str, pid: int, exit_status: int, log: str) -> Plan[None]:
+    """Stores a final report for a process that has exited. Does nothing if the worker has deregistered."""
+    workers = yield from list_all_workers()
+    info = next((worker for worker in workers if (worker.host, worker.pid) == (host, pid)), None)
+    if info is None or info.exit_status is not None:
+        return
+    report = WorkerReport(
+        id=info.id,
+        host=host,
+        pid=pid,
+        version=info.version,
+        release=info.release,
+        queues=info.queues,
+        types=info.types,
+        slots=info.slots,
+        state=WorkerState.LOST,
+        rss_bytes=info.rss_bytes,
+        started_ms=round(info.started_at.timestamp() * 1000),
+        ttl_ms=1,
+        longest_renewal_gap_ms=info.longest_renewal_gap_ms,
+        running_count=info.running_count,
+        running=info.running,
+        exit_status=exit_status,
+        last_log=redact_and_cut(log, MAX_LOG_BYTES, keep_end=True),
+    )
+    yield from register_worker(report)
+
+
+@dataclass(frozen=True, slots=True)
+class InterruptedJob:
+    """A job of a lost worker. `crashes` counts since its last replay. `ran_s` is None if no report named the job."""
+
+    job: Job
+    crashes: int
+    ran_s: float | None
+
+
+def list_interrupted_jobs(info: WorkerInfo) -> Plan[list[InterruptedJob]]:
+    """Returns up to 100 jobs of a lost worker, those with the most crashes first."""
+    leased = [(entry.job.queue, entry.job.id) for entry in (yield from get_reported_leases(info)) if entry.lease]
+    recovered = [(job.queue, job.id) for job in (yield from lost_jobs(info))]
+    ids = list(dict.fromkeys(leased + recovered))[:MAX_JOBS]
+    jobs = yield from Batch([job_call(queue, job_id, content=False) for queue, job_id in ids])
+    ran_s = {job.id: max((info.last_seen_at - job.started_at).total_seconds(), 0) for job in info.running}
+    # `recoveries` includes this crash only after the lease has expired.
+    found = [
+        InterruptedJob(job, job.recoveries + ((job.queue, job.id) not in recovered), ran_s.get(job.id))
+        for job in jobs
+        if job
+    ]
+    return sorted(found, key=lambda entry: -entry.crashes)

@@ -1,0 +1,107 @@
+"""Reads workers: one, a page or all."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.queries.jobs import Page, check_page
+from leaseforge.features.workers.model import Command, WorkerInfo, WorkerReport, WorkerState, is_worker_id
+from leaseforge.model import limits
+from leaseforge.model.decoding import datetime_or_epoch
+from leaseforge.model.errors import WorkerNotFound
+from leaseforge.model.keys import system_key, worker_command_key, worker_key
+from leaseforge.store.call import Call, Plan
+from leaseforge.store.scripts import ENGINE
+
+
+def list_workers(*, offset: int = 0, limit: int = limits.MAX_PAGE) -> Plan[Page[WorkerInfo]]:
+    """One page of the workers, the last seen first. Lost workers stay in the list for a while."""
+    check_page(offset, limit)
+
+    def read(raw: Sequence[Any]) -> Page[WorkerInfo]:
+        now = int(raw[0])
+        items = tuple(info for row in raw[2] if (info := _worker(now, *row)) is not None)
+        return Page(items, raw[1], offset, limit)
+
+    call: Call[Page[WorkerInfo]] = Call(
+        ENGINE.load("read_workers"),
+        (("workers", system_key("workers")),),
+        (("offset", offset), ("limit", limit)),
+        read,
+    )
+    return (yield from call)
+
+
+def list_all_workers() -> Plan[list[WorkerInfo]]:
+    """Up to 1,000 workers, the last seen first."""
+    # A worker that reports between two pages moves to the front, so it may be on two pages.
+    workers: dict[str, WorkerInfo] = {}
+    for offset in range(0, limits.MAX_WORKERS, limits.MAX_PAGE):
+        page = yield from list_workers(offset=offset)
+        workers |= {info.id: info for info in page.items}
+        if offset + page.limit >= page.total:
+            break
+    return list(workers.values())
+
+
+def get_worker(worker_id: str) -> Plan[WorkerInfo]:
+    """One worker. Raises WorkerNotFound."""
+    if is_worker_id(worker_id):
+        info = yield from _worker_call(worker_id)
+        if info is not None:
+            return info
+    raise WorkerNotFound(worker_id)
+
+
+def _worker_call(worker_id: str) -> Call[WorkerInfo | None]:
+    def read(raw: Sequence[Any]) -> WorkerInfo | None:
+        info = _worker(int(raw[0]), worker_id.encode(), raw[1], raw[2]) if raw else None
+        return info and replace(info, wanted=_pending_command(raw[3]))
+
+    keys = (
+        ("workers", system_key("workers")),
+        ("worker", worker_key(worker_id)),
+        ("command", worker_command_key(worker_id)),
+    )
+    return Call(ENGINE.load("read_worker"), keys, (("id", worker_id),), read)
+
+
+def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> WorkerInfo | None:
+    try:
+        decoded = msgspec.msgpack.decode(report or b"", type=WorkerReport)
+    except msgspec.MsgspecError:
+        return None
+    last_seen_ms = int(float(seen))
+    return WorkerInfo(
+        id=worker_id.decode("utf-8", "replace"),
+        host=decoded.host,
+        pid=decoded.pid,
+        version=decoded.version,
+        release=decoded.release,
+        exit_status=decoded.exit_status,
+        last_log=decoded.last_log,
+        queues=decoded.queues,
+        types=decoded.types,
+        slots=decoded.slots,
+        state=WorkerState.LOST if now - last_seen_ms > decoded.ttl_ms else decoded.state,
+        rss_bytes=decoded.rss_bytes,
+        started_at=datetime_or_epoch(decoded.started_ms),
+        last_seen_at=datetime_or_epoch(last_seen_ms),
+        longest_renewal_gap_ms=decoded.longest_renewal_gap_ms,
+        running_count=decoded.running_count,
+        running=decoded.running,
+        running_by_queue=decoded.running_by_queue,
+        abandoned=decoded.abandoned,
+        abandoned_count=decoded.abandoned_count,
+        can_inspect=decoded.can_inspect,
+    )
+
+
+def _pending_command(stored: bytes) -> Command | None:
+    _, _, command = stored.decode("ascii", "replace").partition(" ")
+    with suppress(ValueError):  # the worker ignores a damaged command too
+        return Command(command)
+    return None

@@ -1,0 +1,67 @@
+"""Registers workers and sends them commands."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from leaseforge.features.workers.model import Command, Registered, WorkerReport, is_worker_id
+from leaseforge.features.workers.stacks import stack_requests_key
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.keys import system_key, worker_command_key, worker_key
+from leaseforge.store.call import Call, Plan, read_result_code
+from leaseforge.store.scripts import ENGINE
+
+_pack = msgspec.msgpack.Encoder().encode
+
+
+def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered]:
+    """Stores a worker's report and returns its pending command. `heard` confirms the last command by its id."""
+    queues = () if report.exit_status is not None else report.queues  # a crashed process consumes nothing
+
+    def read(raw: Sequence[Any]) -> Registered:
+        consumers = dict(zip(queues, raw[4:], strict=True))
+        job_ids = tuple(job_id.decode(errors="replace") for job_id in raw[3])
+        return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]), stack_requests=job_ids)
+
+    return Call(
+        ENGINE.load("register_worker"),
+        (*_worker_keys(report.id), ("stack_requests", stack_requests_key(report.id))),
+        (("id", report.id), ("report", _pack(report)), ("ttl_ms", report.ttl_ms), ("heard", heard)),
+        read,
+        queues,
+    )
+
+
+def deregister_worker(worker_id: str, queues: Sequence[str]) -> Call[bool]:
+    """Removes a worker that has stopped from the list."""
+    return Call(
+        ENGINE.load("deregister_worker"), _worker_keys(worker_id), (("id", worker_id),), lambda raw: True, tuple(queues)
+    )
+
+
+def _worker_keys(worker_id: str) -> tuple[tuple[str, str], ...]:
+    return (
+        ("workers", system_key("workers")),
+        ("worker", worker_key(worker_id)),
+        ("command", worker_command_key(worker_id)),
+    )
+
+
+def command_worker(worker_id: str, command: str) -> Plan[bool]:
+    """Sends quiet, resume or stop to a worker, which receives it with its next report. False for an unknown worker.
+
+    A newer command replaces one that the worker has not confirmed. Raises BadInput.
+    """
+    if command not in tuple(Command):
+        raise BadInput([FieldProblem("command", f"must be one of {', '.join(Command)}")])
+    if not is_worker_id(worker_id):
+        return False
+    call: Call[ResultCode] = Call(
+        ENGINE.load("command_worker"),
+        _worker_keys(worker_id),
+        (("id", worker_id), ("command", command), ("ttl_ms", 60_000)),
+        read_result_code,
+    )
+    return (yield from call) is ResultCode.OK

@@ -1,0 +1,287 @@
+"""Exceptions of the engine.
+
+LeaseforgeError
+├── BadInput              a value is invalid
+│   └── PayloadTooLarge
+├── SettingsError         a setting of this process is invalid or missing
+├── JobNotFound
+├── JobFailed             the job has no result: it is dead or cancelled
+├── QueueNotFound
+├── IncidentNotFound
+├── WorkerNotFound
+├── ScheduleNotFound
+├── ScheduleInCode        only a change of the code can edit or delete the schedule
+├── InvalidTransition     the job's state does not allow the action
+├── UniqueKeyTaken        another unfinished job has the unique key
+├── BatchOver             the batch takes no more members
+├── BulkNotFound
+├── BulkNotPossible       the bulk operation's state does not allow the action
+├── TooManyOperations     all users together have too many unfinished bulk operations
+├── TooManyOwnOperations  this user has too many unfinished bulk operations
+├── IdempotencyConflict   the idempotency key was used for a different request
+├── TooManyQueues
+├── TooManyFollowUps      an attempt enqueued too many follow-up jobs
+├── AttemptEnded          a follow-up job was enqueued after the attempt ended
+├── JournalUnavailable    Postgres cannot be reached, or its tables do not fit
+└── StoreError
+    ├── StoreUnavailable  Redis does not answer; the outcome of a write is unknown
+    │   └── JournalLate   Postgres does not have a job yet that a producer waits for
+    ├── StoreFull         Redis is out of memory and refuses new jobs
+    ├── JournalFull       Postgres has not taken changes for a while; new jobs are refused
+    ├── StoreUnsuitable   the settings or contents of Redis are not safe for jobs
+    └── ScriptFault       a script failed inside Redis
+        └── WrongKeyType  another program has written one of our keys
+
+Expected outcomes of a race (fenced, paused, empty) are return values, not exceptions.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from leaseforge.model.jobs import Job
+
+
+class LeaseforgeError(Exception):
+    """Base class of all Leaseforge exceptions."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickles without `__init__`, because most subclasses take other arguments than their message."""
+        return _restore_error, (type(self), self.args), self.__dict__
+
+
+def _restore_error(cls: type[LeaseforgeError], args: tuple[object, ...]) -> LeaseforgeError:
+    return cls.__new__(cls, *args)
+
+
+@dataclass(frozen=True, slots=True)
+class FieldProblem:
+    """An invalid field and the rule it breaks."""
+
+    field: str
+    message: str
+
+
+class BadInput(LeaseforgeError):
+    """One or more values are invalid. `problems` lists all of them. Nothing was changed."""
+
+    def __init__(self, problems: Sequence[FieldProblem]) -> None:
+        self.problems = tuple(problems)
+        super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
+
+
+class PayloadTooLarge(BadInput):
+    """The payload is larger than 1 MiB."""
+
+
+class SettingsError(LeaseforgeError):
+    """One or more settings are invalid or missing. `problems` lists all of them."""
+
+    def __init__(self, problems: Sequence[FieldProblem]) -> None:
+        self.problems = tuple(problems)
+        super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
+
+
+class JobNotFound(LeaseforgeError):
+    """No job has this id. It never existed, or it was deleted, purged or removed by retention."""
+
+    def __init__(self, job_id: str) -> None:
+        self.job_id = job_id
+        super().__init__(f"job {job_id} not found")
+
+
+class JobFailed(LeaseforgeError):
+    """The job has no result, because it is dead or cancelled. `job` has its error and its attempts."""
+
+    def __init__(self, job: "Job") -> None:
+        self.job = job
+        cause = f": {job.error.kind}: {job.error.message}" if job.error and job.state == "dead" else ""
+        super().__init__(f"job {job.id} ({job.type}) is {job.state}{cause}")
+
+
+class QueueNotFound(LeaseforgeError):
+    """The queue does not exist. A queue is created with its first job."""
+
+    def __init__(self, queue: str) -> None:
+        self.queue = queue
+        super().__init__(f"queue {queue} not found")
+
+
+class ErrorGroupNotFound(LeaseforgeError):
+    """The queue has no error group with this key."""
+
+    def __init__(self, group: str) -> None:
+        self.group = group
+        super().__init__(f"the queue has no error group {group!r}")
+
+
+class AlertNotFound(LeaseforgeError):
+    """No alert rule has this name."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"no alert rule is named {name!r}")
+
+
+class ScheduleNotFound(LeaseforgeError):
+    """No schedule has this name."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        super().__init__(f"schedule {name} not found")
+
+
+class ScheduleInCode(LeaseforgeError):
+    """A worker declares the schedule with `@task(schedule=...)` and would undo the change. Nothing was changed."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        super().__init__(f"schedule {name} is declared in code: change it there, or pause it")
+
+
+class IncidentNotFound(LeaseforgeError):
+    """No open incident has this id."""
+
+    def __init__(self, incident_id: str) -> None:
+        super().__init__(f"no open incident has the id {incident_id!r}; it may have closed")
+
+
+class WorkerNotFound(LeaseforgeError):
+    """No worker has this id. It never registered, it deregistered, or its registration expired."""
+
+    def __init__(self, worker_id: str) -> None:
+        self.worker_id = worker_id
+        super().__init__(f"worker {worker_id} not found")
+
+
+class InvalidTransition(LeaseforgeError):
+    """The job's state does not allow the action. Nothing was changed."""
+
+    def __init__(self, job_id: str, state: str, action: str) -> None:
+        self.job_id = job_id
+        self.state = state
+        self.action = action
+        super().__init__(f"cannot {action} job {job_id}: it is {state}")
+
+
+class UniqueKeyTaken(LeaseforgeError):
+    """Another unfinished job has the same unique key. Nothing was changed."""
+
+    def __init__(self, job_id: str, holder: str) -> None:
+        self.job_id = job_id
+        self.holder = holder
+        super().__init__(f"cannot enqueue job {job_id} again: the unfinished job {holder} has the same unique key")
+
+
+class BatchOver(LeaseforgeError):
+    """The batch takes no more members: its `then` job no longer waits, or does not exist."""
+
+    def __init__(self, batch_id: str) -> None:
+        self.batch_id = batch_id
+        super().__init__(f"batch {batch_id} has ended or does not exist: start a new batch")
+
+
+class BulkNotFound(LeaseforgeError):
+    """No bulk operation has this id. It never existed, or it was removed after 7 days."""
+
+    def __init__(self, operation_id: str) -> None:
+        self.operation_id = operation_id
+        super().__init__(f"bulk operation {operation_id} not found")
+
+
+class BulkNotPossible(LeaseforgeError):
+    """The bulk operation's state does not allow the action. Nothing was changed."""
+
+    def __init__(self, operation_id: str, state: str, verb: str) -> None:
+        self.operation_id = operation_id
+        self.state = state
+        self.verb = verb
+        super().__init__(f"cannot {verb} bulk operation {operation_id}: it is {state}")
+
+
+class TooManyOperations(LeaseforgeError):
+    """All users together have too many unfinished bulk operations. `own` has the ids of this user's."""
+
+    def __init__(self, own: Sequence[str]) -> None:
+        self.own = tuple(own)
+        yours = f"; yours are {', '.join(self.own)}" if self.own else ""
+        super().__init__(f"too many unfinished bulk operations: run or abort one first{yours}")
+
+
+class TooManyOwnOperations(LeaseforgeError):
+    """This user has too many unfinished bulk operations. `own` has their ids."""
+
+    def __init__(self, own: Sequence[str]) -> None:
+        self.own = tuple(own)
+        super().__init__(
+            f"you have {len(self.own)} unfinished bulk operations: run or abort one of {', '.join(self.own)} first"
+        )
+
+
+class IdempotencyConflict(LeaseforgeError):
+    """The idempotency key was used for a different request in the last 24 hours."""
+
+    def __init__(self, key: str, job_id: str) -> None:
+        self.key = key
+        self.job_id = job_id
+        super().__init__(f"idempotency key {key!r} was used for a different request ({job_id}) in the last 24 hours")
+
+
+class TooManyQueues(LeaseforgeError):
+    """The limit of 1,000 queues is reached."""
+
+
+class TooManyFollowUps(LeaseforgeError):
+    """The attempt already enqueued 200 follow-up jobs, or follow-up jobs with payloads of 4 MiB together."""
+
+
+class AttemptEnded(LeaseforgeError):
+    """The attempt has ended, so that its threads and coroutines can no longer enqueue follow-up jobs."""
+
+
+class JournalUnavailable(LeaseforgeError):
+    """The journal's Postgres cannot be reached, or its tables do not fit. The message says what to do."""
+
+
+class StoreError(LeaseforgeError):
+    """Redis did not carry out a command."""
+
+
+class StoreUnavailable(StoreError):
+    """Redis cannot be reached or is not ready. A write may have happened. It is safe to repeat it."""
+
+
+class ReplicasUnavailable(StoreUnavailable):
+    """Redis responds, but too few of its replicas are in sync for this write."""
+
+
+class JournalLate(StoreUnavailable):
+    """Redis has the job, but it was not copied to Postgres in time. It is safe to repeat the request."""
+
+
+class StoreFull(StoreError):
+    """Redis is out of memory and refuses new jobs. Running jobs, retries and purges still work."""
+
+
+class JournalFull(StoreError):
+    """The journal is full because Postgres has not taken changes for a while. No job of the call was stored."""
+
+
+class StoreUnsuitable(StoreError):
+    """The settings or contents of Redis would lose jobs. The message names the setting."""
+
+
+class ScriptFault(StoreError):
+    """A script failed inside Redis: a bug, or a command that the user may not run."""
+
+
+class WrongKeyType(ScriptFault):
+    """Another program has written one of our keys with another type. The message names the key."""
+
+
+class LifespanFailed(LeaseforgeError):
+    """The worker ended because the lifespan of its App raised an exception, which is in `__cause__`."""
+
+
+class WorkerStuck(LeaseforgeError):
+    """The worker ended because handlers that do not stop hold all of its slots."""

@@ -1,0 +1,119 @@
+"""A job in a JSON Lines export, and the new job that an import makes of it."""
+
+import uuid
+from datetime import datetime
+from typing import Annotated, Any
+
+from msgspec import UNSET, Meta, Raw, Struct, UnsetType
+
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Job, NewJob, to_ms
+from leaseforge.model.validation import JSON, check_json_depth, is_job_id, new_job
+
+# Another value would make a repeated import store its jobs again.
+_NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")
+_DAY_S = 86_400
+_Seconds = Annotated[float, Meta(ge=0, le=limits.MAX_DELAY_MS / 1000)]
+# Names of fields in the engine, and in an export.
+_FIELDS = {
+    "at": "due_at",
+    "timeout_ms": "timeout_seconds",
+    "backoff_base_ms": "retry_delay_seconds",
+    "backoff_cap_ms": "max_retry_delay_seconds",
+    "keep_result_ms": "keep_result_seconds",
+    "unique_ttl_ms": "unique_ttl_seconds",
+}
+
+
+class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The fields of an exported job that an import uses. `id` is the old id. `payload_base64` replaces `payload`."""
+
+    id: Annotated[str, Meta(examples=["0a1b3010-0789-412a-8cd1-2afe4b10e9d8"])]
+    queue: Annotated[str, Meta(examples=["mail"])]
+    type: Annotated[str, Meta(examples=["send_email"])]
+    payload: Annotated[Raw | UnsetType, Meta(examples=[{"to": "ada@example.com"}])] = UNSET
+    payload_base64: bytes | None = None
+    payload_masked: bool = False
+    content_type: str = JSON
+    priority: int = 0
+    tags: tuple[str, ...] = ()
+    due_at: Annotated[datetime, Meta(tz=True)] | None = None
+    max_attempts: int | None = None
+    timeout_seconds: _Seconds | None = None
+    retry_delay_seconds: _Seconds | None = None
+    max_retry_delay_seconds: _Seconds | None = None
+    keep_result_seconds: _Seconds | None = None
+    unique_key: str | None = None
+    unique_ttl_seconds: _Seconds | None = None
+    key: str | None = None
+    key_limit: int | None = None
+
+
+def export_options(job: Job) -> dict[str, Any]:
+    """Returns the options of a job under their names in `ExportedJob`."""
+    return {
+        "max_attempts": job.options.max_attempts,
+        "timeout_seconds": job.options.timeout,
+        "retry_delay_seconds": job.options.retry_delay,
+        "max_retry_delay_seconds": job.options.max_retry_delay,
+        "keep_result_seconds": job.options.keep_result,
+        "unique_key": job.unique_key,
+        "unique_ttl_seconds": job.unique_for,
+        "key": job.key,
+        "key_limit": job.key_limit,
+    }
+
+
+def imported_id(old_id: str) -> str:
+    """Returns the id that an import gives to the job with this id."""
+    return str(uuid.uuid5(_NAMESPACE, old_id.lower()))
+
+
+def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") -> NewJob:
+    """Builds the new job. Raises BadInput or PayloadTooLarge, with `prefix` before the names of fields."""
+    try:
+        if not is_job_id(job.id.lower()):
+            raise BadInput([FieldProblem("id", "must be a UUID with hyphens")])
+        return new_job(
+            job.type,
+            _payload(job),
+            id=imported_id(job.id),
+            # A busy queue removes a finished job, and with it the id, within seconds.
+            idempotency_key=f"import {job.id.lower()}",
+            content_type=job.content_type,
+            queue=job.queue,
+            priority=job.priority,
+            tags=job.tags,
+            at=job.due_at,
+            max_attempts=job.max_attempts,
+            timeout_ms=_ms(job.timeout_seconds),
+            backoff_base_ms=_ms(job.retry_delay_seconds),
+            backoff_cap_ms=_ms(job.max_retry_delay_seconds),
+            keep_result_ms=_ms(job.keep_result_seconds),
+            unique_key=job.unique_key,
+            unique_ttl_ms=round((job.unique_ttl_seconds or _DAY_S) * 1000),
+            key=job.key,
+            key_limit=job.key_limit,
+            created_by=created_by,
+        )
+    except BadInput as error:
+        raise type(error)(
+            [FieldProblem(prefix + _FIELDS.get(each.field, each.field), each.message) for each in error.problems]
+        ) from error
+
+
+def _payload(job: ExportedJob) -> bytes:
+    if job.payload_masked:
+        raise BadInput([FieldProblem("payload", 'is masked: put the secrets back and set "payload_masked" to false')])
+    if job.payload_base64 is not None:
+        return job.payload_base64
+    if job.payload is UNSET:
+        raise BadInput([FieldProblem("payload", 'is missing: export "JSON Lines with payloads"')])
+    if len(job.payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one
+        check_json_depth(bytes(job.payload), "payload")
+    return bytes(job.payload)
+
+
+def _ms(seconds: float | None) -> int | None:
+    return None if seconds is None else to_ms(seconds)

@@ -1,0 +1,84 @@
+"""Turns the options of the public API, with durations in seconds, into checked jobs."""
+
+import difflib
+from collections.abc import Mapping, Sequence
+from typing import Any, Unpack
+
+from leaseforge import compat
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import JobOptions, NewJob, to_ms
+from leaseforge.model.validation import new_job, plain_job
+
+_DURATIONS: Mapping[str, tuple[str, int, int]] = {
+    "delay": ("delay_ms", 0, limits.MAX_DELAY_MS),
+    "timeout": ("timeout_ms", 1, limits.MAX_TIMEOUT_MS),
+    "retry_delay": ("backoff_base_ms", 0, limits.MAX_BACKOFF_MS),
+    "max_retry_delay": ("backoff_cap_ms", 0, limits.MAX_BACKOFF_MS),
+    "keep_result": ("keep_result_ms", 1000, limits.MAX_KEEP_RESULT_MS),
+    "unique_for": ("unique_ttl_ms", 1000, limits.MAX_UNIQUE_TTL_MS),
+}
+"""The argument of `new_job` for each duration, with its lowest and highest value in milliseconds."""
+_PLAIN = frozenset({"queue", "priority"})
+_UNCHANGED = JobOptions.__annotations__.keys() - {*_DURATIONS, "tags", "unique"}
+
+
+def named_job(name: str, payload: object = None, /, **options: Unpack[JobOptions]) -> NewJob[Any]:
+    """Creates a job for a task that this program does not import. Pass it to `enqueue` or `enqueue_many`.
+
+    Raises BadInput with all invalid options, or PayloadTooLarge.
+    """
+    return job_from_options(name, payload, options)
+
+
+def job_from_options(
+    name: str, payload: object, options: Mapping[str, Any], queue: str = "default", priority: int = 0
+) -> NewJob[Any]:
+    """`named_job` for callers that have the options in a dictionary. They override `queue` and `priority`."""
+    if _PLAIN.issuperset(options) and None not in options.values():
+        return plain_job(name, payload, options.get("queue", queue), options.get("priority", priority))
+    if not compat.JOB_OPTIONS.isdisjoint(options):
+        job = job_from_options(name, *compat.convert_job_options(payload, options), queue, priority)
+        compat.note_backoff(job, options.get("backoff"), options.get("backoff_base_ms"), options.get("backoff_cap_ms"))
+        return job
+    arguments: dict[str, Any] = {"queue": queue, "priority": priority}
+    problems: list[FieldProblem] = []
+    for option, value in options.items():
+        if option in _UNCHANGED and value is not None:
+            arguments[option] = value
+            continue
+        try:
+            arguments |= _to_argument(option, value)
+        except BadInput as error:
+            problems += error.problems
+    if "unique_ttl_ms" in arguments and "unique_key" not in arguments:
+        problems.append(FieldProblem("unique_for", "needs the option unique"))
+    try:
+        job = new_job(name, payload, **arguments)
+    except BadInput as error:
+        problems += [FieldProblem("unique", p.message) if p.field == "unique_key" else p for p in error.problems]
+        raise type(error)(problems) from None
+    if problems:
+        raise BadInput(problems)
+    return job
+
+
+def _to_argument(option: str, value: Any) -> dict[str, Any]:
+    """Returns an option as a keyword argument of `new_job`. None leaves the default."""
+    known = JobOptions.__annotations__
+    if option not in known:
+        similar = difflib.get_close_matches(option, known, n=1)
+        unit = ", in seconds" if similar and similar[0] in _DURATIONS else ""
+        advice = f"did you mean {similar[0]}{unit}?" if similar else "pass the task's data as one positional payload"
+        raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
+    if value is None:
+        return {}
+    if option in _DURATIONS:
+        argument, low, high = _DURATIONS[option]
+        ms = to_ms(value, option)
+        if not low <= ms <= high:
+            raise BadInput([FieldProblem(option, f"must be from {low / 1000:g} to {high // 1000:,} seconds")])
+        return {argument: ms}
+    if option == "tags" and isinstance(value, Sequence) and not isinstance(value, str):
+        return {"tags": tuple(value)}
+    return {"unique_key" if option == "unique" else option: value}

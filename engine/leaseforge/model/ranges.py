@@ -1,0 +1,76 @@
+"""Reads the values of `priority:`, `created:` and `finished:` as ranges of whole numbers. Times are Unix ms."""
+
+import re
+from datetime import UTC, datetime, timedelta
+
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.times import parse_duration, parse_local_time
+
+RANGE_NAMES = frozenset({"priority", "created", "finished"})
+UNBOUNDED = 2**53
+"""The open end of a range. Lua's numbers are exact up to here."""
+
+_DAY_MS = 86_400_000
+_MILLISECOND = timedelta(milliseconds=1)
+
+
+def parse_range(name: str, text: str, *, now_ms: int) -> tuple[int, int]:
+    """Returns the lowest and the highest value that match. Raises ValueError with examples of valid values."""
+
+    def read(value: str) -> tuple[int, int]:
+        return _read_priority(value) if name == "priority" else _read_time(value, now_ms)
+
+    if name != "priority" and _read_age_ms(text) is not None:
+        return read("-" + text.removeprefix("-"))[0], UNBOUNDED
+    if operator := re.match("[<>]=?", text):
+        first, last = read(text[operator.end() :])
+        return {
+            ">": (last + 1, UNBOUNDED),
+            ">=": (first, UNBOUNDED),
+            "<": (-UNBOUNDED, first - 1),
+            "<=": (-UNBOUNDED, last),
+        }[operator[0]]
+    start, dots, end = text.partition("..")
+    low, high = read(start)[0], read(end if dots else start)[1]
+    # Between a date and a duration, the order depends on the current time.
+    if low > high and (_read_age_ms(start) is None) == (_read_age_ms(end) is None):
+        raise ValueError(f"must start with the lower value: write {end}..{start}")
+    return low, high
+
+
+def format_time(name: str, time: datetime | int) -> str:
+    """Writes a time, or Unix ms, as a query has it. Raises BadInput for the field `name`."""
+    try:
+        since_1970 = time * _MILLISECOND if isinstance(time, int) else time - limits.EARLIEST
+        text = (limits.EARLIEST + since_1970).isoformat(timespec="milliseconds")
+    except (OverflowError, TypeError):
+        raise BadInput([FieldProblem(name, "must be a time with a time zone, before the year 10000")]) from None
+    return text.removesuffix("+00:00").removesuffix(".000") + "Z"
+
+
+def _read_priority(text: str) -> tuple[int, int]:
+    if not re.fullmatch(r"-?[0-9]{1,15}", text):
+        raise ValueError("must be a whole number or a range, such as 5, >=5 or 1..9")
+    return int(text), int(text)
+
+
+def _read_time(text: str, now_ms: int) -> tuple[int, int]:
+    """Returns the first and the last millisecond of a time. A date covers its whole day."""
+    if text.startswith("-") and (age_ms := _read_age_ms(text)) is not None:
+        return now_ms - age_ms, now_ms - age_ms
+    try:
+        time = parse_local_time(text, UTC)
+    except BadInput:
+        examples = "2h (the last 2 hours), <-7d (over 7 days ago), 2026-03-01 or >=2026-03-01T12:00Z"
+        raise ValueError(f"must be a time, such as {examples}") from None
+    ms = (time - limits.EARLIEST) // _MILLISECOND
+    return ms, ms + _DAY_MS - 1 if len(text.strip()) <= len("2026-03-01") else ms
+
+
+def _read_age_ms(text: str) -> int | None:
+    """Reads `2h` or `-2h`. The unit is required, because a number could be a year or a date."""
+    try:
+        return round(parse_duration(text.removeprefix("-")) * 1000) if text.rstrip()[-1:].isalpha() else None
+    except BadInput:
+        return None

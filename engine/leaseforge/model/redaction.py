@@ -1,0 +1,240 @@
+"""Masks secrets in log lines, error messages, tracebacks and job logs."""
+
+import re
+import string
+from collections.abc import Mapping, MutableMapping
+from functools import lru_cache
+from typing import Any
+
+from leaseforge.model.validation import truncate
+
+MASK = "[masked]"
+_SHORT_NAME = 64
+_NOT_A_WORD = re.compile(r"[^a-z0-9]")
+_SECRET = re.compile(
+    r"passw|passphrase|pwd|secret|token|apikey|accesskey|privatekey|signingkey|encryptionkey|credential|authorization"
+    r"|bearer|cookie|sessionid|connectionstring|dsn$|cvv|cvc|cardnumber|iban|ssn$|^auth$|^pin$|^otp$"
+)
+
+
+def is_secret(name: str, value: Any) -> bool:
+    """Returns whether the value of this name must be masked. Ignores case and punctuation."""
+    if value is None or isinstance(value, bool) or value == "":
+        return False
+    is_secret_name, is_of_tokens = _classify_short_name(name) if len(name) <= _SHORT_NAME else _classify_name(name)
+    # `max_tokens: 400` is a limit, not a credential.
+    return is_secret_name and not (is_of_tokens and isinstance(value, int | float))
+
+
+def _classify_name(name: str) -> tuple[bool, bool]:
+    """Returns whether the name is one of a secret, and whether it contains "token"."""
+    word = _NOT_A_WORD.sub("", name.lower())
+    return _SECRET.search(word) is not None, "token" in word
+
+
+_classify_short_name = lru_cache(4096)(_classify_name)
+"""Cached, because the same few names occur again and again."""
+
+LEFT_OUT = "[left out]"
+_CONTENT = frozenset({"payload", "payloads", "result", "body"})
+"""Fields with the content of jobs and requests, which are never logged."""
+_PLAIN = (int, float, bool, type(None))
+_MAX_CHECKED_BY_LINE = 8 * 1024
+_DEEPEST = 6
+_SHORT_FIELD = 100
+
+_MAX_READ = 64 * 1024
+"""Characters of a text that `redact_and_cut` reads."""
+
+_ID = re.compile(r"[0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+"""The id of a request or job. Most log lines have one, and no pattern below can match it."""
+_PREFIXES = (
+    *("sk_live_", "sk_test_", "rk_live_", "rk_test_", "whsec_", "shpat_"),  # Stripe, Shopify
+    *("ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_", "glpat-", "dckr_pat_"),  # GitHub, GitLab, Docker
+    "xox",  # Slack
+)
+_COMMON_PREFIXES = ("sk-", "hf_", "npm_", "pypi-", "hvs.", "lf_")
+"""OpenAI, Hugging Face, npm, PyPI, Vault, Leaseforge. Normal words can start like this too."""
+_SIGNS = ("bearer", "basic", "eyj", "private key", "akia", "asia", "aiza", "sg.", *_PREFIXES, *_COMMON_PREFIXES)
+"""Each match of `_BY_LOOK` contains one of these, so that most texts can skip the slow pattern."""
+_ANY_SIGN = re.compile("|".join(map(re.escape, _SIGNS)))
+_BY_LOOK = re.compile(
+    r"(?P<scheme>\b(?:bearer|basic)\s++)(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
+    r"|(?<![\w-])eyJ[\w-]{8,}+\.[\w-]++(?:\.[\w-]*+)++"  # a signed or encrypted token
+    r"|-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----(?:[^-]|-(?!----))*+(?:-----END [A-Z ]{0,40}-----)?+"
+    r"|(?<![a-z0-9])(?-i:A[KS]IA[0-9A-Z]{16}|AIza[\w-]{30,}+|SG\.[\w-]{16,}+\.[\w-]{16,}+)"  # AWS, Google, SendGrid
+    rf"|(?<![a-z0-9])(?:{'|'.join(map(re.escape, _PREFIXES))})[\w-]{{8,}}+"
+    rf"|(?<![a-z0-9])(?:{'|'.join(map(re.escape, _COMMON_PREFIXES))})(?=[a-z_-]{{0,40}}+\d)[\w-]{{20,}}+",
+    re.IGNORECASE,
+)
+_LOGIN = re.compile(
+    r"[^\s/:@?#\"'\[]*+:"  # user, and a colon that begins no port
+    r"(?!\d{1,5}+(?:[/?#\"'\s,;)\]}>]|\Z))"
+    r"[^\s@]*+@(?:[^\s/@\"',;]*+@)*+"
+)
+"""User and password in a URL, after `://`."""
+_CARD = re.compile(
+    r"[2-6](?<![0-9A-Za-z.].)"
+    r"(?:\d{3}([ -]?)\d{4}\1\d{4}\1\d{1,4}(?:\1\d{1,3})?|(?<=3)\d{3}([ -])\d{6}\2\d{5})(?![0-9A-Za-z])"
+)
+_DIGITS_DOUBLED = (0, 2, 4, 6, 8, 1, 3, 5, 7, 9)
+
+_SIGN = re.compile(r"(=[=>]?+|:=?+(?!:|//))\s{0,4}+")
+"""The separator of a name and its value: `password=x`, `"apiKey": "x"`, `DB_PASSWORD => x`."""
+_NAME_CHARACTERS = f"{string.ascii_letters}{string.digits}_-"
+_MAX_NAME = 100
+_QUOTED = r"[bru]{0,2}+(?:\"(?:[^\"\\\n]|\\.)*+\"?+|'(?:[^'\\\n]|\\.)*+'?+|\\++[\"'][^\"'\n]*+[\"']?+)"
+_NESTED = r"[\[{(](?:[^][{}()\n]|[\[{(][^][{}()\n]*+[\]})])*+[\]})]?+"
+_QUOTED_VALUE = re.compile(_QUOTED, re.IGNORECASE)
+_VALUE = re.compile(rf"{re.escape(MASK)}|{_QUOTED}|(?:{_NESTED}|[^\s,;&])++", re.IGNORECASE)
+_HEADERS = ("authorization", "cookie")
+_HEADER_VALUE = re.compile(r"[^\n\"']++")
+"""The value of these headers is the rest of the line."""
+_PROSE = re.compile(
+    r"(?:expired|invalid|malformed|missing|required|revoked|unknown|unauthori[sz]ed|forbidden|denied|wrong|incorrect"
+    r"|too|not|no|must|is)\b|[a-z']++[ ]++[a-z']++(?![\w-]|[ ]?[:=])",
+    re.IGNORECASE,
+)
+"""Matches a sentence after `name: `, as in `invalid token: not enough segments`."""
+_ERROR_NAMES = ("error", "exception", "warning")
+_NO_SECRETS: Mapping[str, Any] = {"none": None, "null": None, "true": True, "false": False, "''": "", '""': ""}
+
+_FRAME = re.compile(r'^[ |]*+File "[^"\n]*+", line \d++[^\n]*+\n(?P<source>[^\n]*+)', re.MULTILINE)
+"""A frame of a traceback with its source line. In source code, only literals can be secrets."""
+
+
+def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    """Masks the secrets in a log line. A structlog processor."""
+    for name, value in event.items():
+        is_secret_name, _ = _classify_short_name(name)
+        if is_secret_name or name.lower() in _CONTENT:
+            event[name] = _redacted(name, value, 0)
+        elif type(value) is str and len(value) <= _SHORT_FIELD:
+            event[name] = _redacted_short_text(value)
+        elif type(value) not in _PLAIN:
+            event[name] = _redacted(name, value, 0)
+    return event
+
+
+def redacted_text(text: str) -> str:
+    """Returns the text with passwords, tokens, private keys and card numbers masked."""
+    if _ID.fullmatch(text):
+        return text
+    if "://" in text:
+        scheme, *addresses = text.split("://")
+        text = "://".join([scheme, *map(_without_login, addresses)])
+    if len(text) <= _MAX_CHECKED_BY_LINE and not any(map(_may_have_secret, text.split("\n"))):
+        return text
+    if _ANY_SIGN.search(text.casefold()):
+        text = _BY_LOOK.sub(lambda found: f"{found['scheme'] or ''}{MASK}", text)
+    text = _CARD.sub(lambda found: MASK if _is_card(found[0]) else found[0], text)
+    if "=" not in text and ":" not in text:
+        return text
+    parts: list[str] = []
+    place = 0
+    for frame in _FRAME.finditer(text):
+        source = frame["source"]
+        if '"' in source or "'" in source:
+            source = _without_named(source, is_source=True)
+        parts += _without_named(text[place : frame.start()]), text[frame.start() : frame.start("source")], source
+        place = frame.end()
+    return "".join([*parts, _without_named(text[place:])])
+
+
+_redacted_short_text = lru_cache(512)(redacted_text)
+"""Cached, because most fields repeat from line to line."""
+
+
+def redact_and_cut(text: str, max_bytes: int, *, keep_end: bool = False) -> str:
+    """Returns the text with secrets masked, cut to `max_bytes` of UTF-8."""
+    # Mask before cutting: a part of a secret may not be recognised.
+    return _redacted_and_cut(text[-_MAX_READ:] if keep_end else text[:_MAX_READ], max_bytes, keep_end)
+
+
+@lru_cache(32)
+def _redacted_and_cut(text: str, max_bytes: int, keep_end: bool) -> str:
+    """Cached, because many jobs fail with the same message and traceback."""
+    return truncate(redacted_text(text), max_bytes, keep_end=keep_end)
+
+
+def _redacted(name: str, value: Any, depth: int) -> Any:
+    if is_secret(name, value):
+        return MASK
+    if name.lower() in _CONTENT:
+        return LEFT_OUT
+    if isinstance(value, str):
+        return redacted_text(value)
+    if isinstance(value, bytes) or depth >= _DEEPEST:
+        return LEFT_OUT
+    if isinstance(value, _PLAIN):
+        return value
+    if isinstance(value, Mapping):
+        return {str(key): _redacted(str(key), item, depth + 1) for key, item in value.items()}
+    if isinstance(value, list | tuple | set | frozenset):
+        return [_redacted("", item, depth + 1) for item in value]
+    return redacted_text(str(value))
+
+
+@lru_cache(1024)
+def _may_have_secret(line: str) -> bool:
+    """Cached, because tracebacks with different messages share all their other lines."""
+    for sign in _SIGN.finditer(line):
+        before, name = _name_before(sign)
+        if not before or is_secret(name, MASK):  # the name may stand on the line above
+            return True
+    return bool(_ANY_SIGN.search(line.casefold()) or _CARD.search(line))
+
+
+def _without_login(address: str) -> str:
+    found = _LOGIN.match(address)
+    return f"{MASK}@{address[found.end() :]}" if found else address
+
+
+def _is_card(text: str) -> bool:
+    """Returns whether the digits are a valid card number (Luhn algorithm)."""
+    digits = [int(character) for character in reversed(text) if character.isdigit()]
+    return len(digits) >= 13 and (sum(digits[::2]) + sum(_DIGITS_DOUBLED[digit] for digit in digits[1::2])) % 10 == 0
+
+
+def _without_named(text: str, *, is_source: bool = False) -> str:
+    """Returns the text with the values of names such as `password` masked."""
+    parts: list[str] = []
+    place = 0
+    for sign in _SIGN.finditer(text):
+        if sign.start() < place:
+            continue  # inside a masked value
+        before, name = _name_before(sign, place)
+        if not is_secret(name, MASK):
+            continue
+        if is_source:
+            value = _QUOTED_VALUE.match(text, sign.end())
+        elif sign[1] == ":" and not before.endswith(("'", '"')):
+            value = _value_in_prose(name.lower(), text, sign.end())
+        else:
+            value = _VALUE.match(text, sign.end())
+        if value is not None and is_secret(name, _read(value[0])):
+            parts += text[place : value.start()], MASK
+            place = value.end()
+    return "".join([*parts, text[place:]]) if parts else text
+
+
+def _name_before(sign: re.Match[str], start: int = 0) -> tuple[str, str]:
+    """Returns the text in front of a separator, and the name at its end."""
+    before = sign.string[max(start, sign.start() - _MAX_NAME) : sign.start()].rstrip()
+    word = before.rstrip("\\\"')")
+    return before, word[len(word.rstrip(_NAME_CHARACTERS)) :]
+
+
+def _value_in_prose(name: str, text: str, start: int) -> re.Match[str] | None:
+    """Matches the value after `name: `. Returns None if a sentence follows."""
+    if name.endswith(_HEADERS):
+        return _HEADER_VALUE.match(text, start)
+    if name.endswith(_ERROR_NAMES) or _PROSE.match(text, start):
+        return None
+    return _VALUE.match(text, start)
+
+
+def _read(value: str) -> Any:
+    """Converts a value in a text for `is_secret`, which ignores None, booleans and counts of tokens."""
+    word = value.rstrip(")]}.").lower()
+    return 0 if word.isdecimal() else _NO_SECRETS.get(word, value)

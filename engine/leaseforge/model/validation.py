@@ -1,0 +1,419 @@
+"""Creates and checks new jobs, queue names and queue limits."""
+
+import math
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import fields
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any, cast
+
+import msgspec
+
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem, PayloadTooLarge
+from leaseforge.model.jobs import NO_OPTIONS, Durability, NewJob, Options
+from leaseforge.model.keys import SYSTEM
+from leaseforge.model.payloads import dump_model, encode_json, sort_sets, to_plain
+from leaseforge.model.trace_context import is_traceparent, is_tracestate
+
+JSON = "application/json"
+BYTES = "application/octet-stream"
+MAX_JSON_DEPTH = 64
+
+_BINARY = (bytes, bytearray, memoryview)
+_ENCODED = (*_BINARY, msgspec.Raw)
+_NOT_STRUCTURE = bytes(set(range(256)) - set(b'[]{}"'))
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
+_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+_UUID_VARIANTS = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
+_UNSET_OPTIONS = (None,) * 5
+_QUEUE_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}", re.ASCII)
+
+
+def truncate(text: str, max_bytes: int, *, keep_end: bool = False) -> str:
+    """Returns the text cut to `max_bytes` of UTF-8, without splitting a character."""
+    raw = text.encode("utf-8", "replace")
+    if len(raw) <= max_bytes:
+        return raw.decode()
+    ellipsis = "…".encode() if max_bytes >= 3 else b""
+    room = max_bytes - len(ellipsis)
+    cut = ellipsis + raw[len(raw) - room :] if keep_end else raw[:room] + ellipsis
+    return cut.decode("utf-8", "ignore")
+
+
+def check_json_depth(raw: bytes, field: str) -> None:
+    """Raises BadInput for well-formed JSON nested deeper than 64 levels."""
+    if is_too_deep(raw):
+        raise BadInput([FieldProblem(field, f"the JSON is nested deeper than {MAX_JSON_DEPTH} levels")])
+
+
+def is_too_deep(raw: bytes) -> bool:
+    """Returns whether well-formed JSON is nested deeper than 64 levels."""
+    if raw.count(b"[") + raw.count(b"{") <= MAX_JSON_DEPTH:
+        return False
+    without_escapes = raw.replace(rb"\\", b"").replace(rb"\"", b"")
+    # Every second piece between quotes is the content of a string.
+    brackets = b"".join(without_escapes.translate(None, _NOT_STRUCTURE).split(b'"')[::2])
+    for _ in range(MAX_JSON_DEPTH):
+        brackets = brackets.replace(b"[]", b"").replace(b"{}", b"")
+        if not brackets:
+            return False
+    return True
+
+
+def new_job(
+    type: str,
+    payload: Any = None,
+    *,
+    queue: str = "default",
+    priority: int = 0,
+    delay_ms: int = 0,
+    at: datetime | None = None,
+    id: str | None = None,
+    idempotency_key: str | None = None,
+    max_attempts: int | None = None,
+    timeout_ms: int | None = None,
+    backoff_base_ms: int | None = None,
+    backoff_cap_ms: int | None = None,
+    keep_result_ms: int | None = None,
+    tags: tuple[str, ...] | list[str] = (),
+    content_type: str | None = None,
+    traceparent: str | None = None,
+    created_by: str | None = None,
+    unique_key: str | None = None,
+    unique_ttl_ms: int = 86_400_000,
+    tracestate: str | None = None,
+    durability: Durability | str = Durability.LOCAL,
+    key: str | None = None,
+    key_limit: int | None = None,
+) -> NewJob:
+    """Creates a job for the task `type` and checks all its fields. Nothing is stored yet.
+
+    A payload of bytes is stored unchanged, with the content type application/octet-stream by default. Any other
+    payload is encoded as JSON. With `durability="journal"`, enqueueing returns when the job is also in Postgres.
+    Raises BadInput with all invalid fields, or PayloadTooLarge.
+    """
+    body = encode_payload(payload)
+    options = (max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms)
+    # Positional arguments, because keyword arguments are slower.
+    job: NewJob = NewJob(
+        _random_id() if id is None else id,
+        type,
+        body,
+        content_type or (BYTES if isinstance(payload, _BINARY) else JSON),
+        queue,
+        priority,
+        delay_ms,
+        at,
+        idempotency_key,
+        NO_OPTIONS if options == _UNSET_OPTIONS else Options(*options),
+        tuple(tags) if isinstance(tags, list) else tags,
+        traceparent,
+        created_by,
+        unique_key,
+        unique_ttl_ms,
+        tracestate,
+        durability if isinstance(durability, Durability) else _parse_durability(durability),
+        key,
+        key_limit,
+    )
+    check_job(job)
+    if idempotency_key is not None and not isinstance(payload, _ENCODED):
+        job.sorted_payload = sort_sets(payload, body)
+    return job
+
+
+def plain_job(type: str, payload: Any, queue: str, priority: int) -> NewJob:
+    """Does the same as `new_job` without other options, but faster: it does not check the default values."""
+    body = encode_payload(payload)
+    content_type = BYTES if isinstance(payload, _BINARY) else JSON
+    job: NewJob = NewJob(_random_id(), type, body, content_type, queue, priority)
+    if len(body) <= limits.MAX_PAYLOAD_BYTES and _has_valid_common_fields(job):
+        return job
+    return check_job(job)
+
+
+def _random_id() -> str:
+    """Returns the same as `str(uuid.uuid4())`, but faster."""
+    digits = os.urandom(16).hex()
+    variant = _UUID_VARIANTS[digits[16]]
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
+
+
+def check_job(job: NewJob) -> NewJob:
+    """Returns the job if all fields are valid. Raises BadInput with all invalid fields, or PayloadTooLarge.
+
+    Replaces Enum members and subclasses of str and int in the job with plain values.
+    """
+    # The checks accept exact types only, so that other jobs do not pay for the conversion.
+    if _job_problems(job):
+        _make_plain(job)
+        if problems := _job_problems(job):
+            raise BadInput(problems)
+    return job
+
+
+def _make_plain(job: NewJob) -> None:
+    for field in fields(job):
+        if field.name != "durability":
+            setattr(job, field.name, to_plain(getattr(job, field.name)))
+    if isinstance(job.tags, tuple):
+        job.tags = tuple(map(to_plain, job.tags))
+    if job.options is not NO_OPTIONS:
+        job.options = Options(*(to_plain(getattr(job.options, field.name)) for field in fields(job.options)))
+
+
+def check_action_id(action_id: str) -> None:
+    """Raises BadInput if the id of an operator's action is invalid."""
+    problems = _name_problems("action_id", action_id, limits.MAX_OPERATION_BYTES)
+    if problems:
+        raise BadInput(problems)
+
+
+def check_replay(action_id: str, payload: bytes | None) -> None:
+    """Raises BadInput or PayloadTooLarge if the action's id or the new payload is invalid."""
+    check_action_id(action_id)
+    if payload is not None:
+        _check_size(payload)
+
+
+def is_job_id(text: object) -> bool:
+    """Returns whether `text` is a UUID in lower-case hex with hyphens."""
+    return isinstance(text, str) and _ID.fullmatch(text) is not None
+
+
+def encode_payload(payload: Any) -> bytes:
+    """Returns bytes unchanged and any other payload as JSON. Raises BadInput."""
+    if isinstance(payload, _ENCODED):
+        return bytes(payload)
+    try:
+        body = encode_json(payload)
+        # The encoder writes NaN and infinity as null, so that the task would get another value.
+        # On bytes, `find` is faster than `in`.
+        if body.find(b"null") >= 0 and _has_nan_or_infinity(msgspec.to_builtins(payload, enc_hook=dump_model)):
+            raise ValueError("it contains NaN or infinity")
+    except (TypeError, ValueError, OverflowError, RecursionError) as error:
+        raise BadInput([FieldProblem("payload", f"cannot be encoded as JSON: {error}")]) from error
+    return body
+
+
+def _has_nan_or_infinity(value: Any) -> bool:
+    pending = [value]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, float) and not math.isfinite(value):
+            return True
+        if isinstance(value, dict):
+            pending += value.values()
+        elif isinstance(value, list | tuple | set | frozenset):
+            pending += value
+    return False
+
+
+def _check_size(payload: bytes) -> None:
+    if len(payload) > limits.MAX_PAYLOAD_BYTES:
+        message = f"must be at most {limits.MAX_PAYLOAD_BYTES:,} bytes, not {len(payload):,}"
+        raise PayloadTooLarge([FieldProblem("payload", message)])
+
+
+def _parse_durability(durability: str) -> Durability:
+    try:
+        return Durability(to_plain(durability))
+    except ValueError:
+        raise BadInput([FieldProblem("durability", f"must be one of {', '.join(Durability)}")]) from None
+
+
+def _job_problems(job: NewJob) -> list[FieldProblem]:
+    problems = []
+    if type(job.id) is not str or not is_job_id(job.id):
+        problems.append(FieldProblem("id", "must be a UUID in lower-case hex with hyphens"))
+    if isinstance(job.payload, bytes):
+        _check_size(job.payload)
+    else:
+        problems.append(FieldProblem("payload", "must be bytes"))
+    if not _has_valid_common_fields(job):
+        problems += _common_problems(job.queue, job.type, job.content_type, job.priority)
+    problems += _integer_problems("delay_ms", job.delay_ms, 0, limits.MAX_DELAY_MS)
+    if job.at is not None:
+        problems += _start_time_problems(job)
+    if job.idempotency_key is not None:
+        problems += _key_problems("idempotency_key", job.idempotency_key, limits.MAX_KEY_BYTES)
+    if job.unique_key is not None:
+        problems += _name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
+        problems += _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
+    if job.key is not None or job.key_limit is not None:
+        problems += _fairness_problems(job)
+    if job.created_by is not None:
+        problems += _name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
+    if job.traceparent is not None and not is_traceparent(job.traceparent):
+        problems.append(FieldProblem("traceparent", "must be a W3C traceparent"))
+    if job.tracestate is not None and not is_tracestate(job.tracestate):
+        problems.append(
+            FieldProblem("tracestate", f"must be a W3C tracestate of at most {limits.MAX_TRACESTATE_BYTES} bytes")
+        )
+    if job.options is not NO_OPTIONS:
+        problems += _option_problems(job.options)
+    if job.tags != ():
+        problems += _tag_problems(job)
+    return problems
+
+
+def _has_valid_common_fields(job: NewJob) -> bool:
+    try:
+        _check_common_fields(job.queue, job.type, job.content_type, job.priority)
+    except (BadInput, TypeError):  # the cache raises TypeError for a list or another unhashable value
+        return False
+    return True
+
+
+@lru_cache(maxsize=4096, typed=True)
+def _check_common_fields(queue: str, job_type: str, content_type: str, priority: int) -> None:
+    """Checks the fields that many jobs share. It raises BadInput, so that the cache holds only valid, short values."""
+    if problems := list(_common_problems(queue, job_type, content_type, priority)):
+        raise BadInput(problems)
+
+
+def _common_problems(queue: str, job_type: str, content_type: str, priority: int) -> Iterator[FieldProblem]:
+    if message := queue_name_problem(queue if type(queue) is str else None):
+        yield FieldProblem("queue", message)
+    yield from _name_problems("type", job_type, limits.MAX_TYPE_BYTES)
+    yield from _name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
+    yield from _integer_problems("priority", priority, limits.MIN_PRIORITY, limits.MAX_PRIORITY)
+
+
+def _tag_problems(job: NewJob) -> Iterator[FieldProblem]:
+    if not isinstance(job.tags, tuple):
+        yield FieldProblem("tags", "must be a list of strings")
+        return
+    if len(job.tags) > limits.MAX_TAGS:
+        yield FieldProblem("tags", f"must have at most {limits.MAX_TAGS} items")
+    for tag in job.tags[: limits.MAX_TAGS]:
+        yield from _name_problems("tags", tag, limits.MAX_TAG_BYTES)
+
+
+def _fairness_problems(job: NewJob) -> Iterator[FieldProblem]:
+    if job.key is not None:
+        yield from _name_problems("key", job.key, limits.MAX_KEY_BYTES)
+    if job.key_limit is not None:
+        yield from _integer_problems("key_limit", job.key_limit, 1, limits.MAX_KEY_LIMIT)
+        if job.key is None:
+            yield FieldProblem("key_limit", "needs the option key")
+
+
+def _option_problems(options: Options) -> Iterator[FieldProblem]:
+    bounds = (
+        ("max_attempts", options.max_attempts, 0, limits.MAX_ATTEMPTS),
+        ("timeout_ms", options.timeout_ms, 1, limits.MAX_TIMEOUT_MS),
+        ("backoff_base_ms", options.backoff_base_ms, 0, limits.MAX_BACKOFF_MS),
+        ("backoff_cap_ms", options.backoff_cap_ms, 0, limits.MAX_BACKOFF_MS),
+        ("keep_result_ms", options.keep_result_ms, 1000, limits.MAX_KEEP_RESULT_MS),
+    )
+    for name, value, low, high in bounds:
+        if value is not None:
+            yield from _integer_problems(name, value, low, high)
+
+
+def _start_time_problems(job: NewJob) -> Iterator[FieldProblem]:
+    at = job.at
+    if not isinstance(at, datetime) or at.tzinfo is None:
+        yield FieldProblem("at", "must be a time with a time zone")
+        return
+    if job.delay_ms:
+        yield FieldProblem("at", "cannot be combined with a delay")
+    if (at - datetime.now(UTC)).total_seconds() * 1000 > limits.MAX_DELAY_MS:
+        yield FieldProblem("at", "must be within 10 years")
+
+
+def _integer_problems(field: str, value: object, low: int, high: int) -> list[FieldProblem]:
+    if type(value) is int and low <= value <= high:
+        return []
+    return [FieldProblem(field, f"must be a whole number from {low:,} to {high:,}")]
+
+
+def _name_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem]:
+    """Checks a text that operators read: invisible characters could make two names look the same."""
+    if type(value) is str and value.isprintable() and 0 < len(value.encode()) <= max_bytes:
+        return []
+    if problems := list(_text_problems(field, value, max_bytes)):
+        return problems
+    unprintable = next(c for c in cast(str, value) if not c.isprintable())
+    return [FieldProblem(field, f"must have printable characters only, not U+{ord(unprintable):04X}")]
+
+
+def _key_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:
+    """Checks a text that only programs compare."""
+    yield from _text_problems(field, value, max_bytes)
+    if isinstance(value, str) and _CONTROL.search(value):
+        yield FieldProblem(field, "must not contain control characters")
+
+
+def _text_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:
+    if type(value) is not str:
+        yield FieldProblem(field, "must be a string")
+        return
+    if not value:
+        yield FieldProblem(field, "must not be empty")
+    try:
+        size = len(value.encode())
+    except UnicodeEncodeError:
+        yield FieldProblem(field, "must be valid Unicode")
+        return
+    if size > max_bytes:
+        yield FieldProblem(field, f"must be at most {max_bytes} bytes")
+
+
+def queue_name_problem(name: object) -> str | None:
+    """Returns why `name` is not a valid queue name, or None if it is valid."""
+    if not isinstance(name, str) or not _QUEUE_NAME.fullmatch(name):
+        return "must be 1 to 64 of the characters A-Z a-z 0-9 . _ -"
+    if name == SYSTEM:
+        return f"'{SYSTEM}' is reserved"
+    return None
+
+
+def check_queue_name(name: str) -> str:
+    """Returns the name as a plain string. Raises BadInput if it is not a valid queue name."""
+    name = to_plain(name)
+    problem = queue_name_problem(name)
+    if problem:
+        raise BadInput([FieldProblem("queue", problem)])
+    return name
+
+
+LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
+    "max_running": (1, 1_000_000),
+    "rate": (0.001, limits.MAX_RATE),
+    "burst": (1, limits.MAX_RATE),
+    "keep_ms": (60_000, 365 * 86_400_000),
+    "keep": (0, 10_000_000),
+    "dead_keep_ms": (60_000, 10 * 365 * 86_400_000),
+    "dead_keep": (0, 10_000_000),
+    "key_limit": (1, limits.MAX_KEY_LIMIT),
+    "stuck_after_ms": (1000, 365 * 86_400_000),
+}
+"""Lowest and highest value of each limit."""
+LIMIT_NAMES = tuple(LIMIT_BOUNDS)
+"""In the order of the arguments of configure.lua."""
+
+
+def check_limits(changes: Mapping[str, float | None]) -> Mapping[str, float | None]:
+    """Returns the changes of a queue's limits. Raises BadInput with all invalid ones."""
+    problems = []
+    for name, value in changes.items():
+        bounds = LIMIT_BOUNDS.get(name)
+        if bounds is None:
+            problems.append(FieldProblem(name, f"is not a limit: use {', '.join(LIMIT_NAMES)}"))
+        elif value is not None and not _is_within(value, bounds, is_integer=name != "rate"):
+            kind = "a number" if name == "rate" else "a whole number"
+            problems.append(FieldProblem(name, f"must be {kind} from {bounds[0]:,} to {bounds[1]:,}"))
+    if problems:
+        raise BadInput(problems)
+    return changes
+
+
+def _is_within(value: object, bounds: tuple[float, float], *, is_integer: bool) -> bool:
+    if isinstance(value, bool) or not isinstance(value, int if is_integer else int | float):
+        return False
+    return bounds[0] <= value <= bounds[1]

@@ -1,0 +1,283 @@
+"""The context that a task gets as its first argument."""
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
+
+from leaseforge import compat
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.validation import check_job
+from leaseforge.observability import tracing
+from leaseforge.tasks.definition import AnyTask, Payload, Result, Task, build_job
+
+if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
+    import typing_extensions
+
+    State = typing_extensions.TypeVar("State", default=Any)
+else:
+    State = TypeVar("State")
+
+NO_STATE: Final[Any] = object()
+"""The state of a worker without a lifespan."""
+
+
+_INTERRUPTIONS: Final = {
+    "timeout": "the task ran longer than its timeout",
+    "cancelled": "the job was cancelled",
+    "lease_lost": "the job's lease was lost",
+    "shutdown": "the worker is shutting down",
+}
+
+
+class Interrupted(BaseException):
+    """Raised in a task that still runs 2 s after `ctx.cancelled` became true. Clean up and let it pass.
+
+    `reason` is timeout, cancelled, lease_lost or shutdown. `except Exception` does not catch it.
+    """
+
+    reason: str = "cancelled"
+
+    def __init__(self, reason: str | None = None) -> None:
+        self.reason = reason or self.reason
+        super().__init__(_INTERRUPTIONS.get(self.reason, self.reason))
+
+    def __reduce__(self) -> tuple[type["Interrupted"], tuple[str]]:
+        return Interrupted, (self.reason,)
+
+
+class RunState(Protocol):
+    """The part of the worker that runs an attempt. All members may be used from any thread."""
+
+    @property
+    def cancelled(self) -> bool:
+        """See Context.cancelled."""
+        ...
+
+    @property
+    def lease_at_risk(self) -> bool:
+        """See Context.lease_at_risk."""
+        ...
+
+    def follow_up(self, job: NewJob) -> None:
+        """Adds a job that is stored when the attempt completes. Raises TooManyFollowUps or AttemptEnded."""
+        ...
+
+    def report_progress(self, percent: int, note: str) -> None:
+        """Replaces the progress, 0 to 100 percent."""
+        ...
+
+    def add_log_line(self, line: str) -> None:
+        """Adds a line to the job's log."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class JobFacts:
+    """The job of an attempt, as it was when the worker claimed it.
+
+    `attempt` counts from 1. `failures` and `recoveries` count earlier attempts since the last replay. `options` are
+    the job's own and take precedence over the task's. `batch` is the id of the batch that the job is a member of.
+    Times are in UTC.
+    """
+
+    id: str
+    queue: str
+    type: str
+    priority: int
+    attempt: int
+    failures: int
+    recoveries: int
+    replays: int
+    content_type: str
+    tags: tuple[str, ...]
+    traceparent: str | None
+    created_at: datetime
+    ready_at: datetime
+    options: Options
+    scheduled_at: datetime | None
+    """The due time of its schedule, or the start time that its producer chose."""
+    batch: str | None
+
+
+class Context(Generic[State]):
+    """The running attempt of a job: the first argument of every task.
+
+    Use it from any thread. No method waits for Redis, so that `def` and `async def` tasks call it the same way.
+    """
+
+    __slots__ = ("_claimed", "_run", "_state")
+
+    def __init__(self, claimed: Claim, run: RunState, state: State = NO_STATE) -> None:
+        self._claimed = claimed
+        self._run = run
+        self._state = state
+
+    def __repr__(self) -> str:
+        return f"<Context job={self.job_id} attempt={self.attempt}>"
+
+    @property
+    def state(self) -> State:
+        """The value that the lifespan of the `App` yielded. Write `ctx: Context[YourType]` to declare its type."""
+        if self._state is NO_STATE:
+            raise AttributeError(
+                "ctx.state needs App(lifespan=...): import the App in a task module, or pass it with --app or "
+                "Worker(app=...). In a test, use run_task(..., state=...)"
+            )
+        return self._state
+
+    @property
+    def job_id(self) -> str:
+        """The job's id. It is the same in every attempt: use it as a key for side effects that must happen once."""
+        return self._claimed.id
+
+    @property
+    def job(self) -> JobFacts:
+        """The job's queue, type, options and other details."""
+        claimed = self._claimed
+        return JobFacts(
+            id=claimed.id,
+            queue=claimed.queue,
+            type=claimed.type,
+            priority=claimed.priority,
+            attempt=claimed.attempt,
+            failures=claimed.failures,
+            recoveries=claimed.recoveries,
+            replays=claimed.replays,
+            content_type=claimed.content_type,
+            tags=claimed.tags,
+            traceparent=claimed.traceparent,
+            created_at=_to_datetime(claimed.created_at_ms),
+            ready_at=_to_datetime(claimed.ready_at_ms),
+            options=claimed.options,
+            scheduled_at=_to_datetime(claimed.scheduled_at_ms) if claimed.scheduled_at_ms else None,
+            batch=claimed.batch,
+        )
+
+    @property
+    def payload(self) -> bytes:
+        """The payload in bytes, as it was enqueued."""
+        return self._claimed.payload
+
+    @property
+    def attempt(self) -> int:
+        """The number of this attempt, from 1. Attempts that lost their lease or were given back count too."""
+        return self._claimed.attempt
+
+    @property
+    def fence(self) -> int:
+        """The fencing number. It increases with every claim of the queue.
+
+        Store it with your writes, and refuse a write with a lower number: it comes from a worker that lost the job.
+        """
+        return self._claimed.fence
+
+    @property
+    def members(self) -> Members | None:
+        """The members of the batch that this job waited for, counted by outcome. None if it is not a `then` job.
+
+        `open` is above 0 if the job runs early: at the batch's deadline, or because an operator started it.
+        """
+        return self._claimed.members
+
+    @property
+    def cancelled(self) -> bool:
+        """True when the attempt must stop: the job was cancelled, timed out, or was given to another worker.
+
+        An `async def` task is cancelled at once. A `def` task that still runs 2 s later gets `Interrupted`.
+        """
+        return self._run.cancelled
+
+    @property
+    def lease_at_risk(self) -> bool:
+        """True while the lease could not be renewed in time. Another worker may already run this job."""
+        return self._run.lease_at_risk
+
+    @overload
+    def enqueue(
+        self, task: Task[Payload, Result], payload: Payload, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, task: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, job: NewJob[Result], /) -> JobRef[Result]: ...
+    @overload
+    def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
+    def enqueue(
+        self, task: AnyTask | NewJob | str = compat.BY_KEYWORD, payload: object = None, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Any]:
+        """Enqueues a follow-up job, which is stored only if this attempt completes.
+
+        The arguments are those of `Client.enqueue`. A task given by name goes to the queue of this job by default.
+        An attempt can enqueue 200 jobs with payloads of 4 MiB together. Duplicates are found only when the jobs are
+        stored, so `created` is always True. If the idempotency key was used for a different job, this job's log
+        says so.
+
+        Raises BadInput, PayloadTooLarge, TooManyFollowUps or AttemptEnded.
+        """
+        return self._follow_up(self._build_job(task, payload, options))
+
+    @overload
+    def add_to_batch(
+        self, task: Task[Payload, Result], payload: Payload, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, task: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, job: NewJob[Result], /) -> JobRef[Result]: ...
+    @overload
+    def add_to_batch(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
+    def add_to_batch(
+        self, task: AnyTask | NewJob | str, payload: object = None, /, **options: Unpack[JobOptions]
+    ) -> JobRef[Any]:
+        """Works like `enqueue`, and the new job joins this job's batch. Raises BadInput if this job is in none."""
+        claimed = self._claimed
+        if claimed.batch is None:
+            raise BadInput([FieldProblem("batch", "this job is not a member of a batch: use ctx.enqueue")])
+        job = self._build_job(task, payload, options)
+        return self._follow_up(replace(job, batch=claimed.batch, batch_queue=claimed.batch_queue))
+
+    def _build_job(self, task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> NewJob:
+        job = build_job(task, payload, options, default_queue=self._claimed.queue)
+        return check_job(job) if job is task else job  # the caller may have changed a job that it created
+
+    def _follow_up(self, job: NewJob) -> JobRef[Any]:
+        if job.durability is not Durability.LOCAL:
+            raise BadInput([FieldProblem("durability", "is not available for follow-up jobs: use Client.enqueue")])
+        traceparent, tracestate = job.traceparent, job.tracestate
+        if traceparent is None:
+            traceparent, tracestate = tracing.current_span() or (self._claimed.traceparent, self._claimed.tracestate)
+        claimed = self._claimed
+        job = replace(job, parent=Parent(claimed.id, claimed.queue, claimed.type), root=claimed.root or claimed.id)
+        # Without the task, because a child process sends its jobs to the worker as data.
+        self._run.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
+        return JobRef(job.id, job.queue, created=True, task=job.task)
+
+    def progress(self, percent: float, note: str = "") -> None:
+        """Reports progress: 0 to 100 percent, and a note of at most 48 bytes.
+
+        The console shows the latest value within about a second. Raises BadInput.
+        """
+        value: object = percent
+        if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= 100:
+            raise BadInput([FieldProblem("percent", "must be a number from 0 to 100")])
+        if not isinstance(note, str):
+            raise BadInput([FieldProblem("note", "must be a string")])
+        self._run.report_progress(int(percent), redact_and_cut(note, limits.MAX_PROGRESS_NOTE_BYTES))
+
+    def log(self, text: str) -> None:
+        """Adds a line of at most 1 KiB to the job's log. The console shows it within about a second.
+
+        The log keeps the last 200 lines. If a job logs more than 200 lines in a second, the oldest are dropped and a
+        line says how many. Raises BadInput.
+        """
+        if not isinstance(text, str):
+            raise BadInput([FieldProblem("text", "must be a string")])
+        self._run.add_log_line(redact_and_cut(text, limits.MAX_LOG_LINE_BYTES))
+
+
+def _to_datetime(ms: int) -> datetime:
+    return datetime.fromtimestamp(ms / 1000, UTC)

@@ -1,0 +1,143 @@
+"""Middleware: hooks that run before and after tasks."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import structlog
+
+from leaseforge.observability import log_events
+
+if TYPE_CHECKING:
+    from leaseforge.tasks.context import Context
+
+log = structlog.get_logger()
+
+Handler = Callable[["Context", Any], Any]
+"""A task with its middleware. Takes the context and the decoded payload."""
+
+HOOKS: Final = ("before", "after", "error")
+
+
+class Middleware:
+    """Base class for middleware. Override the hooks you need, with `def` or `async def`.
+
+        class Timing(Middleware):
+            def after(self, ctx, result):
+                ctx.log(f"{ctx.job.type} completed")
+
+    `App(middleware=[Timing()])` applies it to all tasks of a worker, `@task(middleware=[Timing()])` to one task.
+
+    Hooks run in the same thread or event loop as the task, within its timeout. `async def` hooks need `async def`
+    tasks. One instance handles many attempts at the same time, so do not store data of an attempt in it.
+    """
+
+    def before(self, ctx: Context) -> Awaitable[None] | None:
+        """Called before the task, outermost middleware first. An exception fails the attempt."""
+        return None
+
+    def after(self, ctx: Context, result: Any) -> Awaitable[None] | None:
+        """Called with the task's result, innermost middleware first. An exception fails the attempt."""
+        return None
+
+    def error(self, ctx: Context, error: BaseException) -> Awaitable[None] | None:
+        """Called with the exception of the task or of an inner hook, innermost middleware first.
+
+        If the attempt is stopped, the exception is a CancelledError or Interrupted. After a successful `before`,
+        exactly one of `after` and `error` is called. An exception raised here is only logged. No hook is called if the
+        payload cannot be decoded.
+        """
+        return None
+
+
+def async_hooks(middleware: Middleware) -> list[str]:
+    """Returns the names of the `async def` hooks as 'Class.hook'."""
+    name = type(middleware).__name__
+    return [f"{name}.{hook}" for hook in HOOKS if inspect.iscoroutinefunction(getattr(middleware, hook))]
+
+
+def wrap_handler(
+    function: Callable[..., Any], *, takes_payload: bool, is_async: bool, middleware: Sequence[Middleware]
+) -> Handler:
+    """Returns a callable that runs the function with its middleware, outermost first."""
+    handler: Handler = function if takes_payload else lambda ctx, _payload: function(ctx)
+    if not middleware:
+        return handler
+    return _wrap_async(handler, middleware) if is_async else _wrap_sync(handler, middleware)
+
+
+def _wrap_async(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
+    async def run(ctx: Context, payload: Any) -> Any:
+        entered: list[Middleware] = []
+        try:
+            for layer in middleware:
+                await _await_if_needed(layer.before(ctx))
+                entered.append(layer)
+            result = await handler(ctx, payload)
+            while entered:
+                await _await_if_needed(entered.pop().after(ctx, result))
+        except GeneratorExit:  # the event loop was closed, so that nothing can be awaited
+            raise
+        except BaseException as error:
+            while entered:
+                layer = entered.pop()
+                try:
+                    await _await_if_needed(layer.error(ctx, error))
+                except GeneratorExit:
+                    raise
+                except BaseException as hook_error:
+                    _log_hook_error(layer, ctx, hook_error)
+            raise
+        return result
+
+    return run
+
+
+def _wrap_sync(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
+    def run(ctx: Context, payload: Any) -> Any:
+        entered: list[Middleware] = []
+        try:
+            for layer in middleware:
+                _refuse_awaitable(layer.before(ctx), layer)
+                entered.append(layer)
+            result = handler(ctx, payload)
+            while entered:
+                layer = entered.pop()
+                _refuse_awaitable(layer.after(ctx, result), layer)
+        except BaseException as error:
+            while entered:
+                layer = entered.pop()
+                try:
+                    _refuse_awaitable(layer.error(ctx, error), layer)
+                except BaseException as hook_error:
+                    _log_hook_error(layer, ctx, hook_error)
+            raise
+        return result
+
+    return run
+
+
+async def _await_if_needed(returned: object) -> None:
+    if returned is not None and inspect.isawaitable(returned):
+        await returned
+
+
+def _refuse_awaitable(returned: object, middleware: Middleware) -> None:
+    """Raises TypeError if a `def` hook returned a coroutine: nothing can await it in a thread."""
+    if returned is not None and inspect.isawaitable(returned):
+        if inspect.iscoroutine(returned):
+            returned.close()
+        raise TypeError(f"a hook of {type(middleware).__name__} returned an awaitable, but the task is a `def` task")
+
+
+def _log_hook_error(middleware: Middleware, ctx: Context, error: BaseException) -> None:
+    """Logs the exception of an `error` hook, so that it does not replace the error of the task."""
+    log.error(
+        log_events.MIDDLEWARE_FAILED,
+        middleware=type(middleware).__name__,
+        job_id=ctx.job_id,
+        kind=type(error).__name__,
+        exc_info=error,
+    )

@@ -1,0 +1,89 @@
+"""The registry of the tasks that a worker runs."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from leaseforge.tasks.app import App
+from leaseforge.tasks.definition import AnyTask, TaskError
+from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
+from leaseforge.tasks.middleware import Handler, async_hooks, wrap_handler
+
+
+class Registry:
+    """The tasks of a worker by name, and its App."""
+
+    def __init__(self, tasks: Iterable[AnyTask] = (), *, app: App | None = None) -> None:
+        self.app: Final[App] = app or App()
+        self._tasks: dict[str, AnyTask] = {}
+        self._handlers: dict[str, Handler] = {}
+        for task in tasks:
+            self.add(task)
+
+    def add(self, task: AnyTask, *, with_app_middleware: bool = True) -> None:
+        """Adds a task. The middleware of the App runs outside the task's own.
+
+        Adding the same task again has no effect. Middleware that is given twice runs once, in its first position.
+        Raises TaskError if another task has the name, if the payload annotation cannot be resolved, or if a `def` task
+        has `async def` hooks.
+        """
+        existing = self._tasks.get(task.name)
+        if existing is task:
+            return
+        if existing is not None:
+            raise TaskError(f"two tasks are named '{task.name}': {existing.source} and {task.source}")
+        outer = self.app.middleware if with_app_middleware else ()
+        # Compared by identity, because a user's class may define __eq__ or have no hash.
+        layers = list({id(layer): layer for layer in (*outer, *task.middleware)}.values())
+        hooks = [hook for layer in layers for hook in async_hooks(layer)]
+        if hooks and not task.is_async:
+            raise TaskError(f"task '{task.name}' is a `def` task and cannot await {', '.join(hooks)}: use `async def`")
+        task.prepare()
+        self._handlers[task.name] = wrap_handler(
+            task.function, takes_payload=task.takes_payload, is_async=task.is_async, middleware=layers
+        )
+        self._tasks[task.name] = task
+
+    def get(self, name: str) -> AnyTask | None:
+        """Returns the task for jobs of this type, or None."""
+        return self._tasks.get(name)
+
+    def handler(self, name: str) -> Handler:
+        """Returns the task with its middleware as one callable. Raises KeyError for an unknown type.
+
+        Call it with the context and the decoded payload. An async task returns an awaitable.
+        """
+        return self._handlers[name]
+
+    def task_references(self) -> tuple[TaskReference, ...]:
+        """Returns where child processes import the isolated tasks from. Raises TaskError if one is not importable."""
+        app = self.app if self.app.lifespan or self.app.middleware else None
+        references = []
+        for task in self:
+            if task.isolation is None:
+                continue
+            try:
+                references.append(task_reference(task.name, task, task.function, app))
+            except TaskNotImportable as error:
+                raise TaskError(f"task '{task.name}' cannot run in a child process: {error}") from None
+        return tuple(references)
+
+    def names(self) -> tuple[str, ...]:
+        """Returns the job types that this worker can run, sorted."""
+        return tuple(sorted(self._tasks))
+
+    def forms(self) -> dict[str, bytes]:
+        """Returns the JSON Schema of the payload by job type, b"" for a task without one."""
+        return {name: self._tasks[name].payload_schema for name in self.names()}
+
+    def search_fields(self) -> dict[str, tuple[str, ...]]:
+        """Returns the names of the search fields by job type."""
+        return {name: task.search for name, task in self._tasks.items()}
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._tasks
+
+    def __iter__(self) -> Iterator[AnyTask]:
+        return iter(self._tasks.values())
+
+    def __len__(self) -> int:
+        return len(self._tasks)

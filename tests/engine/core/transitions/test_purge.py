@@ -1,0 +1,159 @@
+"""purge: ready -> gone, of exactly the jobs an operator was shown."""
+
+from collections.abc import Sequence
+
+import pytest
+
+from leaseforge.core.queries.queues import QueueInfo, get_queue
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.operator import purge_call, purge_queue, resume_call, retry_job
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.errors import BadInput
+from leaseforge.model.jobs import JobState
+from tests.support.live_queue import LiveQueue
+
+
+def shown(live_queue: LiveQueue) -> QueueInfo:
+    """What the operator sees before confirming. A millisecond later something else may have become ready."""
+    info = live_queue.run(get_queue(live_queue.name))
+    while live_queue.now_ms() <= info.as_of_ms:
+        pass
+    return info
+
+
+def purge(live_queue: LiveQueue, info: QueueInfo) -> int:
+    return live_queue.run(purge_queue(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms)).removed
+
+
+def release(live_queue: LiveQueue, claimed: Sequence[Claim]) -> None:
+    for start in range(0, len(claimed), 200):
+        part = claimed[start : start + 200]
+        live_queue.exchange(0, [Settlement(job.id, job.token, Outcome.RELEASE) for job in part])
+
+
+def test_ready_jobs_are_deleted(live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(3)
+    live_queue.settle(live_queue.claim_one(), Outcome.RELEASE)  # leaves a history
+
+    assert purge(live_queue, shown(live_queue)) == 3
+
+    assert live_queue.ready() == []
+    assert set(live_queue.snapshot().job_ids("deleted")) == set(ids)
+    assert live_queue.count("purged") == 3
+
+
+def test_only_ready_jobs_go(live_queue: LiveQueue) -> None:
+    running = live_queue.add()
+    live_queue.claim_one()
+    scheduled = live_queue.add(delay_ms=60_000)
+    dead = live_queue.add()
+    live_queue.kill(dead)
+    live_queue.add()
+
+    assert purge(live_queue, shown(live_queue)) == 1
+
+    assert [live_queue.state(job_id) for job_id in (running, scheduled, dead)] == [
+        JobState.RUNNING,
+        JobState.SCHEDULED,
+        JobState.DEAD,
+    ]
+
+
+def test_what_arrived_later_stays(live_queue: LiveQueue) -> None:
+    live_queue.add_many(3)
+    later = live_queue.add(delay_ms=60_000)
+    info = shown(live_queue)
+    fresh, above, below = live_queue.add(), live_queue.add(priority=5), live_queue.add(priority=-5)
+    live_queue.make_due(later)
+    live_queue.sweep()
+
+    assert purge(live_queue, info) == 3
+
+    assert live_queue.ready() == [above, fresh, later, below]
+
+
+def test_what_was_released_or_recovered_since_stays_though_its_sequence_is_old(live_queue: LiveQueue) -> None:
+    released, recovered, waiting = live_queue.add_many(3)
+    claimed = live_queue.claim(2)
+    info = shown(live_queue)
+    live_queue.settle(claimed[0], Outcome.RELEASE)
+    live_queue.expire(recovered)
+    live_queue.sweep()
+
+    assert purge(live_queue, info) == 1
+
+    assert live_queue.ready() == [released, recovered]
+    assert live_queue.run(get_queue(live_queue.name)).totals["purged"] == 1
+    assert live_queue.snapshot().places(waiting) == ["deleted"]
+
+
+def test_a_replayed_job_stays(live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+    live_queue.kill(job_id)
+    info = shown(live_queue)
+    live_queue.run(retry_job(job_id, action_id="op"))
+
+    assert purge(live_queue, info) == 0
+
+    assert live_queue.state(job_id) is JobState.READY
+
+
+def test_a_purge_repeated_removes_nothing_more(live_queue: LiveQueue) -> None:
+    live_queue.add_many(3)
+    info = shown(live_queue)
+    purge(live_queue, info)
+    live_queue.add()
+
+    with live_queue.unchanged():
+        assert purge(live_queue, info) == 0
+
+
+def test_six_hundred_jobs_over_several_priorities_go_in_chunks_around_those_that_stay(live_queue: LiveQueue) -> None:
+    kept, later = [], []
+    for priority in (7, 0, -7):
+        live_queue.add_many(230, priority=priority)
+    claimed = [job for _ in range(4) for job in live_queue.claim(200)]
+    info = shown(live_queue)
+    # Every third one was running when the count was shown and is given back after it; the rest was shown.
+    release(live_queue, claimed)
+    for place, job in enumerate(claimed):
+        if place % 3:
+            live_queue.raw.hset(live_queue.record_key(job.id), "ready_at", info.as_of_ms - 1)
+        else:
+            kept.append(job.id)
+    for priority in (7, 0, -7):
+        later += live_queue.add_many(5, priority=priority)
+
+    removed = purge(live_queue, info)
+
+    assert removed == 690 - len(kept)
+    assert sorted(live_queue.ready()) == sorted(kept + later)
+
+
+def test_hundreds_that_stay_in_one_priority_are_passed_over_once(live_queue: LiveQueue) -> None:
+    live_queue.add_many(700)
+    claimed = [job for _ in range(4) for job in live_queue.claim(200)]
+    info = shown(live_queue)
+    # Draining workers give back what they held in no particular order.
+    release(live_queue, claimed[::-1])
+    chunks, score, skip = 0, "-inf", 0
+
+    while score:
+        chunk = live_queue.run(
+            purge_call(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms, score=score, skip=skip)
+        )
+        score, skip = chunk.score, chunk.skip
+        assert chunk.removed == 0
+        chunks += 1
+        assert chunks <= 4
+
+
+def test_a_purge_of_an_empty_queue_removes_nothing(live_queue: LiveQueue) -> None:
+    live_queue.run(resume_call(live_queue.name))
+
+    assert live_queue.run(purge_queue(live_queue.name, sequence=10, as_of_ms=live_queue.now_ms())).removed == 0
+
+
+def test_a_bad_queue_name_is_refused(live_queue: LiveQueue) -> None:
+    with pytest.raises(BadInput):
+        live_queue.run(purge_queue("no queue", sequence=1, as_of_ms=1))

@@ -1,0 +1,65 @@
+"""Migrations create the tables once, whoever runs them, and refuse tables of a newer version."""
+
+import asyncio
+
+import asyncpg
+import pytest
+
+from leaseforge.features.journal.migrate import migrate
+from leaseforge.features.journal.reconcile import reconcile
+from leaseforge.model.errors import JournalUnavailable
+from leaseforge.store.async_store import Store
+from tests.engine.features.journal.conftest import execute
+
+
+async def test_several_processes_migrate_at_once_and_each_migration_runs_once(empty_dsn: str) -> None:
+    applied = await asyncio.gather(*(migrate(empty_dsn) for _ in range(4)))
+
+    assert [name for names in applied for name in names] == ["0001_jobs"]
+    assert await migrate(empty_dsn) == []
+
+
+async def test_owner_of_a_prepared_schema_needs_no_right_on_the_database(empty_dsn: str) -> None:
+    await execute(empty_dsn, "CREATE ROLE schema_owner LOGIN; CREATE SCHEMA leaseforge AUTHORIZATION schema_owner")
+
+    assert await migrate(empty_dsn.replace("//postgres@", "//schema_owner@")) == ["0001_jobs"]
+
+
+async def test_tables_of_a_newer_version_are_refused(dsn: str, store: Store) -> None:
+    connection = await asyncpg.connect(dsn)
+    await connection.execute("INSERT INTO leaseforge.migrations VALUES (99, 'from_the_future')")
+    await connection.close()
+
+    for refused in (migrate(dsn), reconcile(store, dsn)):
+        with pytest.raises(JournalUnavailable, match=r"version 99.*update Leaseforge"):
+            await refused
+
+
+async def test_missing_tables_are_explained(empty_dsn: str, store: Store) -> None:
+    with pytest.raises(JournalUnavailable, match="run `leaseforge journal migrate`"):
+        await reconcile(store, empty_dsn)
+
+
+async def test_an_unreachable_postgres_is_explained_without_the_password() -> None:
+    with pytest.raises(JournalUnavailable, match="Postgres cannot be reached") as caught:
+        await migrate("postgresql://someone:hunter2@127.0.0.1:1/nowhere")
+
+    assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("address", "problem"),
+    [
+        ("mysql://user:hunter2@host/database", "postgresql://"),
+        ("postgresql://user:hunter2#@host/database", "%2F"),
+        ("postgresql://user:hunter2/@host/database", "%2F"),
+        ("postgresql://user:x?hunter2@host/database", "%2F"),
+        ("postgresql://user:hunter2@127.0.0.1:99999/database", "postgresql://"),
+        ("postgresql://user:hunter2@host/database?sslmode=some", "must be one of: disable"),
+    ],
+)
+async def test_an_invalid_address_is_explained_without_the_password(address: str, problem: str) -> None:
+    with pytest.raises(JournalUnavailable, match=problem) as caught:
+        await migrate(address)
+
+    assert "hunter2" not in str(caught.value)

@@ -1,0 +1,256 @@
+"""Reconcile restores what Redis has lost, and nothing else."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from leaseforge.core.queries.journal_changes import disable_journal, enable_journal
+from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.operator import cancel_job, delete_job, restore_job, retry_job
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.features.journal.postgres import Connection
+from leaseforge.features.journal.reconcile import reconcile
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.validation import new_job
+from leaseforge.store.async_store import Store
+from tests.engine.features.journal.copies import Backup, copy_all
+from tests.support.live_queue import LiveQueue
+
+
+def fill(live_queue: LiveQueue, count: int) -> tuple[set[str], set[str]]:
+    """Brings `count` jobs into all states. Returns the unfinished ones and the ended ones."""
+    share = count // 7
+    unfinished, ended = set(), set()
+    for _ in range(share):
+        live_queue.add_many(4)
+        completed, dead, retrying, running = live_queue.claim(4)
+        settlements = [
+            Settlement(completed.id, completed.token, Outcome.COMPLETE, result=b"1"),
+            Settlement(dead.id, dead.token, Outcome.FAIL, error_kind="Broken", permanent="bad"),
+            Settlement(retrying.id, retrying.token, Outcome.FAIL, error_kind="Flaky", delay_ms=3_600_000),
+        ]
+        live_queue.exchange(0, settlements)
+        [cancelled] = live_queue.add_many(1)
+        live_queue.run(cancel_job(cancelled, action_id="1"))
+        unfinished |= {retrying.id, running.id}
+        ended |= {completed.id, dead.id, cancelled}
+    for _ in range(share):
+        unfinished |= {live_queue.add(delay_ms=3_600_000), live_queue.add()}
+    return unfinished, ended
+
+
+def run_all(live_queue: LiveQueue) -> Counter[str]:
+    """Completes all unfinished jobs as a new worker would. Returns how often each ran."""
+    ran: Counter[str] = Counter()
+    live_queue.make_due(
+        *[job.id for state in (JobState.SCHEDULED, JobState.RETRYING) for job in live_queue.jobs(state)]
+    )
+    live_queue.sweep()
+    while jobs := live_queue.claim(100, run_id="another"):
+        ran.update(job.id for job in jobs)
+        live_queue.exchange(0, [Settlement(job.id, job.token, Outcome.COMPLETE) for job in jobs], run_id="another")
+        live_queue.sweep()
+    return ran
+
+
+@pytest.mark.parametrize("jobs", [210, pytest.param(5000, marks=pytest.mark.soak)])
+async def test_after_flushall_every_unfinished_job_runs_once_and_no_ended_one_again(
+    journal_dsn: str, store: Store, live_queue: LiveQueue, jobs: int
+) -> None:
+    unfinished, ended = fill(live_queue, jobs)
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    result = await reconcile(store, journal_dsn)
+
+    assert result.restored == len(unfinished)
+    assert run_all(live_queue) == Counter(unfinished)
+    assert not ended & {job.id for state in JobState for job in live_queue.jobs(state)}
+
+
+async def test_attempts_failures_and_content_of_a_restored_job_are_kept(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    job_id = live_queue.add("mail", b"\x00\xff", tags=("a", "b"), priority=7, max_attempts=3, unique_key="invoice")
+    live_queue.settle(
+        live_queue.claim_one(), Outcome.FAIL, error_kind="Flaky", error_message="no\0good", delay_ms=60_000
+    )
+    before = live_queue.job(job_id)
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    after = live_queue.job(job_id)
+    for name in ("type", "payload", "tags", "priority", "options", "attempts", "failures", "error", "state", "due_at"):
+        assert getattr(after, name) == getattr(before, name), name
+    assert after.rev > before.rev
+    assert live_queue.run(enqueue_job(new_job("mail", unique_key="invoice", queue=live_queue.name))).id == job_id
+
+
+async def test_a_running_job_starts_again_and_its_old_worker_is_fenced(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    job_id = live_queue.add()
+    old = live_queue.claim_one()
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+    await reconcile(store, journal_dsn)
+
+    assert live_queue.settle(old, Outcome.COMPLETE) is ResultCode.FENCED
+    new = live_queue.claim_one()
+
+    assert new.id == job_id
+    assert live_queue.settle(new, Outcome.COMPLETE) is ResultCode.OK
+
+
+async def test_several_reconcilers_at_once_restore_each_job_once(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    unfinished, _ = fill(live_queue, 210)
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    results = await asyncio.gather(*(reconcile(store, journal_dsn) for _ in range(3)))
+
+    assert sum(result.restored for result in results) == len(unfinished)
+    assert run_all(live_queue) == Counter(unfinished)
+
+
+async def test_jobs_deleted_or_completed_before_the_copy_do_not_come_back(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    """Postgres still has both as unfinished when the reconciler starts."""
+    completed, deleted, kept = live_queue.add_many(3)
+    await copy_all(store, journal_dsn)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+    live_queue.run(delete_job(completed))
+    live_queue.run(delete_job(deleted))
+
+    result = await reconcile(store, journal_dsn)
+
+    assert result.restored == 0
+    assert run_all(live_queue) == Counter([kept])
+
+
+async def test_jobs_that_end_while_the_journal_is_off_do_not_come_back(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    ended, kept = live_queue.add_many(2)
+    await copy_all(store, journal_dsn)
+    await store.run(disable_journal())
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+    live_queue.run(delete_job(ended))
+    await store.run(enable_journal(max_entries=1000, when_full="accept"))
+
+    result = await reconcile(store, journal_dsn)
+
+    assert result.restored == 0
+    assert run_all(live_queue) == Counter([kept])
+
+
+async def test_an_older_copy_of_redis_is_brought_up_to_date(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    revived = live_queue.add()
+    live_queue.kill(revived)
+    completed, removed, kept = live_queue.add_many(3)
+    await copy_all(store, journal_dsn)
+    backup = Backup(live_queue.raw)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+    live_queue.run(delete_job(removed))
+    live_queue.run(retry_job(revived, action_id="1"))
+    newest = live_queue.add()
+    await copy_all(store, journal_dsn)
+
+    backup.restore()
+    await reconcile(store, journal_dsn)
+
+    assert live_queue.state(completed) is JobState.COMPLETED
+    assert run_all(live_queue) == Counter([revived, kept, newest])
+
+
+async def test_jobs_that_were_deleted_after_the_loss_do_not_come_back(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    deleted, kept = live_queue.add_many(2)
+    await copy_all(store, journal_dsn)
+    backup = Backup(live_queue.raw)
+    newest = live_queue.add()
+    await copy_all(store, journal_dsn)
+    backup.restore()
+    live_queue.run(delete_job(deleted))
+
+    result = await reconcile(store, journal_dsn)
+
+    assert result.restored == 1
+    assert run_all(live_queue) == Counter([kept, newest])
+
+
+async def test_an_older_copy_of_postgres_restores_no_ended_jobs(
+    journal_dsn: str, store: Store, live_queue: LiveQueue, database: Connection
+) -> None:
+    ended, kept = live_queue.add_many(2)
+    await copy_all(store, journal_dsn)
+    await database.execute("CREATE TABLE old_jobs AS TABLE leaseforge.jobs")
+    await database.execute("CREATE TABLE old_cursors AS TABLE leaseforge.cursors")
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
+    live_queue.run(delete_job(ended))
+    await copy_all(store, journal_dsn)
+    later = live_queue.add()
+    await copy_all(store, journal_dsn)
+    await database.execute("TRUNCATE leaseforge.jobs, leaseforge.cursors")
+    await database.execute("INSERT INTO leaseforge.jobs TABLE old_jobs")
+    await database.execute("INSERT INTO leaseforge.cursors TABLE old_cursors")
+
+    result = await reconcile(store, journal_dsn)
+
+    assert result.restored == 0
+    assert run_all(live_queue) == Counter([kept, later])
+
+
+@pytest.mark.parametrize("rounds", [30, pytest.param(1000, marks=pytest.mark.soak)])
+async def test_no_job_comes_back_that_ends_or_is_deleted_during_a_reconcile(
+    journal_dsn: str, store: Store, live_queue: LiveQueue, rounds: int
+) -> None:
+    def work() -> None:
+        """Redis forgets each job at once, so that only Postgres could bring it back."""
+        for _ in range(rounds):
+            jobs = live_queue.add_many(6)
+            claimed = live_queue.claim(3)
+            live_queue.exchange(0, [Settlement(job.id, job.token, Outcome.COMPLETE) for job in claimed])
+            for job_id in jobs:
+                live_queue.run(delete_job(job_id))
+
+    async def reconcile_until_done() -> int:
+        restored = 0
+        while not working.done():
+            restored += (await reconcile(store, journal_dsn)).restored
+        return restored
+
+    working = asyncio.create_task(asyncio.to_thread(work))
+    restored = sum(await asyncio.gather(reconcile_until_done(), reconcile_until_done()))
+    await working
+    restored += (await reconcile(store, journal_dsn)).restored
+
+    assert restored == 0
+    assert run_all(live_queue) == Counter()
+
+
+async def test_a_job_whose_deletion_was_undone_survives_the_loss_of_redis(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    restored, deleted = live_queue.add_many(2)
+    payload = live_queue.job(restored).payload
+    for job_id in (restored, deleted):
+        live_queue.run(delete_job(job_id))
+    await copy_all(store, journal_dsn)
+    live_queue.run(restore_job(restored, action_id="undo"))
+    await copy_all(store, journal_dsn)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    assert live_queue.ready() == [restored]
+    assert live_queue.job(restored).payload == payload

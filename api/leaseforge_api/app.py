@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from litestar import Litestar, Request, Response, Router
 from litestar.datastructures import State
-from litestar.di import Provide
+from litestar.di import NamedDependency, Provide
 from litestar.openapi import OpenAPIConfig
 from litestar.openapi.spec import Components, SecurityScheme
 from litestar.types import ASGIApp
@@ -30,11 +30,9 @@ from leaseforge_api.events.routes import events_router
 from leaseforge_api.events.stream import TokenValidity
 from leaseforge_api.incidents.routes import incidents_router
 from leaseforge_api.jobs.action_routes import job_actions_router
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.family_routes import job_family_router
 from leaseforge_api.jobs.history_routes import job_history_router
 from leaseforge_api.jobs.list_routes import job_lists_router
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.routes import jobs_router
 from leaseforge_api.jobs.shortcut import EnqueueShortcut
 from leaseforge_api.leases.routes import leases_router
@@ -62,7 +60,8 @@ from leaseforge_api.workers.routes import workers_router
 from leaseforge_auth.access.addresses import request_address
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.route_access import AUTH
-from leaseforge_control.actions.context import action_context
+from leaseforge_auth.audit.action import action_of
+from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.background.alert_dispatcher import run_alert_dispatcher
 from leaseforge_control.background.bulk_runner import BulkRunner, run_bulk_operations
@@ -71,6 +70,8 @@ from leaseforge_control.background.loops import Loop, running_loops
 from leaseforge_control.background.statistics_rollup import run_statistics_rollup
 from leaseforge_control.background.wakeup import WakeupEvent
 from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.jobs.enqueuer import Enqueuer
+from leaseforge_control.jobs.reader import JobReader
 from leaseforge_control.live.poller import Live
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-STORE_PATIENCE_S = 2.0
+STORE_RETRY_S = 2.0
 """Requests wait this long for Redis to come back before they get a 503."""
 
 
@@ -106,7 +107,7 @@ def create_app(
     Setting `app.state.stop` ends open streams. The server does this when it stops.
     """
     is_own_store = store is None
-    connected = store or connect(settings.engine.redis_url, retry_s=STORE_PATIENCE_S)
+    connected = store or connect(settings.engine.redis_url, retry_s=STORE_RETRY_S)
     stop, bulk_wakeup, meters = asyncio.Event(), WakeupEvent(), ServerMeters()
     services = build_services(settings, connected, is_alone=meters.http.is_alone)
     root_path = settings.auth.root_path
@@ -125,7 +126,7 @@ def create_app(
         failovers=failovers,
     )
     enqueuer = Enqueuer(connected, is_alone=meters.http.is_alone)
-    job_reader = JobReader(connected, settings)
+    job_reader = JobReader(connected, settings.journal.pg_dsn)
     alert_sender = AlertSender(settings)
     if settings.journal.pg_dsn:
         from leaseforge.features.journal.writer import JournalProgress  # needs the extra `postgres`
@@ -309,6 +310,11 @@ def _trace_requests(app: ASGIApp, recording: "Recording", root_path: str) -> ASG
 def caller_identity(request: Request[Identity, Any, Any]) -> Identity:
     """The user or token that sent the request. The middleware refuses requests without one."""
     return request.user
+
+
+def action_context(request: Request[Identity, Any, Any], store: NamedDependency[Store]) -> ActionContext:
+    """The first argument of an action. Only audited routes have one."""
+    return ActionContext(request.user, action_of(request), store)
 
 
 def _always(value: T) -> Provide:

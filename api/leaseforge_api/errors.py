@@ -16,6 +16,7 @@ from leaseforge.observability import log_events
 from leaseforge_api.server.request_ids import request_id
 from leaseforge_auth import errors as auth
 from leaseforge_auth.oidc import errors as sso
+from leaseforge_control.errors import TooBusy
 from leaseforge_control.live.poller import TooManyStreams
 
 
@@ -25,10 +26,6 @@ class UnsupportedContentType(LeaseforgeError):
     def __init__(self, got: str) -> None:
         super().__init__(f"send the body as application/json, not as {got or 'a body without a content type'}")
         self.got = got
-
-
-class TooBusy(LeaseforgeError):
-    """This process already handles as many requests of this kind as it accepts. Nothing was changed."""
 
 
 MEDIA_TYPE = "application/problem+json"

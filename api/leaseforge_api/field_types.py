@@ -7,23 +7,11 @@ from typing import Annotated
 import msgspec
 
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
+from leaseforge_control.instants import instant as instant
+from leaseforge_control.instants import instant_or_none as instant_or_none
 
 Instant = Annotated[str, msgspec.Meta(extra_json_schema={"format": "date-time"}, examples=["2026-08-19T15:30:00.000Z"])]
 """A time in UTC with milliseconds."""
-
-
-def instant(at: datetime) -> Instant:
-    """Formats a time for a response."""
-    try:
-        at = at.astimezone(UTC)
-    except OverflowError:  # the first or last day of the calendar in another time zone
-        at = at.replace(tzinfo=UTC)
-    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-
-def instant_or_none(at: datetime | None) -> Instant | None:
-    """Formats a time that may be missing."""
-    return None if at is None else instant(at)
 
 
 def seconds(ms: int | None) -> float | None:

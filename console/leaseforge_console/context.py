@@ -3,6 +3,7 @@
 import secrets
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -63,7 +64,8 @@ class RequestContext:
     @property
     def action(self) -> ActionContext:
         """The first argument of the functions in `leaseforge_control.actions`."""
-        return ActionContext(self.request, self.store, self.live)
+        refresh_pages = partial(self.live.refresh, self.request.auth)
+        return ActionContext(self.identity, action_of(self.request), self.store, refresh_pages)
 
     async def snapshot(self, queue: str | None = None) -> Snapshot:
         """Returns all queues, workers and open incidents. A GET request uses the cache, unless that lacks `queue`."""

@@ -9,9 +9,9 @@ from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
 from leaseforge.store.server_report import MEMORY_HIGH
-from leaseforge_api.queues.schemas import PurgeAnswer
 from leaseforge_console.context import RequestContext
 from leaseforge_console.flash import Flash, Link
+from leaseforge_control.actions.queues import PurgeResult
 
 CAN_UNDO = "You can undo this for 24 hours."
 CANNOT_UNDO = f"This cannot be undone, because Redis is more than {MEMORY_HIGH:.0%} full."
@@ -43,7 +43,7 @@ async def redirect_after_delete(ctx: RequestContext, path: str, job: Job) -> Res
     return ctx.redirect(path, Flash("good", text, link))
 
 
-def redirect_after_purge(ctx: RequestContext, path: str, text: str, purge: PurgeAnswer) -> Response[Any]:
+def redirect_after_purge(ctx: RequestContext, path: str, text: str, purge: PurgeResult) -> Response[Any]:
     """Redirects to `path`, and offers to restore the jobs that Redis has kept."""
     if erased := purge.removed - purge.restorable:
         text += f" {erased:,} cannot be restored."

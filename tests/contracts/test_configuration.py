@@ -15,13 +15,22 @@ import leaseforge_api
 import leaseforge_auth
 import leaseforge_cli
 import leaseforge_console
+import leaseforge_control
 import leaseforge_worker
 from leaseforge.model.config import Setting, declared_settings
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.claiming.queue_order import QueueSelection
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "configuration.md"
-PACKAGES = (leaseforge, leaseforge_api, leaseforge_auth, leaseforge_cli, leaseforge_console, leaseforge_worker)
+PACKAGES = (
+    leaseforge,
+    leaseforge_api,
+    leaseforge_auth,
+    leaseforge_cli,
+    leaseforge_console,
+    leaseforge_control,
+    leaseforge_worker,
+)
 READERS = {
     "leaseforge.model.config": "server",
     "leaseforge.features.journal.settings": "server, journal",

@@ -102,7 +102,8 @@ async def purge(
 ) -> PurgeAnswer:
     """Deletes dead jobs: those that had died at `frozen`, or all that are dead now."""
     before_ms = None if data is None or data.frozen is UNSET else data.frozen.as_of_ms
-    return await purge_dead_jobs(context, queue, before_ms=before_ms, erase=data is not None and data.erase)
+    purged = await purge_dead_jobs(context, queue, before_ms=before_ms, erase=data is not None and data.erase)
+    return PurgeAnswer(purged.removed, purged.restorable, purged.operation)
 
 
 dead_router = Router(

@@ -21,7 +21,7 @@ from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.observability.metrics import render_metrics
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
-from leaseforge_api.app import STORE_PATIENCE_S
+from leaseforge_api.app import STORE_RETRY_S
 from leaseforge_api.grpc.access import Access
 from leaseforge_api.grpc.calls import CallInterceptor
 from leaseforge_api.grpc.health import HealthService
@@ -30,12 +30,12 @@ from leaseforge_api.grpc.queue_pb2 import DESCRIPTOR
 from leaseforge_api.grpc.queue_pb2_grpc import add_QueueServiceServicer_to_server
 from leaseforge_api.grpc.service import QueueService
 from leaseforge_api.grpc.settings import GatewaySettings
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.server.serve import GRACE_S, CannotServe
 from leaseforge_auth.redis_users import gateway_permissions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_auth.tokens.jwt import TokenKeys
+from leaseforge_control.jobs.enqueuer import Enqueuer
 
 SERVICE = DESCRIPTOR.services_by_name["QueueService"].full_name
 MAX_MESSAGE_BYTES = 4 * 1024 * 1024
@@ -85,7 +85,7 @@ async def _serve_until_signal(settings: GatewaySettings) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    async with connect(settings.redis_url, retry_s=STORE_PATIENCE_S) as store:
+    async with connect(settings.redis_url, retry_s=STORE_RETRY_S) as store:
         await check_at_start(store, gateway_permissions())
         async with running_gateway(settings, store):
             await stop.wait()

@@ -14,7 +14,7 @@ from leaseforge.model.jobs import ENDED, Job, NewJob, ResultCode
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.masking import shown
 from leaseforge.store.async_store import Store
-from leaseforge_api.errors import TooBusy, error_message
+from leaseforge_api.errors import error_message
 from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.access import Access
 from leaseforge_api.grpc.calls import CALLER, Caller
@@ -22,12 +22,13 @@ from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer
 from leaseforge_api.grpc.requests import job_from
 from leaseforge_api.grpc.task_buffer import TaskBuffer
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import readable
 from leaseforge_api.jobs.schemas import is_foreign, may_read_payload
-from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.identity import Identity
+from leaseforge_control.errors import TooBusy
+from leaseforge_control.jobs.enqueuer import Enqueuer
+from leaseforge_control.jobs.offload import content_size, run_sized
 from leaseforge_control.live.poller import TooManyStreams
 
 QUEUED = "QUEUED"

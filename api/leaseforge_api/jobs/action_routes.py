@@ -9,7 +9,6 @@ from msgspec import UNSET
 
 from leaseforge.model.validation import check_json_depth
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import (
     ActionRequest,
     ReprioritiseRequest,
@@ -20,7 +19,6 @@ from leaseforge_api.jobs.requests import (
 )
 from leaseforge_api.jobs.schemas import JobShown, revealed_contents
 from leaseforge_api.server.bodies import JsonBody
-from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions.context import ActionContext
@@ -33,6 +31,8 @@ from leaseforge_control.actions.jobs import (
     restore_job,
     retry_job,
 )
+from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.jobs.reader import JobReader
 
 
 @post(

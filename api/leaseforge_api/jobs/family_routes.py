@@ -9,11 +9,11 @@ from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import Instant, instant
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.schemas import JobShown, job_shown
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.jobs.reader import JobReader
 
 
 class FamilyMemberResponse(Struct, frozen=True):

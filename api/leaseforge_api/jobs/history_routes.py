@@ -10,12 +10,12 @@ from msgspec import Struct
 
 from leaseforge.model.jobs import JobState
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.schemas import JobShown, job_shown
 from leaseforge_api.paging import PageRequest, QueuePageRequest
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.jobs.reader import JobReader
 
 
 class HistoryPage(Struct, frozen=True):

@@ -20,9 +20,7 @@ from leaseforge.model.jobs import Job, NewJob, ResultCode
 from leaseforge.model.trace_context import TraceContext, read_headers
 from leaseforge.observability import log_events, tracing
 from leaseforge.store.async_store import Store
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.import_routes import import_jobs
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_api.jobs.requests import (
     BulkAnswer,
     BulkResult,
@@ -44,11 +42,13 @@ from leaseforge_api.jobs.schemas import (
 )
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
-from leaseforge_api.server.offload import run_sized
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.jobs.enqueuer import Enqueuer
+from leaseforge_control.jobs.offload import run_sized
+from leaseforge_control.jobs.reader import JobReader
 
 _REFUSED = "the Idempotency-Key was used for another job in the last 24 h"
 

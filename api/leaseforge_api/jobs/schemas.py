@@ -10,9 +10,9 @@ from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Mem
 from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
-from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.jobs.offload import content_size, run_sized
 
 _LISTED_FOR = {
     JobState.DEAD: Permission.DLQ_READ,

@@ -14,7 +14,6 @@ from leaseforge_api.field_types import instant_or_none
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.schemas import JobShown
-from leaseforge_api.leases.reader import LeaseFilter, read_leases
 from leaseforge_api.leases.schemas import RestartRequest, RunningLease, StackShown, lease_shown
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
 from leaseforge_api.server.bodies import JsonBody
@@ -22,6 +21,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.leases import inspect_job, restart_job
+from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.poller import read_snapshot
 
 TypeFilter = Annotated[str | None, QueryParameter(name="type", max_length=256, description="Only this job type.")]

@@ -8,7 +8,7 @@ from leaseforge.features.workers.stacks import StackStatus
 from leaseforge.features.workers.stopping import StopState
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.leases.reader import LeaseInfo
+from leaseforge_control.jobs.leases import LeaseInfo
 
 
 class RestartRequest(ActionRequest, frozen=True, forbid_unknown_fields=True):

@@ -157,7 +157,8 @@ async def purge(
     info = await store.run(get_queue(name))
     frozen = data.frozen if data and data.frozen is not UNSET else Frozen(info.sequence, info.as_of_ms)
     erase = data is not None and data.erase
-    return await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
+    purged = await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
+    return PurgeAnswer(purged.removed, purged.restorable, purged.operation)
 
 
 async def _shown(store: Store, name: str) -> Queue:

@@ -20,7 +20,6 @@ from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
 from leaseforge_api.schedules.schemas import (
-    NEXT_RUNS,
     PauseScheduleRequest,
     RunShown,
     SchedulePreview,
@@ -31,12 +30,13 @@ from leaseforge_api.schedules.schemas import (
     schedule_shown,
 )
 from leaseforge_api.server.bodies import JsonBody
-from leaseforge_api.server.offload import run_sized
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import schedules as actions
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.jobs.offload import run_sized
+from leaseforge_control.schedules import NEXT_RUNS
 
 InQueue = Annotated[str | None, QueryParameter(description="Needed if several queues have a schedule of this name.")]
 ActionKey = Annotated[

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
-from itertools import islice
 from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
@@ -12,12 +11,11 @@ from leaseforge.features.schedules.model import RunOutcome, ScheduleInfo, Schedu
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import NewJob, to_ms
 from leaseforge.model.masking import MaskedText, shown
-from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule, due_times, from_unix_ms
+from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64
-
-NEXT_RUNS = 5
+from leaseforge_control.schedules import next_runs
 
 # Names of fields in the engine, and in this API.
 _FIELDS = {
@@ -181,14 +179,6 @@ def run_shown(run: ScheduleRun) -> RunShown:
         finished_at=instant_or_none(run.finished_at),
         duration_seconds=run.duration,
     )
-
-
-def next_runs(info: ScheduleInfo) -> list[datetime]:
-    """Starts at the stored due time, so that pauses and skipped runs show."""
-    if info.next_run_at is None:
-        return []
-    later = due_times(info.when, info.name, round(max(info.next_run_at, info.as_of).timestamp() * 1000))
-    return [info.next_run_at, *map(from_unix_ms, islice(later, NEXT_RUNS - 1))]
 
 
 def _template(job: NewJob, *, with_payload: bool) -> JobTemplate:

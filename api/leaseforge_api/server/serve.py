@@ -18,7 +18,7 @@ from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
-from leaseforge_api.app import STORE_PATIENCE_S
+from leaseforge_api.app import STORE_RETRY_S
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.redis_users import server_permissions
@@ -101,7 +101,7 @@ async def run_server(
     on_start: Callable[[], None] = lambda: None,
 ) -> None:
     """Serves inside a running event loop. Calls `on_start` when the server listens."""
-    async with connect(settings.engine.redis_url, retry_s=STORE_PATIENCE_S) as store:
+    async with connect(settings.engine.redis_url, retry_s=STORE_RETRY_S) as store:
         await check_at_start(store, server_permissions())
         app = create_app(settings, store, recording=recording)
         with listen(settings.http.api_addr) as listening:

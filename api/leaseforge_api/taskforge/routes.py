@@ -19,7 +19,6 @@ from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
 from leaseforge_api.jobs.routes import readable, trace_of
@@ -30,6 +29,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
 from leaseforge_control.actions.jobs import retry_job
+from leaseforge_control.jobs.enqueuer import Enqueuer
 
 MAX_BODY_BYTES = 1024 * 1024
 MAX_LISTED = 100

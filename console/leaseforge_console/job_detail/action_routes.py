@@ -12,7 +12,6 @@ from litestar.params import FromPath
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState, ResultCode
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.action import action_of
@@ -24,6 +23,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import jobs as actions
+from leaseforge_control.jobs.reader import JobReader
 
 _WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
 _ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {

@@ -15,7 +15,6 @@ from leaseforge.model.errors import BadInput, IdempotencyConflict, TooManyQueues
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_api.jobs.enqueuer import Enqueuer
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -25,6 +24,7 @@ from leaseforge_console.job_detail import new_views as views
 from leaseforge_console.job_detail.payload_form import PayloadForm, payload_form, payload_of, texts_of
 from leaseforge_console.job_detail.views import find_blocker
 from leaseforge_console.layout import PageInfo
+from leaseforge_control.jobs.enqueuer import Enqueuer
 
 _INFO = PageInfo("New job", "jobs")
 

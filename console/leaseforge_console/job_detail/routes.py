@@ -16,9 +16,6 @@ from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
-from leaseforge_api.jobs.reader import JobReader
-from leaseforge_api.leases.reader import describe_leases
-from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
@@ -28,6 +25,9 @@ from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.views import JobData, build_page, format_contents
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.jobs.leases import describe_leases
+from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.jobs.reader import JobReader
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 

@@ -12,12 +12,12 @@ from leaseforge.model.query import JobQuery
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.trace_context import TraceContext, is_traceparent
 from leaseforge.model.validation import JSON
-from leaseforge_api.leases.reader import LeaseInfo
 from leaseforge_console import payloads
 from leaseforge_console.filters import clock, day, duration, exact, plural, relative
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
 from leaseforge_console.workers.views import Worker
+from leaseforge_control.jobs.leases import LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
 
 MAX_RELATED = 40

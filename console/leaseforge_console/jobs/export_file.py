@@ -24,9 +24,9 @@ from leaseforge.model.jobs import Job
 from leaseforge.model.masking import MaskedText, shown
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge_api.server.offload import content_size, run_sized
 from leaseforge_console.filters import iso
 from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
+from leaseforge_control.jobs.offload import content_size, run_sized
 
 MAX_JOBS = 100_000
 MAX_JOBS_WITH_PAYLOADS = 10_000

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
-from leaseforge_api.errors import TooBusy
+from leaseforge_control.errors import TooBusy
 from leaseforge_control.live.reservation import Reservation
 
 MAX_EXPORTS = 12

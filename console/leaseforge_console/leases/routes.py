@@ -11,7 +11,6 @@ from litestar.params import FromPath, FromQuery, QueryParameter
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.features.leases.running import list_running
 from leaseforge.store.async_store import Store
-from leaseforge_api.leases.reader import LeaseFilter, read_leases
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -21,6 +20,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import leases as actions
+from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 

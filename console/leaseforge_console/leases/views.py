@@ -9,8 +9,8 @@ from leaseforge.features.leases.running import MAX_RUNNING, RunningJob
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
 from leaseforge.features.workers.stopping import StopState, ended_stop_state
 from leaseforge.model.jobs import Job
-from leaseforge_api.leases.reader import LeaseFilter, LeaseInfo
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.jobs.leases import LeaseFilter, LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
 
 PAGE_SIZE = 25

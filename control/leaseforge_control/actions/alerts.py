@@ -43,7 +43,7 @@ async def save_rule(
 
     rule = await context.store.run(change_rule(name, change))
     context.note(name=name, service=rule.service, url_given=bool(url))
-    context.log(log_events.ALERT_RULE_CHANGED, rule=name, action="save")
+    context.finish(log_events.ALERT_RULE_CHANGED, rule=name, action="save")
     return rule
 
 
@@ -51,7 +51,7 @@ async def delete_rule(context: ActionContext, name: str) -> None:
     """Deletes a rule. Raises AlertNotFound."""
     await context.store.run(get_rule(name))
     await context.store.run(change_rule(name, lambda _: None))
-    context.log(log_events.ALERT_RULE_CHANGED, rule=name, action="delete")
+    context.finish(log_events.ALERT_RULE_CHANGED, rule=name, action="delete")
 
 
 async def send_test(context: ActionContext, sender: AlertSender, name: str) -> str | None:

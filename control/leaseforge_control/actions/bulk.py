@@ -43,7 +43,7 @@ async def create_operation(
     operation = await context.store.run(engine.create_operation(operation_id, request))
     wakeup.set()
     context.note(operation=operation.id)
-    context.log(log_events.BULK_CREATED, operation=operation.id, action=request.action)
+    context.finish(log_events.BULK_CREATED, operation=operation.id, action=request.action)
     return operation
 
 
@@ -104,5 +104,5 @@ async def _run(context: ActionContext, event: str, operation_id: str, plan: Plan
     counts = operation.counts
     context.note(action=operation.order.action, state=operation.state, total=counts.total, done=counts.done)
     context.note(run=operation.run, **audit_fields(operation.order.query))
-    context.log(event, operation=operation.id, done=counts.done, total=counts.total)
+    context.finish(event, operation=operation.id, done=counts.done, total=counts.total)
     return operation

@@ -56,5 +56,5 @@ async def _change(
 ) -> IncidentRecord:
     record = await context.store.run(change_incident(incident_id, change))
     context.note(title=record.incident.title)
-    context.log(log_events.INCIDENT_CHANGED, incident=incident_id, action=action)
+    context.finish(log_events.INCIDENT_CHANGED, incident=incident_id, action=action)
     return record

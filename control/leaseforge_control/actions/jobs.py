@@ -14,11 +14,11 @@ from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan
-from leaseforge_api.jobs.reader import JobReader
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.jobs.reader import JobReader
 
 
 async def retry_job(context: ActionContext, job_id: str, *, action_id: str, payload: bytes | None = None) -> ResultCode:
@@ -101,7 +101,7 @@ async def delete_kept_job(
         if reader.history is None:
             raise
     await reader.history.delete_job(job_id)
-    context.log(log_events.JOB_DELETED, job_id=job_id)
+    context.finish(log_events.JOB_DELETED, job_id=job_id)
     return ResultCode.OK
 
 
@@ -111,5 +111,5 @@ async def _run(context: ActionContext, event: str, job_id: str, plan: Plan[Resul
         job = await context.store.run(get_job_summary(job_id, with_deleted=True))
         context.note(type=job.type, queue=job.queue)
     result = await context.store.run(plan)
-    context.log(event, job_id=job_id)
+    context.finish(event, job_id=job_id)
     return result

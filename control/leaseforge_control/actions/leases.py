@@ -26,5 +26,5 @@ async def restart_job(context: ActionContext, job_id: str, *, action_id: str, at
     job = await context.store.run(get_job_summary(job_id))
     context.note(queue=job.queue, type=job.type, worker=job.worker)
     result = await context.store.run(restart.restart_job(job_id, queue=job.queue, action_id=action_id, attempt=attempt))
-    context.log(log_events.JOB_RESTARTED, job_id=job_id)
+    context.finish(log_events.JOB_RESTARTED, job_id=job_id)
     return result

@@ -2,6 +2,7 @@
 
 import uuid
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queues
@@ -10,8 +11,16 @@ from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
-from leaseforge_api.queues.schemas import PurgeAnswer
 from leaseforge_control.actions.context import ActionContext
+
+
+@dataclass(frozen=True, slots=True)
+class PurgeResult:
+    """The number of deleted jobs. The query `operation:<operation>` finds the restorable ones."""
+
+    removed: int
+    restorable: int
+    operation: str
 
 
 async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
@@ -19,14 +28,14 @@ async def pause_queue(context: ActionContext, name: str, until: datetime | None 
     result = await context.store.run(operator.pause_queue(name, until=until, user=context.identity.username))
     if until:
         context.note(until=until.isoformat())
-    context.log(log_events.QUEUE_PAUSED, queue=name)
+    context.finish(log_events.QUEUE_PAUSED, queue=name)
     return result is not ResultCode.ALREADY_DONE
 
 
 async def resume_queue(context: ActionContext, name: str) -> bool:
     """Lets workers claim from the queue again. Returns False if it was not paused."""
     result = await context.store.run(operator.resume_queue(name))
-    context.log(log_events.QUEUE_RESUMED, queue=name)
+    context.finish(log_events.QUEUE_RESUMED, queue=name)
     return result is not ResultCode.ALREADY_DONE
 
 
@@ -34,7 +43,7 @@ async def mark_error_group(context: ActionContext, queue: str, group: str, *, kn
     """Marks an error group as known, or removes the mark. Raises ErrorGroupNotFound."""
     await context.store.run(mark_error_known(queue, group, known=known))
     context.note(queue=queue, group=group, known=known)
-    context.log(log_events.ERROR_GROUP_MARKED, queue=queue, group=group, known=known)
+    context.finish(log_events.ERROR_GROUP_MARKED, queue=queue, group=group, known=known)
 
 
 async def configure_queue(context: ActionContext, name: str, changes: Mapping[str, int | float | None]) -> None:
@@ -45,23 +54,23 @@ async def configure_queue(context: ActionContext, name: str, changes: Mapping[st
         limits = QueueLimits()
     await context.store.run(operator.configure_queue(name, changes))
     context.note(before={setting: getattr(limits, setting) for setting in changes}, after=changes)
-    context.log(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)
+    context.finish(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)
 
 
 async def purge_queue(
     context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
-) -> PurgeAnswer:
+) -> PurgeResult:
     """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
     options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
     purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
     context.note(removed=purged.removed)
-    context.log(log_events.QUEUE_PURGED, queue=name, removed=purged.removed)
-    return PurgeAnswer(purged.removed, purged.restorable, options.action_id)
+    context.finish(log_events.QUEUE_PURGED, queue=name, removed=purged.removed)
+    return PurgeResult(purged.removed, purged.restorable, options.action_id)
 
 
 async def purge_dead_jobs(
     context: ActionContext, queue: str | None, *, before_ms: int | None = None, erase: bool = False
-) -> PurgeAnswer:
+) -> PurgeResult:
     """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
     infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
     options = _start_purge(context, f"dead {queue} {before_ms or uuid.uuid4()}", erase=erase)
@@ -76,8 +85,8 @@ async def purge_dead_jobs(
             removed += purged.removed
             restorable += purged.restorable
             context.note(queue=queue, removed=removed)
-    context.log(log_events.DEAD_PURGED, queue=queue, removed=removed)
-    return PurgeAnswer(removed, restorable, options.action_id)
+    context.finish(log_events.DEAD_PURGED, queue=queue, removed=removed)
+    return PurgeResult(removed, restorable, options.action_id)
 
 
 def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> operator.DeleteOptions:

@@ -13,10 +13,10 @@ from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import check_json_depth
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
-from leaseforge_api.field_types import instant_or_none
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.instants import instant_or_none
 
 
 async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:
@@ -44,7 +44,7 @@ async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
         if not info.is_paused or (info.paused_until and info.paused_until < until):
             with suppress(ScheduleNotFound):
                 await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
-                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
+                context.finish(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
                 count += 1
     context.note(count=count, until=instant_or_none(until))
     return count
@@ -57,7 +57,7 @@ async def resume_all_schedules(context: ActionContext) -> int:
         if info.paused_until:
             with suppress(ScheduleNotFound):
                 await context.store.run(actions.resume_schedule(info.name, queue=info.queue))
-                context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="resume")
+                context.finish(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="resume")
                 count += 1
     context.note(count=count)
     return count
@@ -96,9 +96,9 @@ async def delete_schedule(context: ActionContext, name: str, queue: str | None) 
     """Deletes a schedule, also an unreadable one. Its jobs stay."""
     await context.store.run(actions.delete_schedule(name, queue=queue))
     context.note(queue=queue)
-    context.log(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
+    context.finish(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
 
 
 def _record(context: ActionContext, action: str, info: ScheduleInfo, **details: object) -> None:
     context.note(queue=info.queue, **details)
-    context.log(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action=action)
+    context.finish(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action=action)

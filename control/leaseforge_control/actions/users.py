@@ -5,10 +5,10 @@ from datetime import datetime
 
 from msgspec import UNSET, UnsetType
 
-from leaseforge_api.field_types import instant, instant_or_none
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.users import Users, end_date_ms
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.instants import instant, instant_or_none
 
 
 async def create_user(

@@ -11,4 +11,4 @@ async def send_command(context: ActionContext, worker_id: str, command: Command)
     """Leaves a command that the worker reads at its next heartbeat. Raises WorkerNotFound."""
     if not await context.store.run(command_worker(worker_id, command)):
         raise WorkerNotFound(worker_id)
-    context.log(log_events.WORKER_COMMANDED, worker=worker_id, command=command)
+    context.finish(log_events.WORKER_COMMANDED, worker=worker_id, command=command)

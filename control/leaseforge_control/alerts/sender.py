@@ -6,7 +6,7 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 from importlib.util import find_spec
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote, urlencode
 
 import anyio
@@ -14,8 +14,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from leaseforge.model.packages import install_command
-from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.oidc.fetching import is_allowed_address
+from leaseforge_auth.settings import AuthSettings
 from leaseforge_auth.tokens.jwt import derive
 from leaseforge_control.alerts.destinations import TEAMS, Destination, DestinationError, parse_destination
 from leaseforge_control.alerts.model import AlertRule, Message
@@ -28,10 +28,31 @@ _WITH_MENTIONS = ("Discord", "Google Chat", "Mattermost", TEAMS, "Telegram")
 """A job type such as `@everyone` must not notify a whole chat. Apprise escapes for Slack."""
 
 
+class _HttpSettings(Protocol):
+    @property
+    def api_addr(self) -> tuple[str, int]: ...
+    @property
+    def environment(self) -> str: ...
+    @property
+    def alert_private_hosts(self) -> tuple[str, ...]: ...
+
+
+class SenderSettings(Protocol):
+    """The part of the server's settings that alerts need."""
+
+    @property
+    def auth(self) -> AuthSettings:
+        """The secrets and the public address."""
+
+    @property
+    def http(self) -> _HttpSettings:
+        """The local address, the environment's name and the allowed private hosts."""
+
+
 class AlertSender:
     """Sends alerts with the settings of this server. All methods but `encrypt` raise DestinationError."""
 
-    def __init__(self, settings: ServerSettings) -> None:
+    def __init__(self, settings: SenderSettings) -> None:
         auth, (host, port) = settings.auth, settings.http.api_addr
         local_url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
         origin = "/".join((auth.web_url or local_url).split("/")[:3])

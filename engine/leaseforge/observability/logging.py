@@ -39,6 +39,7 @@ COMPONENTS: Mapping[str, str] = {
     "engine": "leaseforge",
     "worker": "leaseforge_worker",
     "auth": "leaseforge_auth",
+    "control": "leaseforge_control",
     "api": "leaseforge_api",
     "console": "leaseforge_console",
     "cli": "leaseforge_cli",
@@ -159,6 +160,8 @@ class _Thresholds:
         for part in named:
             name, _, level = part.rpartition("=")
             self._levels[COMPONENTS.get(name, name)] = LEVELS[level]
+        if COMPONENTS["api"] in self._levels:  # `api` covers the actions and loops of a server, too
+            self._levels.setdefault(COMPONENTS["control"], self._levels[COMPONENTS["api"]])
         self.least = min(self._default, *self._levels.values())
         self.of = lru_cache(1024)(self._find)
 

@@ -19,10 +19,10 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.call import Call
-from leaseforge_api.errors import TooBusy
-from leaseforge_api.jobs import enqueuer as module
-from leaseforge_api.jobs.enqueuer import Accepted, Enqueuer
 from leaseforge_api.jobs.schemas import created_job_shown, job_shown
+from leaseforge_control.errors import TooBusy
+from leaseforge_control.jobs import enqueuer as module
+from leaseforge_control.jobs.enqueuer import Accepted, Enqueuer
 from tests.api.conftest import Client
 from tests.support import eventually, free_port
 

@@ -168,6 +168,7 @@ def test_what_a_part_logs_is_json_and_holds_no_secret(installation: Installation
             "leaseforge_api",
             "leaseforge_auth",
             "leaseforge_console",
+            "leaseforge_control",
             "leaseforge_worker",
             "uvicorn",
         }

@@ -75,6 +75,14 @@ def test_lines_of_libraries_have_the_same_shape(capsys: pytest.CaptureFixture[st
     assert "hunter2" not in third["exception"]
 
 
+@pytest.mark.parametrize(
+    ("levels", "expected"),
+    [("error,api=debug", logging.DEBUG), ("error,control=info,api=debug", logging.INFO), ("error", logging.ERROR)],
+)
+def test_control_has_the_level_of_api_unless_it_has_one(levels, expected):
+    assert level_of("leaseforge_control.actions.context", levels) == expected
+
+
 def test_each_component_has_its_own_level(capsys: pytest.CaptureFixture[str]) -> None:
     configure_logging("warning,worker=debug,uvicorn=info,mytasks.mail=info")
 

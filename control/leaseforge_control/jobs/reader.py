@@ -8,7 +8,6 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
-from leaseforge_api.settings import ServerSettings
 
 if TYPE_CHECKING:
     from leaseforge.features.journal.history import JobHistory
@@ -17,9 +16,9 @@ if TYPE_CHECKING:
 class JobReader:
     """Reads single jobs. `history` is None on servers without LEASEFORGE_PG_DSN: then only Redis is read."""
 
-    def __init__(self, store: Store, settings: ServerSettings) -> None:
+    def __init__(self, store: Store, pg_dsn: str) -> None:
         self._store = store
-        self.history = _history(store, settings.journal.pg_dsn) if settings.journal.pg_dsn else None
+        self.history = _history(store, pg_dsn) if pg_dsn else None
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

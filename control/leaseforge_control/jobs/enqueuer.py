@@ -14,7 +14,7 @@ from leaseforge.model.errors import IdempotencyConflict
 from leaseforge.model.jobs import Durability, Job, NewJob, ResultCode
 from leaseforge.observability import log_events, tracing
 from leaseforge.store.async_store import Store
-from leaseforge_api.errors import TooBusy
+from leaseforge_control.errors import TooBusy
 
 MAX_WAITING = 4_000
 MAX_WAITING_BYTES = 64 * 1024 * 1024

@@ -1,0 +1,1 @@
+"""Enqueues and reads jobs for the API, the console and the gRPC gateway."""

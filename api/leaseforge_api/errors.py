@@ -280,12 +280,16 @@ _PARAMETERS: Mapping[str, str] = {
     "to_at": "to",
 }
 """Handler parameters whose name differs from the one in the request."""
+_MISSING_BODY = ("data", "'data'")
+"""Litestar's key and message for an empty body. It does not pass an empty body to our decoder."""
 
 
 def _field_errors(error: Exception) -> list[FieldError]:
     if isinstance(error, errors.BadInput):
         return [FieldError(problem.field, problem.message) for problem in error.problems[:MAX_ERRORS]]
     if isinstance(error, ValidationException) and isinstance(error.extra, Sequence):
+        if any((item.get("key"), item.get("message")) == _MISSING_BODY for item in error.extra):
+            return [FieldError("", "the body is missing: send a JSON object")]
         return [
             FieldError(_PARAMETERS.get(key := str(item.get("key", "")), key), str(item.get("message", "")))
             for item in error.extra

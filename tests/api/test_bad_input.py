@@ -293,3 +293,10 @@ async def test_no_answer_to_bad_input_repeats_a_secret(client: Client, admin: di
     answer = await client.post("/api/auth/login", json={"username": 1, "password": "hunter2"})
 
     assert "hunter2" not in answer.text
+
+
+@pytest.mark.parametrize("path", ["/api/jobs", "/api/jobs/bulk", "/api/users", "/api/auth/login"])
+async def test_an_empty_body_is_reported_as_missing(client, admin, path):
+    response = await client.post(path, headers=admin | {"Content-Type": "application/json"})
+
+    assert (response.status_code, response.json()["detail"]) == (400, "the body is missing: send a JSON object")

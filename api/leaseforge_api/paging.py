@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge_auth.tokens.jwt import derive
+from leaseforge_auth.key_ring import derive
 
 T = TypeVar("T")
 

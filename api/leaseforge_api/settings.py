@@ -52,7 +52,7 @@ class HttpSettings(ProcessSettings):
         "LEASEFORGE_STOP_DELAY",
         default=0.0,
         parse=seconds(0, 300),
-        help="how long a server told to stop takes requests while /ready refuses already, for load balancers to hear",
+        help="how long to keep serving after /ready starts to fail",
     )
     environment: str = setting(
         "LEASEFORGE_ENVIRONMENT", default="development", parse=environment, help="word in the console's badge"

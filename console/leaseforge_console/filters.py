@@ -4,6 +4,7 @@ import re
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta, tzinfo
 
+from leaseforge.model.jobs import JobState
 from leaseforge_console.payloads import visible
 
 TIME_ZONE: ContextVar[tzinfo] = ContextVar("time_zone", default=UTC)
@@ -11,6 +12,16 @@ TIME_ZONE: ContextVar[tzinfo] = ContextVar("time_zone", default=UTC)
 _SPANS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 NOTHING = "\N{EN DASH}"
 """Shown for a missing value."""
+STATE_LABELS: dict[str, str] = {
+    JobState.READY: "waiting",
+    JobState.RUNNING: "running",
+    JobState.SCHEDULED: "scheduled",
+    JobState.RETRYING: "retrying",
+    JobState.DEAD: "failed",
+    JobState.COMPLETED: "completed",
+    JobState.CANCELLED: "cancelled",
+    JobState.DELETED: "deleted",
+}
 
 
 def number(value: float) -> str:
@@ -161,6 +172,11 @@ def plural(count: int, one: str, many: str | None = None) -> str:
     return f"{count:,} {one if count == 1 else many or one + 's'}"
 
 
+def state_label(state: str) -> str:
+    """`dead` -> `failed`. Other names stay as they are."""
+    return STATE_LABELS.get(state, state)
+
+
 FILTERS = {
     filter_.__name__: filter_
     for filter_ in (
@@ -183,6 +199,7 @@ FILTERS = {
         worker_name,
         short,
         plural,
+        state_label,
         visible,
     )
 }

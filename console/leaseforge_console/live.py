@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import msgspec
-from litestar.response import Stream
+from litestar.response import ServerSentEventMessage, Stream
 
 from leaseforge.store.async_store import Store
 from leaseforge_console.layout import PageInfo
@@ -84,12 +84,4 @@ def _status(update: Update) -> bytes:
 
 def event(data: str | None = None, *, name: str | None = None, comment: str | None = None) -> bytes:
     """Encodes one server-sent event."""
-    lines = []
-    if comment is not None:
-        lines.append(f": {comment}")
-    if name is not None:
-        lines.append(f"event: {name}")
-    if data is not None:
-        # Not splitlines(): the protocol has only these three line ends.
-        lines.extend(f"data: {line}" for line in re.split(r"\r\n|\r|\n", data))
-    return ("\n".join(lines) + "\n\n").encode()
+    return ServerSentEventMessage(data, event=name, comment=comment, sep="\n").encode()

@@ -22,10 +22,10 @@ class WithoutIndentation(Extension):
 
 
 def environment(settings: ConsoleSettings, static: StaticFiles) -> Environment:
-    """`link("/queues")`, `static("app.css")`, `server("/api/...")`: addresses that carry the installation's prefix.
+    """Builds the template environment with its filters and URL functions.
 
-    `elsewhere(url)` lets an address of another site through, and no other scheme than the web's; `trace(trace_id)` is
-    where a trace is shown, "" where that is not known. `has_journal`: ended jobs can be searched in Postgres.
+    `link`, `static` and `server` add the installation's prefix to a path. `external_url` accepts only http and https.
+    `trace` returns the URL of a trace, or "" if none is configured.
     """
     templates = Environment(
         loader=FileSystemLoader(asset_dir("templates")),
@@ -41,7 +41,7 @@ def environment(settings: ConsoleSettings, static: StaticFiles) -> Environment:
         below = path.removeprefix("/") if path.startswith(("/?", "/#")) or path == "/" else path
         return f"{settings.root_path}{HOME}{below}"
 
-    def elsewhere(url: str) -> str:
+    def external_url(url: str) -> str:
         if not url.startswith(("https://", "http://")):
             raise ValueError("a link to another site is https or http")
         return url
@@ -52,6 +52,6 @@ def environment(settings: ConsoleSettings, static: StaticFiles) -> Environment:
     def server(path: str) -> str:
         return f"{settings.root_path}{path}"
 
-    templates.globals.update(link=link, static=static.url, server=server, elsewhere=elsewhere, trace=trace)
+    templates.globals.update(link=link, static=static.url, server=server, external_url=external_url, trace=trace)
     templates.globals.update(has_journal=settings.has_journal, time_zone=time_zone)
     return templates

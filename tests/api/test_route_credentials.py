@@ -13,9 +13,10 @@ from leaseforge_auth import keys
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
 from leaseforge_auth.accounts.store import Account
+from leaseforge_auth.key_ring import derive, key_id
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
-from leaseforge_auth.tokens.jwt import AUDIENCE, ISSUER, TOKEN_TYPE, TokenKeys, derive, key_id
+from leaseforge_auth.tokens.jwt import AUDIENCE, ISSUER, TOKEN_TYPE, TokenKeys
 from tests.api.conftest import SECRET, Client
 from tests.api.test_routes import API, Route
 

@@ -28,8 +28,8 @@ from leaseforge_auth.accounts.store import (
     note_login,
     read_account,
     read_token,
+    revoke_token,
     set_time_zone,
-    spend_token,
 )
 from leaseforge_auth.accounts.throttle import LoginThrottle, _counter_keys
 from leaseforge_auth.audit.chain import Head
@@ -64,7 +64,7 @@ CALLS: list[Call[Any]] = [
     count_accounts(),
     declare_account("ada", password_hash="x", roles=[Role.VIEWER]),
     read_token("ada", "jti"),
-    spend_token("jti", ttl_ms=1000),
+    revoke_token("jti", ttl_ms=1000),
     create_account("ada", password_hash="x", roles=[Role.VIEWER], origin="api"),
     change_account("ada", disabled=True),
     delete_account("ada"),

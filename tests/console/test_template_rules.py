@@ -14,7 +14,7 @@ _CONTROL = re.compile(r"<(?:input|select|textarea)\b[^>]*>")
 _SELF_SERVICE = ("account/", "jobs/views", "tokens/index")
 """Their actions concern only the user's own account, and need no permission."""
 _ADDRESS = re.compile(r'\b(?:href|src|action|hx-get|hx-post|formaction)="([^"]*)"')
-_GOOD_ADDRESS = ("{{ link(", "{{ static(", "{{ server(", "{{ elsewhere(", "#")
+_GOOD_ADDRESS = ("{{ link(", "{{ static(", "{{ server(", "{{ external_url(", "#")
 
 
 def nothing_inline(_name: str, text: str) -> list[str]:

@@ -44,7 +44,7 @@ async def start(
         return_to,
         browser=browser,
         address=client_address,
-        anew=prompt is not None,
+        force_login=prompt is not None,
         code_challenge=code_challenge,
     )
     return Redirect(started.url, status_code=SEE_OTHER, cookies=[started.cookie])

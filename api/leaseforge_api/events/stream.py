@@ -12,7 +12,7 @@ from leaseforge_api.events.schemas import EndEvent, EventTopic, StartEvent, Trou
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.errors import AuthError
 from leaseforge_auth.tokens.access_tokens import AccessTokens
-from leaseforge_auth.tokens.api_tokens import PREFIX, ApiTokens
+from leaseforge_auth.tokens.api_tokens import ApiTokens, identify_bearer
 from leaseforge_control.live.poller import Listener
 
 RETRY_MS = 3_000
@@ -67,8 +67,7 @@ class TokenValidity:
         return check
 
     async def _identify(self, token: str) -> Identity:
-        known = self._api_tokens if token.startswith(PREFIX) else self._tokens
-        identity, _ = await known.identify(token)
+        identity, _ = await identify_bearer(token, self._tokens, self._api_tokens)
         return identity
 
 

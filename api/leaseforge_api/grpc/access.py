@@ -6,7 +6,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotAuthenticated, NotPermitted
 from leaseforge_auth.tokens.access_tokens import AccessTokens
-from leaseforge_auth.tokens.api_tokens import PREFIX, ApiTokens
+from leaseforge_auth.tokens.api_tokens import ApiTokens, identify_bearer
 
 ANONYMOUS = "grpc"
 """Creator of jobs from clients without a token. With a client certificate, its common name follows after a colon."""
@@ -52,9 +52,7 @@ class Access:
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() != "bearer":
             raise NotAuthenticated("invalid metadata: send `authorization: Bearer TOKEN`", had_credential=True)
-        token = token.strip()
-        tokens = self._api_tokens if token.startswith(PREFIX) else self._tokens
-        identity, _ = await tokens.identify(token)
+        identity, _ = await identify_bearer(token.strip(), self._tokens, self._api_tokens)
         return identity
 
 

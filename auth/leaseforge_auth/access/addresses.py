@@ -1,4 +1,4 @@
-"""Client addresses behind trusted proxies."""
+"""Rules for IP addresses: clients behind trusted proxies, and the hosts that the server may connect to."""
 
 import ipaddress
 from collections.abc import Iterable, Sequence
@@ -9,6 +9,7 @@ if TYPE_CHECKING:
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 UNKNOWN = "unknown"
+_NAT64 = ipaddress.ip_network("64:ff9b::/96")
 
 
 def request_address(request: "Request[Any, Any, Any]", trusted: Sequence[Network]) -> str:
@@ -72,3 +73,19 @@ def _parse(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 def _is_trusted(address: ipaddress.IPv4Address | ipaddress.IPv6Address, trusted: Sequence[Network]) -> bool:
     return any(address.version == network.version and address in network for network in trusted)
+
+
+def is_allowed_address(address: str, *, is_own: bool) -> bool:
+    """Returns whether connections to this IP address are allowed. Own hosts may have private ones."""
+    try:
+        parsed = ipaddress.ip_address(address.partition("%")[0])
+    except ValueError:
+        return False
+    if isinstance(parsed, ipaddress.IPv6Address):
+        inner = parsed.ipv4_mapped or parsed.sixtofour or (parsed.teredo[1] if parsed.teredo else None)
+        if inner is None and parsed in _NAT64:
+            inner = ipaddress.IPv4Address(int(parsed) & 0xFFFFFFFF)
+        parsed = inner or parsed
+    return (is_own and not parsed.is_multicast and not parsed.is_unspecified) or (
+        parsed.is_global and not parsed.is_multicast and not parsed.is_reserved
+    )

@@ -22,7 +22,7 @@ from leaseforge_auth.errors import AuthError, NotAuthenticated, NotPermitted
 from leaseforge_auth.sessions import csrf
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
-from leaseforge_auth.tokens.api_tokens import PREFIX, ApiTokens
+from leaseforge_auth.tokens.api_tokens import ApiTokens, identify_bearer
 
 FORM = "application/x-www-form-urlencoded"
 MAX_QUERY_BYTES = 8 * 1024
@@ -86,9 +86,7 @@ class Authenticate:
             raise NotAuthenticated("log in at /api/auth/login and send the token as `Authorization: Bearer ...`")
         if scheme.lower() != "bearer":
             raise NotAuthenticated("use `Authorization: Bearer ...` with a token", had_credential=True)
-        token = token.strip()
-        tokens = self.api_tokens if token.startswith(PREFIX) else self.tokens
-        identity, scope["auth"] = await tokens.identify(token)
+        identity, scope["auth"] = await identify_bearer(token.strip(), self.tokens, self.api_tokens)
         scope["user"] = identity
         return identity
 
@@ -104,7 +102,7 @@ class Authenticate:
             )
         if opt.get(route_access.PUBLIC):
             return
-        if not self.sessions.cookie.may_travel_to(host):
+        if not self.sessions.cookie.is_allowed_for_host(host):
             raise NotAuthenticated(
                 "the console requires https: put a TLS proxy in front and set LEASEFORGE_WEB_URL=https://..."
             )

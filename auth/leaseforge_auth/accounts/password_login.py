@@ -99,7 +99,7 @@ class PasswordLogin:
             account = await self._store.run(read_account(await self._store.run(find_username(username))))
         if action is not None and not action.has_begun:
             # Unknown usernames are not stored, because users sometimes type their password there.
-            action.known(account.username if account else "")
+            action.set_caller(account.username if account else "")
             await begin_login_audit(action, account.username if account else "", account.roles if account else ())
         is_correct = await self._passwords.verify(account.password_hash if account else None, password)
         is_allowed = await self.allows_password(account.username if account else username)

@@ -208,7 +208,7 @@ def read_token(username: str, jti: str) -> Call[AccountStatus | None]:
     return Call(SCRIPTS.load("token_read"), token_keys, (), read)
 
 
-def spend_token(jti: str, *, ttl_ms: int) -> Call[ResultCode]:
+def revoke_token(jti: str, *, ttl_ms: int) -> Call[ResultCode]:
     """Revokes an access token. Returns ok, or already_done if it was revoked before."""
     return Call(
         SCRIPTS.load("token_spend"), keys.named(spent=keys.spent_token(jti)), (("ttl_ms", ttl_ms),), read_result_code

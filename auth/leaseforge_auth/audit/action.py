@@ -73,7 +73,7 @@ class Action:
         if self.has_begun:
             return
         if identity is not None:
-            self.known(identity.username, identity.roles, identity.kind)
+            self.set_caller(identity.username, identity.roles, identity.kind)
             self._entry = msgspec.structs.replace(
                 self._entry, token_id=identity.token_id, token_name=identity.token_name
             )
@@ -96,7 +96,7 @@ class Action:
         """Makes sure that a success is stored, because this request does more than a viewer can."""
         self._is_limited = False
 
-    def known(self, username: str, roles: tuple[str, ...] = (), credential: str = "") -> None:
+    def set_caller(self, username: str, roles: tuple[str, ...] = (), credential: str = "") -> None:
         """Sets the caller after authentication."""
         self._entry = msgspec.structs.replace(
             self._entry, user=username, roles=tuple(str(role) for role in roles), credential=credential

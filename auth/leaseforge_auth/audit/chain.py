@@ -9,7 +9,7 @@ import hmac
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from leaseforge_auth.tokens.jwt import KeyRing
+from leaseforge_auth.key_ring import KeyRing
 
 PURPOSE = "leaseforge audit trail"
 START = ""

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import httpcore
 import msgspec
 
-from leaseforge_auth.access.addresses import is_loopback
+from leaseforge_auth.access.addresses import is_allowed_address, is_loopback
 from leaseforge_auth.oidc.errors import SsoMisconfigured, SsoUnavailable
 
 TIMEOUT_S = 5.0
@@ -103,25 +103,6 @@ def check_url(url: str) -> None:
     is_web = parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.netloc))
     if not is_web or not parts.hostname or parts.username or not url.isascii() or not url.isprintable() or " " in url:
         raise SsoMisconfigured("bad_endpoint", "the provider's configuration contains a URL that does not use https")
-
-
-def is_allowed_address(address: str, *, is_own: bool) -> bool:
-    """Returns whether connections to this IP address are allowed. Own hosts may have private ones."""
-    try:
-        parsed = ipaddress.ip_address(address.partition("%")[0])
-    except ValueError:
-        return False
-    if isinstance(parsed, ipaddress.IPv6Address):
-        inner = parsed.ipv4_mapped or parsed.sixtofour or (parsed.teredo[1] if parsed.teredo else None)
-        if inner is None and parsed in _NAT64:
-            inner = ipaddress.IPv4Address(int(parsed) & 0xFFFFFFFF)
-        parsed = inner or parsed
-    return (is_own and not parsed.is_multicast and not parsed.is_unspecified) or (
-        parsed.is_global and not parsed.is_multicast and not parsed.is_reserved
-    )
-
-
-_NAT64 = ipaddress.ip_network("64:ff9b::/96")
 
 
 class _CheckedNetwork(httpcore.AsyncNetworkBackend):

@@ -106,13 +106,13 @@ class SingleSignOn:
         *,
         browser: str | None,
         address: str,
-        anew: bool = False,
+        force_login: bool = False,
         code_challenge: str = "",
     ) -> Started:
         """Starts a login. `browser` is the value of the login cookie, if the browser has one.
 
-        With `anew` the provider asks for credentials again, so that users can switch accounts. With a `code_challenge`
-        (PKCE, S256) only the application that created it can exchange the one-time code.
+        With `force_login` the provider asks for credentials again, so that users can switch accounts.
+        With a `code_challenge` (PKCE, S256) only the application that created it can exchange the one-time code.
         Raises SsoOff, SsoBadReturn, SsoUnavailable, SsoMisconfigured.
         """
         self._check_is_on()
@@ -128,7 +128,7 @@ class SingleSignOn:
             state=state,
             nonce=nonce,
             verifier=verifier,
-            force_login=anew,
+            force_login=force_login,
         )
         return Started(url, self.cookie.with_value(cookie))
 
@@ -163,7 +163,7 @@ class SingleSignOn:
             raise NotAuthenticated(
                 "the code is invalid: it works once, within a minute, and only with its code_verifier"
             )
-        action.known(account.username, account.roles)
+        action.set_caller(account.username, account.roles)
         await begin_login_audit(action, account.username, account.roles)
         log.info(log_events.LOGIN_SUCCEEDED, username=account.username)
         return account
@@ -182,7 +182,7 @@ class SingleSignOn:
             now_s=self._clock(),
         )
         await action.begin(account=f"logout of {token.sub}", is_limited=True)
-        action.known(await self._store.run(log_out(token)))
+        action.set_caller(await self._store.run(log_out(token)))
 
     async def end_session_url(self, back: str, id_token: str = "") -> str | None:
         """Returns the logout URL of the provider, which redirects to `back`, or None if there is none."""
@@ -256,7 +256,7 @@ class SingleSignOn:
         roles = roles_for(person, self.settings)
         await begin_login_audit(action, person.digest, roles)
         signed = await self._store.run(sign_in(person, roles))
-        action.known(signed.username, roles)
+        action.set_caller(signed.username, roles)
         action.note(person=person.digest[:16], email=person.email)
         match signed.answer:
             case ResultCode.REFUSED:

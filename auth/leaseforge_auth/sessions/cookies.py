@@ -28,7 +28,7 @@ class SessionCookie:
         """Returns an expired cookie, which makes the browser delete its own."""
         return new_cookie(self.name, "", max_age_s=0, is_secure=self.is_secure)
 
-    def may_travel_to(self, host: str | None) -> bool:
+    def is_allowed_for_host(self, host: str | None) -> bool:
         """Returns whether requests with this Host header may use a session."""
         return self.is_secure or is_loopback(host or "")
 

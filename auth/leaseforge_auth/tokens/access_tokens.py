@@ -9,7 +9,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
-from leaseforge_auth.accounts.store import Account, AccountStatus, read_token, spend_token
+from leaseforge_auth.accounts.store import Account, AccountStatus, read_token, revoke_token
 from leaseforge_auth.errors import NotAuthenticated
 from leaseforge_auth.tokens.jwt import LEEWAY_S, Claims, TokenKeys
 
@@ -74,7 +74,7 @@ class AccessTokens:
         """Revokes a token. Returns ok, or already_done if it was revoked before."""
         # Redis remembers it until every server would refuse it as expired, even with a slow clock.
         left_s = max(1.0, claims.expires_at - now_s + 2 * LEEWAY_S)
-        return await self._store.run(spend_token(claims.jti, ttl_ms=int(left_s * 1000)))
+        return await self._store.run(revoke_token(claims.jti, ttl_ms=int(left_s * 1000)))
 
 
 @lru_cache(1024)

@@ -23,6 +23,8 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
 from leaseforge_auth.accounts.store import SCRIPTS, decode_roles, encode_roles
 from leaseforge_auth.errors import NotAuthenticated, NotPermitted, TokenNameTaken, TokenNotFound, TooManyTokens
+from leaseforge_auth.tokens.access_tokens import AccessTokens
+from leaseforge_auth.tokens.jwt import Claims
 
 PREFIX = "lf_"
 DEFAULT_TTL_S = 90 * 86_400
@@ -323,3 +325,10 @@ def _decode_permissions(text: str) -> frozenset[Permission]:
 
 def _ms(text: str) -> int | None:
     return int(text) if text and text != "0" else None
+
+
+async def identify_bearer(
+    token: str, tokens: AccessTokens, api_tokens: ApiTokens
+) -> tuple[Identity, Claims | VerifiedToken]:
+    """Verifies a bearer token of either kind. Raises NotAuthenticated."""
+    return await (api_tokens if token.startswith(PREFIX) else tokens).identify(token)

@@ -200,7 +200,7 @@ async def _run_audited(
         async with connect_store(settings) as store:
             trail = AuditTrail(store, Chain(settings.auth.auth_secret), keep=settings.auth.audit_keep)
             action = new_action(trail, audit_event, address="", path_parameters={"username": username}, request_id="")
-            action.known(f"cli:{getpass.getuser()}", credential="cli")
+            action.set_caller(f"cli:{getpass.getuser()}", credential="cli")
             if not audit_event:
                 return await work(Users(store, passwords), action)
             await action.begin()

@@ -6,7 +6,7 @@ from litestar import MediaType, Request, Response, get
 from litestar.di import NamedDependency
 
 from leaseforge_api.openapi.routes import openapi_json
-from leaseforge_api.server.edge import INLINE_IMAGES
+from leaseforge_api.server.response_sender import INLINE_IMAGES
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from leaseforge_auth.audit.entries import Entry, Result
-from leaseforge_console.filters import plural, short
+from leaseforge_console.filters import plural, short, state_label
 
 # Verb: (past tense, tab). Verbs that are not listed are regular and belong to no tab.
 _VERBS = {
@@ -57,7 +57,6 @@ _PAGES = {
     "schedule": "schedules",
 }
 _ACCESS = {"login", "logout", "password", "session", "token", "user"}
-_STATES = {"dead": "failed", "ready": "waiting"}
 _REFUSALS = {
     401: "not authenticated",
     403: "no permission",
@@ -156,7 +155,7 @@ def _selection(detail: Mapping[str, object]) -> tuple[str, str]:
     if len(values) != sum(not term.startswith(("id:", "group:", "-group:", "operation:")) for term in terms):
         return "job", f"{_scope(detail)} matching {query}"
     state = values.get("state", "")
-    return f"{_STATES.get(state, state)} job".strip(), _scope({**values, **detail})
+    return f"{state_label(state)} job".strip(), _scope({**values, **detail})
 
 
 def _scope(values: Mapping[str, object]) -> str:

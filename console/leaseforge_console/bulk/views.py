@@ -19,7 +19,7 @@ from leaseforge.model.jobs import ErrorGroup, Job, JobState
 from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
-from leaseforge_console.filters import exact, plural
+from leaseforge_console.filters import exact, plural, state_label
 from leaseforge_console.forms import FormData
 from leaseforge_console.tables import Pager
 from leaseforge_console.undo import undo_fields
@@ -73,7 +73,7 @@ def job_noun(request: BulkRequest) -> str:
     """`failed job`, or `job` for several states."""
     if len(states := request.states) != 1:
         return "job"
-    return {JobState.DEAD: "failed", JobState.READY: "waiting"}.get(states[0], states[0].value) + " job"
+    return f"{state_label(states[0])} job"
 
 
 def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:

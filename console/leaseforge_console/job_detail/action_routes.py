@@ -17,8 +17,8 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx, undo
 from leaseforge_console.context import RequestContext
+from leaseforge_console.filters import state_label
 from leaseforge_console.forms import FromForm
-from leaseforge_console.job_detail.views import STATE_LABELS
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
@@ -206,7 +206,7 @@ async def _unavailable(ctx: RequestContext, job_id: str, text: str, status: int 
 
 
 def _describe_state(state: str) -> str:
-    return f"The job's state is now {STATE_LABELS.get(state, state)}. Nothing was changed."
+    return f"The job's state is now {state_label(state)}. Nothing was changed."
 
 
 routes = [

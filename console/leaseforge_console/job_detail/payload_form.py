@@ -77,7 +77,7 @@ class PayloadForm:
 
 
 def payload_form(job_type: str, published: bytes | None) -> PayloadForm | None:
-    """Builds the form, or returns None if the schema does not fit field."""
+    """Builds the form, or returns None if the schema cannot be shown as form fields."""
     try:
         schema = msgspec.json.decode(published or b"null")
     except (msgspec.DecodeError, RecursionError):

@@ -13,7 +13,7 @@ from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.trace_context import TraceContext, is_traceparent
 from leaseforge.model.validation import JSON
 from leaseforge_console import payloads
-from leaseforge_console.filters import clock, day, duration, exact, plural, relative
+from leaseforge_console.filters import clock, day, duration, exact, plural, relative, state_label
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
 from leaseforge_console.workers.views import Worker
@@ -21,7 +21,6 @@ from leaseforge_control.jobs.leases import LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
 
 MAX_RELATED = 40
-STATE_LABELS = {"ready": "waiting", "dead": "failed"}
 _FRAME = re.compile(r'File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}+(?!File ")(.+))?')
 _LIBRARY = re.compile(r"(site|dist)-packages|/lib/python3|/leaseforge(_worker)?/|^<")
 
@@ -79,7 +78,7 @@ class JobPage:
     def report(self) -> str:
         """The job as Markdown for a ticket, without payload, result and log."""
         job = self.job
-        lines = [f"**{job.type}** in {job.queue}: {STATE_LABELS.get(job.state, job.state)}", f"Id: {job.id}"]
+        lines = [f"**{job.type}** in {job.queue}: {state_label(job.state)}", f"Id: {job.id}"]
         lines += filter(None, (self.error, self.frame[0] if self.frame else ""))
         lines += [f"- {exact(event.at)}: {event.title}" for event in self.events if event.at]
         return "\n".join(lines)
@@ -200,7 +199,7 @@ def _spans(job: Job | None, now: datetime) -> Iterator[Span]:
         style = "failed" if attempt.outcome in FAILURES else "ahead"
         yield style, attempt.started_at.timestamp(), attempt.ended_at.timestamp()
     if job.started_at and job.state in (JobState.RUNNING, JobState.COMPLETED, JobState.DEAD):
-        yield STATE_LABELS.get(job.state, job.state), job.started_at.timestamp(), end
+        yield state_label(job.state), job.started_at.timestamp(), end
 
 
 def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[tuple[str, str]]:

@@ -173,14 +173,14 @@ def _cell(value: Value, separator: str) -> str | int:
         case int():
             return value
         case msgspec.Raw():
-            return _escape_formulas(bytes(value).decode(), separator)
+            return escape_formulas(bytes(value).decode(), separator)
         case list():
-            return _escape_formulas(", ".join(value), separator)
+            return escape_formulas(", ".join(value), separator)
         case _:
-            return _escape_formulas(value, separator)
+            return escape_formulas(value, separator)
 
 
-def _escape_formulas(text: str, separator: str) -> str:
+def escape_formulas(text: str, separator: str) -> str:
     """Keeps spreadsheets from reading the text as a formula."""
     text = _NEW_CELL[separator].sub(r"\1'", text)
     return f"'{text}" if text.lstrip(" ").startswith(_FORMULA) else text

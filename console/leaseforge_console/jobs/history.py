@@ -11,7 +11,7 @@ from leaseforge_api.paging import PageRequest
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
-from leaseforge_console.jobs.views import STATE_LABELS
+from leaseforge_console.filters import STATE_LABELS
 from leaseforge_console.layout import PageInfo
 from leaseforge_control.jobs.reader import JobReader
 

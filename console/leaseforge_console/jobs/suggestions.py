@@ -18,8 +18,8 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
-from leaseforge_console.filters import plural
-from leaseforge_console.jobs.views import PERIODS, STATE_LABELS, jobs_path
+from leaseforge_console.filters import STATE_LABELS, plural
+from leaseforge_console.jobs.views import PERIODS, jobs_path
 
 MAX_SUGGESTIONS = 12
 _MAX_COUNTED = 3

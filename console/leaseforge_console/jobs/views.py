@@ -5,25 +5,14 @@ from urllib.parse import urlencode
 
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD, JobQuery, Term
 from leaseforge.model.ranges import RANGE_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
-from leaseforge_console.filters import plural
+from leaseforge_console.filters import STATE_LABELS, plural
 from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS
 
 PAGE_SIZE = 50
-STATE_LABELS: dict[str, str] = {
-    JobState.READY: "waiting",
-    JobState.RUNNING: "running",
-    JobState.SCHEDULED: "scheduled",
-    JobState.RETRYING: "retrying",
-    JobState.DEAD: "failed",
-    JobState.COMPLETED: "completed",
-    JobState.CANCELLED: "cancelled",
-    JobState.DELETED: "deleted",
-}
 PERIODS = {"15m": "last 15 min", "1h": "last hour", "24h": "last 24 hours", "7d": "last 7 days"}
 
 

@@ -56,7 +56,7 @@ async def show_login(
 ) -> Response[Any]:
     """Shows the form, or redirects a user who is already signed in."""
     back = local_path(next_page) or HOME
-    if not sessions.cookie.may_travel_to(request.headers.get("host")):
+    if not sessions.cookie.is_allowed_for_host(request.headers.get("host")):
         return _render_needs_https(request, console, back)
     session_id = request.cookies.get(sessions.cookie.name, "")
     if session_id and await sessions.read(session_id):

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from urllib.parse import quote
 
+from leaseforge_api.errors import kind_of
 from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.oidc import errors
 from leaseforge_auth.oidc.settings import LOGIN_PATH
@@ -62,18 +63,17 @@ def login_page(
     )
 
 
-_KINDS: dict[type[errors.SsoError], tuple[int, str, str]] = {
-    errors.SsoOff: (404, "Single sign-on is off", "Sign in with your username and password."),
-    errors.SsoBadReturn: (400, "Invalid return address", "Start again from the sign-in page."),
-    errors.SsoLost: (400, "This sign-in has expired", "A sign-in link works once, for ten minutes. Start again."),
+_KINDS: dict[type[errors.SsoError], tuple[str, str]] = {
+    errors.SsoOff: ("Single sign-on is off", "Sign in with your username and password."),
+    errors.SsoBadReturn: ("Invalid return address", "Start again from the sign-in page."),
+    errors.SsoLost: ("This sign-in has expired", "A sign-in link works once, for ten minutes. Start again."),
     errors.SsoOtherBrowser: (
-        400,
         "This sign-in started in another browser",
         "Use the same browser and host name, and allow cookies. If someone sent you this link, do not use it.",
     ),
-    errors.SsoDenied: (403, "Access denied", "Send the cause below to an administrator."),
-    errors.SsoUnavailable: (503, "The sign-in provider is not answering", "Try again in a moment."),
-    errors.SsoMisconfigured: (503, "Single sign-on is misconfigured", "Ask an administrator to check the settings."),
+    errors.SsoDenied: ("Access denied", "Send the cause below to an administrator."),
+    errors.SsoUnavailable: ("The sign-in provider is not answering", "Try again in a moment."),
+    errors.SsoMisconfigured: ("Single sign-on is misconfigured", "Ask an administrator to check the settings."),
 }
 _CAUSES = {
     "email_not_verified": (
@@ -94,9 +94,9 @@ _CAUSES = {
 
 def sso_error_page(error: errors.SsoError, reference: str) -> SsoErrorPage:
     """Explains why single sign-on failed."""
-    status, title, advice = _KINDS[type(error)]
+    title, advice = _KINDS[type(error)]
     if isinstance(error, errors.SsoDenied):
         title, advice = _CAUSES.get(error.cause, (title, advice))
     detail = f"{str(error)[:1].upper()}{str(error)[1:]}."
     can_switch_account = error.cause in _CAUSES and error.cause != "provider_denied"
-    return SsoErrorPage(status, title, detail, advice, error.cause, reference, can_switch_account)
+    return SsoErrorPage(kind_of(error).status, title, detail, advice, error.cause, reference, can_switch_account)

@@ -13,6 +13,7 @@ from leaseforge.features.statistics.releases import Release
 from leaseforge.features.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
 from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
 from leaseforge_console.filters import about, number, rate
+from leaseforge_console.jobs.export_file import escape_formulas
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
 
 RANGES = {
@@ -150,9 +151,9 @@ def build_csv(data: MetricsData) -> str:
     names = [field.name for field in fields(Summary)]
     writer.writerow(["type", *names, *(f"{name}_before" for name in names if data.before)])
     for trend in compare_histories(data.now, data.before):
-        # Spreadsheets run cells that start like a formula.
-        name = f"'{trend.type}" if trend.type.startswith(("=", "+", "-", "@")) else trend.type
-        writer.writerow([name, *astuple(trend.now), *(astuple(trend.before) if data.before else ())])
+        writer.writerow(
+            [escape_formulas(trend.type, ","), *astuple(trend.now), *(astuple(trend.before) if data.before else ())]
+        )
     return text.getvalue()
 
 

@@ -14,9 +14,9 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from leaseforge.model.packages import install_command
-from leaseforge_auth.oidc.fetching import is_allowed_address
+from leaseforge_auth.access.addresses import is_allowed_address
+from leaseforge_auth.key_ring import derive
 from leaseforge_auth.settings import AuthSettings
-from leaseforge_auth.tokens.jwt import derive
 from leaseforge_control.alerts.destinations import TEAMS, Destination, DestinationError, parse_destination
 from leaseforge_control.alerts.model import AlertRule, Message
 

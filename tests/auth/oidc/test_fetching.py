@@ -5,8 +5,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from leaseforge_auth.access.addresses import is_allowed_address
 from leaseforge_auth.oidc.errors import SsoMisconfigured, SsoUnavailable
-from leaseforge_auth.oidc.fetching import MAX_BYTES, Fetcher, check_url, is_allowed_address
+from leaseforge_auth.oidc.fetching import MAX_BYTES, Fetcher, check_url
 from tests.auth.oidc.providers.fake import FakeProvider
 
 PATH = "/.well-known/openid-configuration"

@@ -26,9 +26,9 @@ def test_on_plain_http_the_cookie_is_for_this_machine_only() -> None:
 
     assert cookie.name == "leaseforge"
     assert "Secure" not in header(is_secure=False)
-    assert cookie.may_travel_to("127.0.0.1:8080")
-    assert not cookie.may_travel_to("192.168.1.5:8080")
-    assert not cookie.may_travel_to(None)
+    assert cookie.is_allowed_for_host("127.0.0.1:8080")
+    assert not cookie.is_allowed_for_host("192.168.1.5:8080")
+    assert not cookie.is_allowed_for_host(None)
 
 
 def test_under_a_path_prefix_the_name_is_its_own() -> None:

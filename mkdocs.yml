@@ -6,7 +6,6 @@ exclude_docs: |
   *.py
   __pycache__/
 not_in_nav: |
-  /decisions/
   /repository/
   /runbook/
 validation:
@@ -34,16 +33,13 @@ markdown_extensions:
 nav:
   - Home: README.md
   - Start:
-      - Five-minute tour: tour.md
-      - Install: install.md
       - Quick start: quickstart.md
-      - Coming from another queue: coming-from.md
+      - Migrating from another queue: migrating.md
   - Tasks:
       - Writing tasks: tasks.md
       - Schedules: schedules.md
       - Batches: batches.md
       - Fairness: fairness.md
-      - Testing: testing.md
   - Enqueue:
       - Python client: client.md
       - Web frameworks: frameworks.md
@@ -53,8 +49,7 @@ nav:
   - Operate:
       - Console: console.md
       - Search: search.md
-      - Incidents: incidents.md
-      - Alerts: alerts.md
+      - Incidents and alerts: alerts.md
       - Tracing: tracing.md
       - Runbook: runbook.md
   - Deploy:
@@ -62,23 +57,16 @@ nav:
       - Containers: containers.md
       - Kubernetes: kubernetes.md
       - Redis in production: redis.md
-      - Behind a proxy: behind-a-proxy.md
       - Postgres journal: journal.md
-      - Upgrading: upgrading.md
-  - Security:
       - Security: security.md
-      - Single sign-on: single-sign-on.md
-  - Concepts:
-      - How it works: how-it-works.md
-      - Guarantees and failure modes: guarantees.md
-      - State machine: state-machine.md
-      - Performance: performance.md
+      - Upgrade and backup: upgrading.md
   - Reference:
+      - Guarantees: guarantees.md
+      - Performance: performance.md
       - Configuration: configuration.md
       - Metrics: metrics.md
       - Log events: events.md
       - Redis layout: redis-layout.md
-      - Glossary: glossary.md
   - Contributing:
       - Architecture: architecture.md
       - Contributing: repository/CONTRIBUTING.md

@@ -86,7 +86,7 @@ services:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
     environment:
       <<: *server-environment
-    # Plain http is for this machine's own browsers; others come through a proxy with https (docs/behind-a-proxy.md).
+    # Plain http is for this machine's own browsers; others come through a proxy with https (docs/one-machine.md).
     ports: ["${LEASEFORGE_BIND:-127.0.0.1}:${LEASEFORGE_PORT:-8080}:8080"]
 
   worker:

@@ -37,6 +37,7 @@ def test_every_kind_of_problem_is_listed_with_its_status() -> None:
 
 
 def test_every_role_is_listed() -> None:
-    assert re.findall(
-        r"^\| `(\w+)` \|", DOCUMENT.partition("## Roles")[2].partition("## Routes")[0], re.MULTILINE
-    ) == list(Role)
+    page = (Path(__file__).parents[2] / "docs" / "security.md").read_text("utf-8")
+    section = page.partition("\n## Roles")[2].partition("\n## ")[0]
+
+    assert re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE) == list(Role)

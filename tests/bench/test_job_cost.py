@@ -15,7 +15,7 @@ from leaseforge.store.sync_store import SyncStore
 from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 
-PAGE = (Path(__file__).parents[2] / "docs" / "redis-layout.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[2] / "docs" / "performance.md").read_text("utf-8")
 MOST_BYTES = 700
 
 
@@ -155,5 +155,5 @@ def test_every_command_stands_on_the_page(commands: Commands) -> None:
 
 
 def _rows() -> list[str]:
-    section = PAGE.split("| command | enqueue | exchange |")[1]
+    section = PAGE.split("| command | enqueue | exchange |")[1].split("\n\n")[0]
     return [line for line in re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE) if line not in ("---", "all")]

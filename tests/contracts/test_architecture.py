@@ -8,7 +8,7 @@ PAGE = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
 
 
 def test_every_path_in_the_architecture_page_exists() -> None:
-    paths = re.findall(r"`((?:engine|worker|auth|api|console|cli|templates|static|deploy)/[^`]*)`", PAGE)
+    paths = re.findall(r"`((?:engine|worker|auth|control|api|console|cli|templates|static|deploy)/[^`]*)`", PAGE)
 
     assert len(paths) > 20
     assert [path for path in paths if not (ROOT / path).exists()] == []

@@ -137,8 +137,8 @@ def test_every_exit_code_is_documented() -> None:
 
 
 def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
-    text = DOCUMENT.read_text(encoding="utf-8")
-    mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## Coming from TaskForge")[1]))
+    text = DOCUMENT.with_name("migrating.md").read_text(encoding="utf-8")
+    mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## TaskForge")[1]))
 
     assert mapped <= set(declarations())
     for name in ("PORT_PRODUCER", "PORT_WORKER", "WORKER_COUNT", "TASK_VISIBILITY_TIMEOUT", "TASK_RETRY_BASE_DELAY"):

@@ -11,7 +11,6 @@ from leaseforge import Client, Context, JobState, task
 from tests.support import eventually_sync
 
 PAGE = (Path(__file__).parents[2] / "docs" / "tasks.md").read_text(encoding="utf-8")
-TESTING = (Path(__file__).parents[2] / "docs" / "testing.md").read_text(encoding="utf-8")
 
 
 def section(title: str) -> str:
@@ -24,7 +23,7 @@ def first_column(text: str) -> list[str]:
 
 def test_its_lines_run(redis_url: str) -> None:
     lines: dict[str, Any] = {}
-    for block in re.findall(r"^```python\n(.*?)^```$", PAGE + TESTING, re.MULTILINE | re.DOTALL):
+    for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL):
         exec(compile(block, "docs/tasks.md", "exec"), lines)
 
     with Client(redis_url) as client:

@@ -18,7 +18,7 @@ from tests.support.servers import chosen_binary
 
 pytestmark = pytest.mark.system
 
-PAGE = (ROOT / "docs" / "containers.md").read_text("utf-8")
+PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("containers.md", "upgrading.md"))
 # `stop` and `start` are for Redis here; `run` runs what the container would, on the folder that is its volume.
 DOCKER = """#!/bin/sh
 set -eu

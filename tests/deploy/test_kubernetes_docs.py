@@ -27,7 +27,7 @@ from tests.support.programs import find_program
 
 pytestmark = pytest.mark.system
 
-PAGE = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
+PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("kubernetes.md", "upgrading.md"))
 # `create --dry-run` is the real one's work: it asks no cluster.
 KUBECTL = """#!/bin/sh
 shift 2

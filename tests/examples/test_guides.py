@@ -1,4 +1,4 @@
-"""The programs in docs/quickstart.md, docs/schedules.md, docs/frameworks.md and docs/coming-from.md run as printed."""
+"""The programs in docs/quickstart.md, docs/schedules.md, docs/frameworks.md and docs/migrating.md run as printed."""
 
 import importlib
 import json
@@ -19,7 +19,7 @@ from tests.support import eventually_sync, free_port
 from tests.support.processes import StartProcess
 
 DOCS = Path(__file__).parents[2] / "docs"
-GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("quickstart.md", "frameworks.md", "coming-from.md"))
+GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("quickstart.md", "frameworks.md", "migrating.md"))
 ORDER = {"number": 7, "customer": "ada"}
 
 DJANGO_SETTINGS = """

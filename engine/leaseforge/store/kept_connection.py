@@ -1,6 +1,6 @@
 """Keeps connections out of redis-py's pool, because taking and returning one costs more than sending a command.
 
-The pool still creates, checks and closes them. See docs/decisions/019-redis-connection-pool.md.
+The pool still creates, checks and closes them. Taking one from the pool costs more than sending a command.
 """
 
 import os

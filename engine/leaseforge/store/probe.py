@@ -1,4 +1,7 @@
-"""Tries the scripts on a scratch queue. See docs/decisions/033-probing-redis.md."""
+"""Tries the scripts on a scratch queue, because a hosted server can report Redis 7 and still refuse Lua features.
+
+One atomic call runs the scratch job and deletes its keys. No other client sees it, even if the check is killed.
+"""
 
 import json
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,7 @@
 -- Counts the members of batches. A batch is named `<queue>/<id>` after its `then` job; that queue is its home.
 --
 -- Each queue counts its members in `batch:<name>`. Other queues report their counts to the home queue, which adds them
--- to its own. See docs/decisions/027-batch-counting.md.
+-- to its own. See docs/architecture.md.
 -- uses records, notify
 
 -- Longer than an idempotency key and a deleted job are kept.

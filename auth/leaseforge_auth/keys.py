@@ -10,6 +10,32 @@ from leaseforge.model.keys import SYSTEM
 
 PREFIX = f"lf-auth:{{{SYSTEM}}}:"
 
+SCRIPT_KEYS = {
+    "guard": "none",  # never exists; scripts take the prefix of all keys from it
+    "account": "hash",  # an account; in login scripts its failures from unknown addresses
+    "accounts": "set",  # usernames
+    "address": "hash",  # failures, until: any account from one address
+    "pair": "hash",  # failures, until: one account from one address
+    "known": "string",  # exists if the account recently logged in from the address
+    "begun": "zset",  # digest -> start time of the pending logins of an address
+    "code": "hash",  # username, epoch, challenge of a one-time code
+    "entries": "stream",  # the audit trail: body, mac, kid, action
+    "head": "hash",  # sequence, mac and seal of the newest entry and of the anchor
+    "open": "hash",  # action -> sequence of its intent
+    "list": "zset",  # id -> created, of all tokens or of one owner
+    "login": "hash",  # a pending login: browser, nonce, verifier, target, is_local, challenge
+    "owned": "zset",  # id -> created, of the tokens of one account
+    "person": "string",  # username of a user of the provider
+    "services": "hash",  # name -> id of service tokens
+    "session": "hash",  # a session; in oidc scripts the session at the provider: person, has_token
+    "sessions": "zset",  # digest -> created, of one account
+    "spent": "string",  # exists for a revoked access token or a used logout token
+    "token": "hash",  # an API token, see tokens/lib/api_token.lua
+    "tokens": "zset",  # id -> created, of all tokens
+    "views": "hash",  # id -> saved view, of one account
+}
+"""The keys that the header of a script can name after `keys`, with their Redis types."""
+
 
 def _key(name: str) -> str:
     return f"{PREFIX}{name}"

@@ -8,15 +8,15 @@ from leaseforge.store.permissions import (
     library_scripts,
     producer_permissions,
 )
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge_auth import keys
 from leaseforge_auth.accounts.store import SCRIPTS
 
 
 def server_permissions() -> Permissions:
     """Everything about jobs and accounts, and the journal's check for new entries."""
-    commands = library_commands(ENGINE) | library_commands(SCRIPTS) | {"xread"}
-    return Permissions((JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE, SCRIPTS), JOB_STEPS)
+    commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS) | {"xread"}
+    return Permissions((JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE_SCRIPTS, SCRIPTS), JOB_STEPS)
 
 
 def gateway_permissions() -> Permissions:

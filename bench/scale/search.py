@@ -9,7 +9,7 @@ from bench.harness.server import Bench
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model.query import parse_query
-from leaseforge.store.call import PIPELINE_CALLS, Batch, Plan
+from leaseforge.store.call import PIPELINE_CALLS, Pipeline, Plan
 from leaseforge.store.sync_store import SyncStore
 
 QUERIES = (
@@ -68,5 +68,5 @@ def _with_round_trips(plan: Plan[Any]) -> Plan[tuple[Any, int]]:
             step = plan.send(reply)
         except StopIteration as end:
             return end.value, trips
-        trips += len(step.calls[::PIPELINE_CALLS]) if isinstance(step, Batch) else 1
+        trips += len(step.calls[::PIPELINE_CALLS]) if isinstance(step, Pipeline) else 1
         reply = yield step

@@ -15,7 +15,7 @@ from leaseforge import AsyncClient, Client
 from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.validation import new_job
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS
 
 CALLERS = 64
 
@@ -138,7 +138,7 @@ def _loaded(bench: Bench) -> str:
     """Loads the script, registers the queue, and returns the SHA of the script."""
     with Client(bench.url) as client:
         client.run(register_queue(QUEUE))
-    script = ENGINE.load("enqueue_plain")
+    script = SCRIPTS.load("enqueue_plain")
     bench.raw.script_load(script.text)
     return script.sha
 

@@ -12,7 +12,7 @@ from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start, inspect_store
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.probe import scratch_queues
-from leaseforge.store.server_report import Ask
+from leaseforge.store.server_report import SendCommand
 from tests.cluster.redis_cluster import SLOTS, Node, OwnCluster, running_node, slot_of
 from tests.cluster.topologies import Topology, sentinel_topology
 from tests.support.servers import chosen_binary
@@ -26,7 +26,7 @@ class RestrictedStore(Store):
         super().__init__(parse_redis_url(node.server.url))
         self.change = (text, replacement)
 
-    def sender(self, **options: Any) -> Ask:
+    def sender(self, **options: Any) -> SendCommand:
         ask = super().sender(**options)
         return lambda *command: ask(*(str(part).replace(*self.change) for part in command))
 

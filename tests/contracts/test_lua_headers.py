@@ -8,17 +8,16 @@ import pytest
 
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
-from leaseforge.store.scripts import ENGINE, Header, ScriptLibrary, parse_header
+from leaseforge.store.scripts import SCRIPTS, Header, ScriptLibrary, parse_header
 from leaseforge_auth.accounts.store import SCRIPTS as AUTH
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls
 
-SCRIPTS = [(library, name) for library in (ENGINE, AUTH) for name in library.names()]
+ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]
 CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_read", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}
-_HEADER_KEY = re.compile(r"^-- KEYS\[\d+\] +(\w+) +(\w+) ", re.MULTILINE)
 _FUNCTION = re.compile(r"^local function (\w+)\(([^)]*)\)\n(.*?)^end$", re.MULTILINE | re.DOTALL)
 
 
@@ -44,7 +43,7 @@ def code_of(library: ScriptLibrary, name: str) -> str:
 
 
 def _is_part(name: str) -> bool:
-    return name in ENGINE.parts() or name in AUTH.parts()
+    return name in SCRIPTS.parts() or name in AUTH.parts()
 
 
 def _own_parts(library: ScriptLibrary, name: str) -> list[str]:
@@ -74,7 +73,7 @@ def keys_touched(library: ScriptLibrary, name: str) -> set[str]:
 
 
 def test_every_script_says_what_it_does_takes_returns_and_needs(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             source = library.source(name)
             parsed = parse_header(source)
@@ -82,19 +81,17 @@ def test_every_script_says_what_it_does_takes_returns_and_needs(subtests: pytest
             assert source.startswith(f"-- {name}: ")
             assert re.search(r"^-- returns \S", source, re.MULTILINE)
             assert parsed.keys
-            kinds = _HEADER_KEY.findall(source)
-            assert [key for key, _ in kinds] == list(parsed.keys)
-            assert {kind for _, kind in kinds} <= TYPES
+            assert set(library.load(name).key_types) <= TYPES
             assert f"local function {name}(K, A)" in source
 
 
 def test_only_scripts_that_store_new_jobs_are_refused_by_a_full_server(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             script = library.load(name)
             flags = script.header.flags
 
-            if name in MAY_REFUSE_ON_A_FULL_SERVER and library is ENGINE:
+            if name in MAY_REFUSE_ON_A_FULL_SERVER and library is SCRIPTS:
                 assert flags == ""
                 assert script.text.startswith("#!lua\n")
             elif flags == "optional-writes":
@@ -106,7 +103,7 @@ def test_only_scripts_that_store_new_jobs_are_refused_by_a_full_server(subtests:
 
 
 def test_every_script_reads_the_clock_once_and_first(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             calls = re.findall(r"redis\.p?call\(\s*([^,)]+)", library.load(name).text)
 
@@ -115,7 +112,7 @@ def test_every_script_reads_the_clock_once_and_first(subtests: pytest.Subtests) 
 
 
 def test_no_script_walks_the_key_space_or_trusts_luas_own_number_text(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             code = body(library.source(name))
 
@@ -126,7 +123,7 @@ def test_no_script_walks_the_key_space_or_trusts_luas_own_number_text(subtests: 
 
 
 def test_declared_keys_are_the_ones_a_script_touches(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             declared = set(header(library, name).keys)
             touched = keys_touched(library, name)
@@ -137,7 +134,7 @@ def test_declared_keys_are_the_ones_a_script_touches(subtests: pytest.Subtests) 
 
 
 def test_what_a_script_counts_is_written(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             counts = re.search(r"\bcount(_durations)?\(|\bquarantine\(", code_of(library, name)) is not None
 
@@ -145,18 +142,18 @@ def test_what_a_script_counts_is_written(subtests: pytest.Subtests) -> None:
 
 
 def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             code = code_of(library, name)
             names_jobs = re.search(r"\b(changed|count_member|quarantine)\(", code) is not None
 
             assert names_jobs == library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
-            if library is ENGINE and name not in WITHOUT_ENTRY:
+            if library is SCRIPTS and name not in WITHOUT_ENTRY:
                 assert names_jobs or not re.search(r"\bdelete_jobs\(|\badd_to_history\(", code)
 
 
 def test_a_composed_script_declares_every_key_of_its_parts(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             declared = header(library, name)
 
@@ -167,11 +164,11 @@ def test_a_composed_script_declares_every_key_of_its_parts(subtests: pytest.Subt
 
 def test_a_script_that_counts_without_the_key_counts_is_refused(tmp_path: Path) -> None:
     (tmp_path / "tally.lua").write_text(
-        "-- tally: x\n-- KEYS[1] guard none x\n-- uses queue\nlocal function tally(K, A)\n  count('x')\nend"
+        "-- tally: x\n-- keys guard\n-- uses queue\nlocal function tally(K, A)\n  count('x')\nend"
     )
 
     with pytest.raises(ValueError, match="tally counts, so its header must name the key counts"):
-        ScriptLibrary(tmp_path, base=ENGINE).load("tally")
+        ScriptLibrary(tmp_path, base=SCRIPTS).load("tally")
 
 
 def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None:
@@ -180,14 +177,14 @@ def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None
         "".join(f"local function {name}(K, A)\n  return {code}\nend\n" for name, code in calls.items())
     )
 
-    script = ScriptLibrary(tmp_path, base=ENGINE).load("main")
+    script = ScriptLibrary(tmp_path, base=SCRIPTS).load("main")
 
     assert functions(script.text).keys() & calls.keys() == {"inner", "passed", "main"}
 
 
 def test_no_script_loses_a_definition_that_it_needs(subtests: pytest.Subtests) -> None:
     definition = re.compile(r"^local (?:function )?(\w+)", re.MULTILINE)
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             sources = "".join(map(library.source, ("prelude", *library.files_of(name))))
             text = library.load(name).text
@@ -203,7 +200,7 @@ def library_that_defers(folder: Path, name: str) -> ScriptLibrary:
         f"-- defers {name}\nlocal TABLE = {{ 1,\n  2 }}\n"
         + "".join(f"local function {function}(K, A)\n  return {code}\nend\n" for function, code in calls.items())
     )
-    return ScriptLibrary(folder, base=ENGINE)
+    return ScriptLibrary(folder, base=SCRIPTS)
 
 
 def test_a_deferred_function_is_created_later_with_all_that_only_it_uses(tmp_path: Path) -> None:
@@ -221,23 +218,21 @@ def test_only_a_function_that_is_called_by_name_can_be_deferred(tmp_path: Path, 
 
 
 def test_a_script_that_defers_defines_each_name_once() -> None:
-    for script in (ENGINE.load(name) for name in ENGINE.names() if header(ENGINE, name).defers):
+    for script in (SCRIPTS.load(name) for name in SCRIPTS.names() if header(SCRIPTS, name).defers):
         names = re.findall(r"^local (?:function )?(\w+)", script.text, re.MULTILINE)
 
         assert len(names) == len(set(names)), script.name
 
 
-def test_a_key_has_one_type_whichever_header_names_it() -> None:
-    kinds: dict[str, set[str]] = {}
-    for name in ENGINE.names():
-        for key, kind in _HEADER_KEY.findall(ENGINE.source(name)):
-            kinds.setdefault(key, set()).add(kind)
+def test_a_script_with_an_unknown_key_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "main.lua").write_text("-- keys guard\n-- keys redy\nlocal function main(K, A)\nend")
 
-    assert {key: found for key, found in kinds.items() if len(found) != 1} == {}
+    with pytest.raises(ValueError, match="main names unknown keys: redy"):
+        ScriptLibrary(tmp_path, base=SCRIPTS).load("main")
 
 
 def test_every_script_of_the_engine_has_a_call_here() -> None:
-    assert set(ENGINE.names()) == CALLS.keys() | PARTS
+    assert set(SCRIPTS.names()) == CALLS.keys() | PARTS
 
 
 def test_the_call_gives_keys_and_arguments_in_the_headers_order(subtests: pytest.Subtests) -> None:
@@ -269,7 +264,7 @@ def test_every_key_of_a_call_is_the_one_its_name_says_and_all_lie_in_one_slot(su
 
 
 def test_a_script_reads_exactly_the_arguments_its_header_names(subtests: pytest.Subtests) -> None:
-    for library, name in SCRIPTS:
+    for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             declared = header(library, name)
             code = body(library.source(name))
@@ -287,9 +282,9 @@ def test_a_script_reads_exactly_the_arguments_its_header_names(subtests: pytest.
 
 
 def test_what_composed_scripts_pass_on_is_what_their_parts_take() -> None:
-    exchange, sweep = (header(ENGINE, name) for name in ("exchange", "sweep"))
+    exchange, sweep = (header(SCRIPTS, name) for name in ("exchange", "sweep"))
     settle, claim, recover, promote, trim = (
-        header(ENGINE, name) for name in ("settle", "claim", "recover", "promote", "trim")
+        header(SCRIPTS, name) for name in ("settle", "claim", "recover", "promote", "trim")
     )
 
     assert exchange.args == claim.args
@@ -302,8 +297,6 @@ def test_what_composed_scripts_pass_on_is_what_their_parts_take() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("-- KEYS[2] guard none x\n", "KEYS are not numbered"),
-        ("-- KEYS[1] a none x\n-- KEYS[1] b none x\n", "KEYS are not numbered"),
         ("-- ARGV[2] id text\n", "ARGV are not numbered"),
         ("-- ARGV[1...] id text\n-- ARGV[2] more text\n", "only the last ARGV may repeat"),
     ],

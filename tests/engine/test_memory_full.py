@@ -17,7 +17,7 @@ from leaseforge.features.workers.registration import deregister_worker, register
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.validation import new_job
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS
 from tests.support import OwnServer, start_server
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
@@ -114,7 +114,7 @@ def test_workers_register_and_everything_can_be_looked_at(live_queue: LiveQueue)
         assert live_queue.run(deregister_worker("w1", REPORT.queues))
 
 
-@pytest.mark.parametrize("name", sorted(set(ENGINE.names()) - PARTS - MAY_REFUSE_ON_A_FULL_SERVER))
+@pytest.mark.parametrize("name", sorted(set(SCRIPTS.names()) - PARTS - MAY_REFUSE_ON_A_FULL_SERVER))
 def test_every_script_that_stores_no_new_jobs_runs_without_memory_though_the_server_never_saw_it(
     live_queue: LiveQueue, name: str
 ) -> None:

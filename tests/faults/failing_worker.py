@@ -13,7 +13,7 @@ from typing import Any
 import leaseforge_worker.worker as worker_module
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated, Step
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, Replicated, Step
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.main import main
 
@@ -41,7 +41,7 @@ def names_of(step: Step | Call[Any]) -> list[str]:
     match step:
         case Call():
             return [step.script.name]
-        case Batch():
+        case Pipeline():
             return [call.script.name for call in step.calls]
         case Replicated():
             return [step.call.script.name]

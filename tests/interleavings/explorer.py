@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, overload
 
 from leaseforge.model.errors import LeaseforgeError, StoreError
-from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated, Step
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, Replicated, Step
 from leaseforge.store.sync_store import SyncStore
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ class TurnStore:
                 return await Turn(step, opens)
             case Replicated():
                 return await Turn(step.call, opens)
-            case Batch():
+            case Pipeline():
                 # A pipeline is not atomic: other clients' calls may come between its parts.
                 return [await Turn(call, opens and not at) for at, call in enumerate(step.calls)]
             case Pause():

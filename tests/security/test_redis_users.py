@@ -17,7 +17,7 @@ from leaseforge.model import keys
 from leaseforge.model.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_auth import keys as auth_keys
 from leaseforge_auth.access.permissions import Role
@@ -249,7 +249,7 @@ def test_each_user_may_run_every_command_that_its_scripts_name(urls: Mapping[str
     """Also those that scripts choose while they run."""
     known = {name.upper() for name in admin.command_list()}
     for user in (SERVER, WORKER, PRODUCER, GATEWAY):
-        libraries = (ENGINE, SCRIPTS) if user == SERVER else (ENGINE,)
+        libraries = (ENGINE_SCRIPTS, SCRIPTS) if user == SERVER else (ENGINE_SCRIPTS,)
         texts = [library.load(name).text for library in libraries for name in library.names()]
         named = {word for text in texts for word in re.findall(r"'([A-Z]+)'", text)} & known
         granted = {rule[1:].upper() for rule in user_rules()[user].split() if rule.startswith("+")}

@@ -22,8 +22,7 @@ from leaseforge.model import limits
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 from leaseforge.store.sync_store import connect_sync
 from tests.support.audit import Snapshot, audit, differences, snapshot
 from tests.support.raw_client import raw_client
@@ -257,7 +256,6 @@ def trim_call(
     dead_keep: int = limits.KEEP_DEAD,
 ) -> Call[tuple[int, bool]]:
     """Trim on its own, as tick runs it, with bounds a test can reach: how many went, and whether more may."""
-    keys = queue_keys(queue, "meta", "counts", "completed", "cancelled", "dead", "deleted")
     args = (
         ("trim_limit", limit),
         ("recent_ms", limits.KEEP_RECENT_MS),
@@ -266,4 +264,4 @@ def trim_call(
         ("dead_age_ms", dead_age_ms),
         ("dead_keep", dead_keep),
     )
-    return Call(ENGINE.load("trim"), keys, args, lambda raw: (raw[0], bool(raw[1])))
+    return script_call("trim", queue, args, lambda raw: (raw[0], bool(raw[1])))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Self
 
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS
 from tests.support.waiting import free_port
 
 Condition = Callable[[bytes], bool]
@@ -22,7 +22,7 @@ def never(request: bytes) -> bool:
 
 def calls_of(script: str) -> Condition:
     """Selects the calls of a script."""
-    sha = ENGINE.load(script).sha.encode()
+    sha = SCRIPTS.load(script).sha.encode()
     return lambda request: sha in request
 
 

@@ -108,7 +108,7 @@ from leaseforge.features.workers.task_info import payload_schema_call, publish_p
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.model.validation import new_job
-from leaseforge.store.call import Batch, Call, Pause, Plan, Replicated
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, Replicated
 from leaseforge.store.leader import elect_leader
 from leaseforge.store.server_check import layout_call
 from tests.support.live_queue import trim_call
@@ -294,7 +294,7 @@ def _first(plan: Plan[Any]) -> Call[Any]:
     match step:
         case Call():
             return step
-        case Batch():
+        case Pipeline():
             return step.calls[0]
         case Replicated():
             return step.call

@@ -3,8 +3,7 @@
 -- Changes roles, password, status or end date of an account. The new epoch ends its sessions and access tokens.
 -- Refuses a change that would leave no enabled administrator without an end date.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] account   hash  password, roles, epoch, origin, disabled, ends_at, created_at, changed_at, logged_out_at, last_login_at
+-- keys guard, account
 -- ARGV[1] username  text
 -- ARGV[2] expected  text  the current epoch, '' for any
 -- ARGV[3] everywhere int  1: also end its API tokens

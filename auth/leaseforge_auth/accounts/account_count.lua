@@ -2,8 +2,7 @@
 --
 -- Counts all accounts.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] accounts  set   usernames
+-- keys guard, accounts
 -- returns number of accounts
 -- flags no-writes
 local function account_count(K, A)

@@ -2,9 +2,7 @@
 --
 -- Creates an account.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] accounts  set   usernames
--- KEYS[3] account   hash  password, roles, epoch, origin, disabled, ends_at, created_at, changed_at, logged_out_at, last_login_at
+-- keys guard, accounts, account
 -- ARGV[1] username  text
 -- ARGV[2] password  text  argon2id hash, '' for single sign-on
 -- ARGV[3] roles     text  separated by commas

@@ -4,9 +4,7 @@
 -- ends its sessions and tokens. Changes nothing if the account has another origin, or if the password
 -- hash is not the expected one because another server updated it first.
 --
--- KEYS[1] guard     none  never exists; its prefix is that of all these keys
--- KEYS[2] accounts  set   usernames
--- KEYS[3] account   hash  password, roles, epoch, origin, created_at, changed_at
+-- keys guard, accounts, account
 -- ARGV[1] username  text
 -- ARGV[2] expected  text  the current password hash, '' for a new account
 -- ARGV[3] password  text  argon2id hash

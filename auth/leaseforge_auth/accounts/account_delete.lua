@@ -3,13 +3,7 @@
 -- Deletes an account with its sessions, personal API tokens and saved views. Service tokens it created
 -- stay valid. Access tokens become invalid, because their account is missing.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] accounts  set   usernames
--- KEYS[3] account   hash  removed
--- KEYS[4] tokens    zset  id -> created, of all
--- KEYS[5] owned     zset  id -> created, of this account
--- KEYS[6] sessions  zset  digest -> created, of this account
--- KEYS[7] views     hash  id -> saved view, of this account
+-- keys guard, accounts, account, tokens, owned, sessions, views
 -- ARGV[1] username  text
 -- returns answer (ok, not_found, refused: the last administrator)
 -- flags allow-oom

@@ -2,8 +2,7 @@
 --
 -- Returns the stored spelling of a username: the same one, or else the only one that differs in letter case.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] accounts  set   usernames
+-- keys guard, accounts
 -- ARGV[1] username  text
 -- returns the username as stored, or as given if there is none or several
 -- flags no-writes

@@ -2,8 +2,7 @@
 --
 -- Returns a page of accounts sorted by name, without password hashes.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] accounts  set   usernames
+-- keys guard, accounts
 -- ARGV[1] offset  int
 -- ARGV[2] count   int
 -- returns total number, then the reply of account_show for each

@@ -2,8 +2,7 @@
 --
 -- Returns the fields of an account that a login needs.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] account  hash  password, roles, epoch, origin, disabled, ends_at
+-- keys guard, account
 -- returns password hash, roles, epoch, origin, 1 if disabled or ended; nothing for an unknown account
 -- flags no-writes
 -- uses account_status

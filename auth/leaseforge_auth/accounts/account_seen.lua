@@ -2,8 +2,7 @@
 --
 -- Stores the time of a successful login.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] account  hash  last_login_at
+-- keys guard, account
 -- returns answer (ok, not_found)
 -- flags allow-oom
 local function account_seen(K, A)

@@ -2,8 +2,7 @@
 --
 -- Returns one account as shown in lists.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] account  hash  password, roles, epoch, origin, disabled, ends_at, created_at, changed_at, logged_out_at, last_login_at
+-- keys guard, account
 -- ARGV[1] username text
 -- returns username, has a password, roles, origin, disabled, created_at, changed_at, last_login_at, epoch, ends_at, has ended; nothing if there is none
 -- flags no-writes

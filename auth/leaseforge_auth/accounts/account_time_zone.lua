@@ -2,8 +2,7 @@
 --
 -- Sets the time zone of an account. Its sessions stay valid.
 --
--- KEYS[1] guard      none  never exists
--- KEYS[2] account    hash  time_zone
+-- keys guard, account
 -- ARGV[1] time_zone  text  IANA name
 -- returns answer (ok, not_found)
 -- flags allow-oom

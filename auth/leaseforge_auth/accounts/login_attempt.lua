@@ -4,11 +4,7 @@
 -- some free attempts, each further one has to wait twice as long as the one before, up to a limit.
 -- Attempts refused here are not counted.
 --
--- KEYS[1] guard         none  never exists
--- KEYS[2] pair          hash  failures, until: this account from this address
--- KEYS[3] address       hash  failures, until: any account from this address
--- KEYS[4] account       hash  failures, until: this account from addresses it has not logged in from
--- KEYS[5] known         string  exists if the account recently logged in from this address
+-- keys guard, pair, address, account, known
 -- ARGV[1] pair_free     int   free attempts for the pair
 -- ARGV[2] address_free  int   free attempts for the address
 -- ARGV[3] account_free  int   free attempts for the account

@@ -4,11 +4,7 @@
 -- address counter goes down by this one attempt only: otherwise attackers could reset it by logging in
 -- to an account of their own. The account counter goes down too, unless the address was known.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] pair      hash  removed
--- KEYS[3] address   hash  failures, until
--- KEYS[4] account   hash  failures, until
--- KEYS[5] known     string  set: the account logged in from this address
+-- keys guard, pair, address, account, known
 -- ARGV[1] known_ms  int   how long the address stays known, 0 for not at all
 -- returns answer (ok)
 -- flags allow-oom

@@ -8,14 +8,15 @@ from typing import Any, Literal
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
-from leaseforge.store.scripts import ENGINE, ScriptLibrary
+from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
+from leaseforge.store.scripts import ScriptLibrary
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
 
 Origin = Literal["cli", "api", "oidc"]
 """The source of an account. Accounts from the settings have the origin `settings`."""
 
-SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE)
+SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE_SCRIPTS, key_types=keys.SCRIPT_KEYS)
 
 
 @dataclass(frozen=True, slots=True)

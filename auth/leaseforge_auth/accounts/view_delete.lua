@@ -2,8 +2,7 @@
 --
 -- Deletes a saved view.
 --
--- KEYS[1] guard none  never exists
--- KEYS[2] views hash  id -> view, of this account
+-- keys guard, views
 -- ARGV[1] id    text
 -- returns answer (ok, not_found)
 -- flags allow-oom

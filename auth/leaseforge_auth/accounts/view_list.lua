@@ -2,8 +2,7 @@
 --
 -- Returns the saved views of an account, unsorted.
 --
--- KEYS[1] guard none  never exists
--- KEYS[2] views hash  id -> view, of this account
+-- keys guard, views
 -- returns id, list, name, query each
 -- flags no-writes
 -- uses saved_views

@@ -2,8 +2,7 @@
 --
 -- Renames a saved view.
 --
--- KEYS[1] guard none  never exists
--- KEYS[2] views hash  id -> view, of this account
+-- keys guard, views
 -- ARGV[1] id    text
 -- ARGV[2] name  text  one line
 -- returns answer (ok, not_found, conflict: the name is taken)

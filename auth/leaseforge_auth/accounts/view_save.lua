@@ -2,9 +2,7 @@
 --
 -- Saves a named list filter of an account.
 --
--- KEYS[1] guard   none  never exists
--- KEYS[2] account hash  epoch
--- KEYS[3] views   hash  id -> view, of this account
+-- keys guard, account, views
 -- ARGV[1] id      text
 -- ARGV[2] list    text  which list it is a filter of
 -- ARGV[3] name    text  one line

@@ -3,10 +3,7 @@
 -- Appends entries after the head that their chain starts from. Adds nothing if another server changed
 -- the head first. Keeps a list of actions without outcome.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] entries  stream  <sequence>-0: body, mac, kid, action
--- KEYS[3] head     hash    sequence, mac, seal, anchor_sequence, anchor_mac, anchor_seal
--- KEYS[4] open     hash    action -> sequence of its intent
+-- keys guard, entries, head, open
 -- ARGV[1] sequence  int   of the head before these entries
 -- ARGV[2] mac       text  of the head before these entries
 -- ARGV[3] seal      text  signature of the new head

@@ -3,9 +3,7 @@
 -- Returns head and anchor of the audit trail, and the time. If the head is missing, it is taken from the
 -- last entry, so that a damaged trail still accepts entries. Verification then reports the damage.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] entries  stream  <sequence>-0: body, mac, kid, action
--- KEYS[3] head     hash    sequence, mac, seal, anchor_sequence, anchor_mac, anchor_seal
+-- keys guard, entries, head
 -- returns NOW, then sequence, mac, seal, anchor sequence, anchor mac, anchor seal; '' for missing values
 -- flags no-writes
 local function audit_head(K, A)

@@ -2,9 +2,7 @@
 --
 -- Reads consecutive entries of the audit trail.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] entries  stream  <sequence>-0: body, mac, kid, action
--- KEYS[3] open     hash    action -> sequence of its intent
+-- keys guard, entries, open
 -- ARGV[1] from      int   first sequence
 -- ARGV[2] count     int   maximum number of entries
 -- ARGV[3] backward  int   1: newest first

@@ -2,10 +2,7 @@
 --
 -- Deletes up to 200 of the oldest entries. Stores the last deleted one as the anchor of the chain.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] entries  stream  <sequence>-0: body, mac, kid, action
--- KEYS[3] head     hash    sequence, mac, seal, anchor_sequence, anchor_mac, anchor_seal
--- KEYS[4] open     hash    action -> sequence of its intent
+-- keys guard, entries, head, open
 -- ARGV[1] sequence  int   the last entry to delete
 -- ARGV[2] mac       text  its mac
 -- ARGV[3] seal      text  signature of both

@@ -3,9 +3,7 @@
 -- Stores a login that starts at the provider. An address has at most `limit` pending logins, so that
 -- attackers cannot fill Redis: the oldest is removed first.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] login     hash  browser, nonce, verifier, target, is_local, challenge; named by the digest of its state
--- KEYS[3] begun     zset  digest -> start time, of the address
+-- keys guard, login, begun
 -- ARGV[1] digest    text  of the state
 -- ARGV[2] browser   text  digest of the browser's cookie
 -- ARGV[3] nonce     text

@@ -2,8 +2,7 @@
 --
 -- Deletes a one-time code and returns its account, unless the account changed since the login.
 --
--- KEYS[1] guard  none  never exists
--- KEYS[2] code   hash  username, epoch, challenge
+-- keys guard, code
 -- ARGV[1] challenge text  derived from the code_verifier, or ''
 -- returns username, roles, epoch; nothing for an invalid code
 -- flags allow-oom

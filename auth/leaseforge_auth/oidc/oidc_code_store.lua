@@ -2,8 +2,7 @@
 --
 -- Stores a one-time code for a successful login.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] code      hash  username, epoch, challenge; named by the digest of the code
+-- keys guard, code
 -- ARGV[1] username  text
 -- ARGV[2] epoch     text  the account's epoch at the login
 -- ARGV[3] ttl_ms    int

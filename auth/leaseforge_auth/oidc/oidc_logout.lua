@@ -4,9 +4,7 @@
 -- account if that session is unknown or not named, or if it led to an access token, which has no record of its own.
 -- A logout token works once.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] spent    string  exists if the logout token was used
--- KEYS[3] session  hash    person, has_token: the session at the provider
+-- keys guard, spent, session
 -- ARGV[1] person  text  digest of issuer and subject, or ''
 -- ARGV[2] sid     text  digest of the provider's session id, or ''
 -- ARGV[3] ttl_ms  int   remaining lifetime of the logout token

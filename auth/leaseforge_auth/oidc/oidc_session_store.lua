@@ -2,8 +2,7 @@
 --
 -- Remembers who logged in through a session at the provider, because a logout token may name only that session.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] session  hash  person, has_token; named by the digest of the provider's session id
+-- keys guard, session
 -- ARGV[1] person     text  digest of issuer and subject
 -- ARGV[2] has_token  int   1 if the login ends with an access token
 -- ARGV[3] ttl_ms     int

@@ -4,9 +4,7 @@
 -- existing sessions and tokens. Refuses the login if no role is left or the account is disabled. The
 -- last administrator can lose the role here, because the provider decides.
 --
--- KEYS[1] guard    none   never exists
--- KEYS[2] accounts set    usernames
--- KEYS[3] person   string username; named by the digest
+-- keys guard, accounts, person
 -- ARGV[1] digest      text of issuer and subject
 -- ARGV[2] roles       text separated by commas
 -- ARGV[3] name        text of a new account

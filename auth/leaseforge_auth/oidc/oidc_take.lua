@@ -2,8 +2,7 @@
 --
 -- Deletes a pending login and returns it. It is deleted even if it returns in another browser.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] login    hash  browser, nonce, verifier, target, is_local, challenge
+-- keys guard, login
 -- ARGV[1] browser  text  digest of the browser's cookie
 -- returns 1 or '' for another browser, nonce, verifier, target, is_local, challenge; nothing for an unknown login
 -- flags allow-oom

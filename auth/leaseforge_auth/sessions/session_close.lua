@@ -2,8 +2,7 @@
 --
 -- Ends a browser session. Does nothing if it has already ended.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] session  hash  removed
+-- keys guard, session
 -- returns the ID token of its login, or ''
 -- flags allow-oom
 local function session_close(K, A)

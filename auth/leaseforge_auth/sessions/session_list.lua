@@ -2,9 +2,7 @@
 --
 -- Returns the active sessions of an account, newest first.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] account   hash  epoch, disabled, ends_at
--- KEYS[3] sessions  zset  digest -> created, of this account
+-- keys guard, account, sessions
 -- returns digest, created_at, seen_at, address, agent each
 -- flags no-writes
 -- uses account_status

@@ -3,10 +3,7 @@
 -- Stores a new browser session, unless the account changed since the login. An account has at most
 -- `limit` sessions: the oldest is removed first.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] session   hash  username, epoch, created_at, seen_at, address, agent, sid, id_token; named by the digest of its id
--- KEYS[3] account   hash  epoch, disabled, ends_at
--- KEYS[4] sessions  zset  digest -> created, of this account
+-- keys guard, session, account, sessions
 -- ARGV[1] username  text
 -- ARGV[2] epoch     text  the account's epoch at the password check
 -- ARGV[3] idle_ms   int   lifetime without a request

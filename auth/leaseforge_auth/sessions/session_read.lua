@@ -4,8 +4,7 @@
 -- old, or if the account was changed, disabled or deleted since the login or has ended.
 -- While Redis rejects writes, the session still works but is not extended.
 --
--- KEYS[1] guard        none  never exists
--- KEYS[2] session      hash  username, epoch, created_at, seen_at
+-- keys guard, session
 -- ARGV[1] idle_ms      int   lifetime without a request
 -- ARGV[2] absolute_ms  int   lifetime since the login
 -- ARGV[3] extend       int   1: this request counts as activity, 0: background polling

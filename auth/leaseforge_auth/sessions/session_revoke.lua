@@ -2,8 +2,7 @@
 --
 -- Ends the session of an account with this public id, which is the start of its digest.
 --
--- KEYS[1] guard     none  never exists
--- KEYS[2] sessions  zset  digest -> created, of this account
+-- keys guard, sessions
 -- ARGV[1] id  text  16 hexadecimal digits
 -- returns answer (ok, not_found)
 -- flags allow-oom

@@ -2,7 +2,7 @@
 --
 -- Checks which of many browser sessions are still valid. Nothing is changed, and no session is kept alive.
 --
--- KEYS[1] guard  none  never exists; its prefix is that of all these keys
+-- keys guard
 -- ARGV[1] absolute_ms  int  lifetime since the login
 -- ARGV[2...] digest  text  of a session's id
 -- returns ended or valid, for each

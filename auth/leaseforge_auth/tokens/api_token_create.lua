@@ -3,12 +3,7 @@
 -- Stores a new API token by its digest. Names of active service tokens are unique. Expired tokens are
 -- removed from the lists.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] tokens   zset  id -> created, of all
--- KEYS[3] owned    zset  id -> created, of this owner
--- KEYS[4] services hash  name -> id of service tokens
--- KEYS[5] token    hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within
--- KEYS[6] account  hash  origin, of the owner
+-- keys guard, tokens, owned, services, token, account
 -- ARGV[1] id          text
 -- ARGV[2] digest      text  sha256 of the secret
 -- ARGV[3] name        text

@@ -2,8 +2,7 @@
 --
 -- Returns a page of API tokens without their digests, newest first.
 --
--- KEYS[1] guard   none  never exists
--- KEYS[2] list    zset  id -> created, of all or of one owner
+-- keys guard, list
 -- ARGV[1] offset  int
 -- ARGV[2] count   int
 -- returns total number, then id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at each

@@ -4,8 +4,7 @@
 -- exists, is enabled, has not ended, and has not been logged out everywhere since. With `login_within`, the
 -- account must also have logged in lately. The last use is stored once a minute, unless Redis rejects writes.
 --
--- KEYS[1] guard   none  never exists
--- KEYS[2] token   hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within
+-- keys guard, token
 -- ARGV[1] digest  text  sha256 of the secret
 -- returns name, kind, owner, roles, permissions, expires_at, the account's roles; nothing for an invalid token; or only login_due
 -- flags optional-writes

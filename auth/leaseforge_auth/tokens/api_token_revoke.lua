@@ -2,10 +2,7 @@
 --
 -- Revokes an API token. With an owner, only if this account created it.
 --
--- KEYS[1] guard    none  never exists
--- KEYS[2] tokens   zset  id -> created, of all
--- KEYS[3] services hash  name -> id of service tokens
--- KEYS[4] token    hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at
+-- keys guard, tokens, services, token
 -- ARGV[1] id       text
 -- ARGV[2] owner    text  '' for any
 -- returns answer (ok, not_found)

@@ -2,8 +2,7 @@
 --
 -- Returns one API token as shown in lists. With an owner, only if this account created it.
 --
--- KEYS[1] guard   none  never exists
--- KEYS[2] token   hash  digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at
+-- keys guard, token
 -- ARGV[1] id      text
 -- ARGV[2] owner   text  '' for any
 -- returns id, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login due at; nothing for an unknown one

@@ -2,9 +2,7 @@
 --
 -- Returns the current roles of the account of an access token, unless the token was revoked.
 --
--- KEYS[1] guard    none    never exists
--- KEYS[2] account  hash    roles, epoch, disabled, ends_at
--- KEYS[3] spent    string  exists for a revoked token
+-- keys guard, account, spent
 -- returns roles, epoch; nothing for an unknown, disabled or ended account or a revoked token
 -- flags no-writes
 -- uses account_status

@@ -2,8 +2,7 @@
 --
 -- Revokes an access token before it expires.
 --
--- KEYS[1] guard   none    never exists
--- KEYS[2] spent   string  kept until the token would have expired
+-- keys guard, spent
 -- ARGV[1] ttl_ms  int     remaining lifetime of the token, including clock differences
 -- returns answer (ok, already_done: it was revoked before)
 -- flags allow-oom

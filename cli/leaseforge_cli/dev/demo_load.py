@@ -19,7 +19,7 @@ from leaseforge.model import limits
 from leaseforge.model.errors import LeaseforgeError, ScheduleNotFound
 from leaseforge.model.jobs import JobState, NewJob
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 from leaseforge_cli.dev import shop
 
 CREATOR = "demo-load"
@@ -94,7 +94,7 @@ def close_shop() -> Plan[None]:
             for offset in range(0, min(queue.counts[state], 2 * MAX_WAITING), limits.MAX_PAGE):
                 page = yield from list_jobs(queue.name, state, offset=offset, limit=limits.MAX_PAGE)
                 ids += [job.id for job in page.items if job.type in types]
-        yield from Batch([cancel_call(queue.name, job_id, action_id="close-shop") for job_id in ids])
+        yield from Pipeline([cancel_call(queue.name, job_id, action_id="close-shop") for job_id in ids])
 
 
 def _webhook(customer: str, event: str) -> NewJob[None]:

@@ -19,7 +19,7 @@ from leaseforge.features.workers.leases import crashed_call
 from leaseforge.model.errors import WrongKeyType
 from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.model import Incident, Signals
@@ -138,5 +138,5 @@ def _read_schedules(queues: Sequence[str], limit: int) -> Plan[list[ScheduleInfo
     calls = [
         read_call(queue, name, runs=0) for queue, (_, names) in zip(queues, replies, strict=True) for name in names
     ]
-    found = yield from Batch(calls)
+    found = yield from Pipeline(calls)
     return [stored.info for stored in found if stored.info]

@@ -11,13 +11,13 @@ from redis.exceptions import NoScriptError
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
 from leaseforge.store.call_timeouts import CallTimeouts
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_confirmed, check_report, layout_call, read_replicated
-from leaseforge.store.server_report import Ask, ServerReport, read_report
+from leaseforge.store.server_report import SendCommand, ServerReport, read_report
 from leaseforge.store.wrong_types import is_wrong_type, wrong_type_error
 
 T = TypeVar("T")
@@ -125,9 +125,9 @@ class Store:
 
         Commands that the Redis user may not run are named in the report.
         """
-        return [await read_report(address, ask) for address, ask in (await self.primaries()).items()]
+        return [await read_report(address, send) for address, send in (await self.primaries()).items()]
 
-    async def primaries(self) -> dict[str, Ask]:
+    async def primaries(self) -> dict[str, SendCommand]:
         """Returns a `sender` for the server, or for each primary of a cluster, by address."""
         if self.address.kind != "cluster":
             return {str(self.address): self.sender()}
@@ -189,7 +189,7 @@ class Store:
     async def _step(self, step: Step) -> Any:
         if isinstance(step, Call):
             return await self._call(step)
-        if isinstance(step, Batch):
+        if isinstance(step, Pipeline):
             return await self.run_many(step.calls)
         if isinstance(step, Replicated):
             return await self._replicated(step)
@@ -337,14 +337,14 @@ class Store:
         primaries = self._client.get_primaries()
         return [await self._client.info(target_nodes=node) for node in primaries]
 
-    def sender(self, **options: Any) -> Ask:
+    def sender(self, **options: Any) -> SendCommand:
         """Returns a function that sends one command without a retry and raises the errors of redis-py."""
 
-        async def ask(*command: str | int) -> Any:
+        async def send(*command: str | int) -> Any:
             async with self._connection():
                 return await self._client.execute_command(*command, **options)
 
-        return ask
+        return send
 
     async def _once(self, command: Callable[[], Awaitable[R]]) -> R:
         try:

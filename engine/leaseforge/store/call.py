@@ -12,13 +12,14 @@ from typing import Any, Generic, TypeVar
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import queue_key
-from leaseforge.store.scripts import Script
+from leaseforge.store.script_keys import FIXED_KEYS, STORED_NAMES
+from leaseforge.store.scripts import SCRIPTS, Script
 
 T = TypeVar("T")
 Arg = str | bytes | int
 _value = itemgetter(1)
 PIPELINE_CALLS = 250
-"""Calls of a batch that a store sends in one round trip."""
+"""Calls of a pipeline that a store sends in one round trip."""
 KNOWN_QUEUE_S = 30.0
 """A store remembers for this long that a queue is registered."""
 
@@ -49,13 +50,13 @@ class Call(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Batch(Generic[T]):
+class Pipeline(Generic[T]):
     """Several calls that may run together and in any order. The replies are in the order of the calls."""
 
     calls: Sequence[Call[T]]
 
-    def __iter__(self) -> Generator["Batch[Any]", Any, list[T]]:
-        """Allows `replies = yield from Batch(calls)` in a plan."""
+    def __iter__(self) -> Generator["Pipeline[Any]", Any, list[T]]:
+        """Allows `replies = yield from Pipeline(calls)` in a plan."""
         replies: list[T] = yield self
         return replies
 
@@ -102,19 +103,44 @@ class Pause:
         yield self
 
 
-Step = Call[Any] | Batch[Any] | Replicated[Any] | Pause
+Batch = Pipeline
+Step = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause
 Plan = Generator[Step, Any, T]
 """A generator of steps that returns a T."""
 
 
+def script_call(
+    name: str,
+    queue: str,
+    args: tuple[tuple[str, Arg], ...],
+    read: Callable[[Any], T],
+    rest: Sequence[Arg] = (),
+    /,
+    **passed: str,
+) -> Call[T]:
+    """A call of an engine script with the keys that its header names, for a queue or for SYSTEM.
+
+    `passed` has the keys that do not follow from the queue. A missing one raises KeyError.
+    """
+    script, keys, passed_names = _load_for_queue(name, queue)
+    for key in passed_names:
+        keys += ((key, passed[key]),)
+    return Call(script, keys, args, read, rest)
+
+
+def fixed_keys(script: Script, queue: str) -> tuple[tuple[str, str], ...]:
+    """The keys of a script that follow from the queue, each with its name in Lua."""
+    return tuple((key, queue_key(queue, STORED_NAMES.get(key, key))) for key in script.header.keys if key in FIXED_KEYS)
+
+
 @lru_cache(maxsize=16_384)
-def queue_keys(queue: str, *names: str) -> tuple[tuple[str, str], ...]:
-    """The named keys of a queue with `guard` in front, which every script of a queue needs."""
-    return tuple((name, queue_key(queue, _KEY_NAMES.get(name, name))) for name in ("guard", *names))
-
-
-_KEY_NAMES = {"groups": "errors"}
-"""Keys that have another name in Lua."""
+def _load_for_queue(name: str, queue: str) -> tuple[Script, tuple[tuple[str, str], ...], tuple[str, ...]]:
+    script = SCRIPTS.load(name)
+    keys = fixed_keys(script, queue)
+    passed_names = script.header.keys[len(keys) :]
+    if not FIXED_KEYS.keys().isdisjoint(passed_names):
+        raise ValueError(f"the header of {name} must list its passed keys last")
+    return script, keys, passed_names
 
 
 def read_result_code(raw: bytes) -> ResultCode:

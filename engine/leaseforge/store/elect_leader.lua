@@ -3,7 +3,7 @@
 -- The first process that calls becomes the leader. It stays leader if it calls again within `ttl_ms`. Each change of
 -- leader raises the term. Scripts can compare terms to refuse the writes of an earlier leader.
 --
--- KEYS[1] leader hash leader, end of its time, term
+-- keys leader
 -- ARGV[1] holder text id of this process
 -- ARGV[2] ttl_ms int  the leader must call again within this time
 -- returns the term if this process is the leader, otherwise 0

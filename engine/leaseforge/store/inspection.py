@@ -13,7 +13,7 @@ from leaseforge.store.permissions import Permissions, find_missing
 from leaseforge.store.probe import APPLY_ACL, probe_job, probe_lua, probe_scripts, scratch_queues
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable, to_store_error
 from leaseforge.store.server_check import Finding, check_info, check_layout, check_timing, enforce, layout_call
-from leaseforge.store.server_report import Ask
+from leaseforge.store.server_report import SendCommand
 from leaseforge.store.topology_check import check_password, check_sentinels, check_slots, find_missing_slots
 
 _ROUND_TRIPS = 3
@@ -40,8 +40,8 @@ async def check_at_start(store: Store, needed: Permissions) -> None:
 
 async def _inspect_primaries(store: Store, needed: Permissions, every_script: bool) -> dict[str, list[Finding]]:
     found = {
-        name: await _inspect_primary(store, name, ask, needed, every_script)
-        for name, ask in (await store.primaries()).items()
+        name: await _inspect_primary(store, name, send, needed, every_script)
+        for name, send in (await store.primaries()).items()
     }
     shared = found.setdefault(str(store.address), [])
     if store.address.kind == "cluster":
@@ -53,8 +53,10 @@ async def _inspect_primaries(store: Store, needed: Permissions, every_script: bo
     return found
 
 
-async def _inspect_primary(store: Store, name: str, ask: Ask, needed: Permissions, every_script: bool) -> list[Finding]:
-    info = await ask("INFO")
+async def _inspect_primary(
+    store: Store, name: str, send: SendCommand, needed: Permissions, every_script: bool
+) -> list[Finding]:
+    info = await send("INFO")
     found = list(check_info(info, store.address.kind))
     if found[0].check == "topology":
         return found
@@ -62,15 +64,15 @@ async def _inspect_primary(store: Store, name: str, ask: Ask, needed: Permission
     # File permissions protect a server that listens only on a unix socket.
     if address.path is None or info.get("tcp_port"):
         found.append(await check_password(address))
-    found.append(await _check_permissions(ask, needed))
+    found.append(await _check_permissions(send, needed))
     if not _has_error(found):
-        found.append(await probe_lua(ask, queue))
+        found.append(await probe_lua(send, queue))
     if every_script and not _has_error(found):
-        found.append(await probe_scripts(ask, queue, (library.load(script) for library, script in needed.scripts)))
+        found.append(await probe_scripts(send, queue, (library.load(script) for library, script in needed.scripts)))
     if needed.job_steps and not _has_error(found):
-        found.append(await probe_job(ask, queue, needed.job_steps))
+        found.append(await probe_job(send, queue, needed.job_steps))
     if not _has_error(found):
-        found += check_timing(*min([await _measure(ask) for _ in range(_ROUND_TRIPS)]))
+        found += check_timing(*min([await _measure(send) for _ in range(_ROUND_TRIPS)]))
     return found
 
 
@@ -100,17 +102,17 @@ async def _find_cause(address: RedisUrl, error: Exception) -> Finding | None:
     return None
 
 
-async def _measure(ask: Ask) -> tuple[float, float]:
+async def _measure(send: SendCommand) -> tuple[float, float]:
     """Returns the time of a round trip and the server's clock minus the local one, in milliseconds."""
     before, started = time.time(), time.perf_counter()
-    seconds, micros = await ask("TIME")
+    seconds, micros = await send("TIME")
     took = time.perf_counter() - started
     return took * 1000, (seconds + micros / 1e6 - before - took / 2) * 1000
 
 
-async def _check_permissions(ask: Ask, needed: Permissions) -> Finding:
+async def _check_permissions(send: SendCommand, needed: Permissions) -> Finding:
     try:
-        missing = await find_missing(ask, needed)
+        missing = await find_missing(send, needed)
     # Some hosted servers lack the probe. redis-py raises TypeError if COMMAND INFO does not know a command.
     except (faults.ResponseError, TypeError) as error:
         if is_retryable(error):

@@ -1,6 +1,6 @@
 -- layout_version: sets the layout version of an empty store, and returns the version of any store
 --
--- KEYS[1] schema string layout version of the stored data
+-- keys schema
 -- ARGV[1] version int layout version that this program needs
 -- returns the store's version
 -- flags allow-oom

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
-from leaseforge.store.scripts import ENGINE, ScriptLibrary
-from leaseforge.store.server_report import Ask
+from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
+from leaseforge.store.server_report import SendCommand
 
 JOB_KEYS = "lf:*"
 JOB_STEPS = ("enqueue", "claim", "settle", "delete")
@@ -35,22 +35,22 @@ class Permissions:
 
 def worker_permissions() -> Permissions:
     """Everything about jobs, and waiting for them."""
-    return Permissions((JOB_KEYS,), library_commands(ENGINE) | {"blpop"}, library_scripts(ENGINE), JOB_STEPS)
+    return Permissions((JOB_KEYS,), library_commands(SCRIPTS) | {"blpop"}, library_scripts(SCRIPTS), JOB_STEPS)
 
 
 def producer_permissions() -> Permissions:
     """Queues, but no data of workers or bulk operations."""
-    scripts = "".join(ENGINE.source(name) for name in ENGINE.files_of("enqueue"))
+    scripts = "".join(SCRIPTS.source(name) for name in SCRIPTS.files_of("enqueue"))
     families = sorted({f"{name}:*" for name in _KEY_FAMILY.findall(scripts)})
     keys = [queue_key("*", name) for name in (*families, "runs:*", *sorted(QUEUE_KEYS))]
     keys += [system_key(name) for name in ("journal", "queues", "schema", "search-fields")]
-    return Permissions(tuple(keys), library_commands(ENGINE), library_scripts(ENGINE), ("enqueue", "delete"))
+    return Permissions(tuple(keys), library_commands(SCRIPTS), library_scripts(SCRIPTS), ("enqueue", "delete"))
 
 
 def reader_permissions() -> Permissions:
     """Only commands that read. Read-only key patterns would not work: EVALSHA needs write access to its keys."""
-    scripts = tuple((ENGINE, name) for name in ENGINE.names() if "no-writes" in ENGINE.load(name).header.flags)
-    return Permissions((JOB_KEYS,), _commands(ENGINE.load(name).text for _, name in scripts), scripts)
+    scripts = tuple((SCRIPTS, name) for name in SCRIPTS.names() if "no-writes" in SCRIPTS.load(name).header.flags)
+    return Permissions((JOB_KEYS,), _commands(SCRIPTS.load(name).text for _, name in scripts), scripts)
 
 
 def library_scripts(*libraries: ScriptLibrary) -> tuple[tuple[ScriptLibrary, str], ...]:
@@ -67,13 +67,13 @@ def _commands(texts: Iterable[str]) -> frozenset[str]:
     return _STORE_COMMANDS | {word.lower() for text in texts for word in _COMMAND.findall(text)}
 
 
-async def find_missing(ask: Ask, needed: Permissions) -> list[str]:
+async def find_missing(send: SendCommand, needed: Permissions) -> list[str]:
     """Returns the ACL rules that the connected user lacks, such as `+zadd`. Runs none of the commands."""
     # Redis 7.0 can crash if acl_check_cmd gets too few arguments.
-    known = await ask("COMMAND", "INFO", *needed.commands)
+    known = await send("COMMAND", "INFO", *needed.commands)
     probes = {
         f"+{name}": [name, *[system_key("guard")] * (abs(known[name]["arity"]) - 1)] for name in sorted(needed.commands)
     }
     probes |= {f"~{pattern}": ["eval", "", "1", pattern.replace("*", "check")] for pattern in needed.keys}
-    allowed = await ask("EVAL", _PROBE, 0, json.dumps(list(probes.values())))
+    allowed = await send("EVAL", _PROBE, 0, json.dumps(list(probes.values())))
     return [rule for rule, is_allowed in zip(probes, allowed, strict=True) if not is_allowed]

@@ -10,11 +10,11 @@ import redis.exceptions as faults
 
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.keys import queue_key
-from leaseforge.store.call import queue_keys
+from leaseforge.store.call import fixed_keys
 from leaseforge.store.retry import is_retryable, to_store_error
-from leaseforge.store.scripts import ENGINE, Script
+from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.server_check import Finding
-from leaseforge.store.server_report import Ask
+from leaseforge.store.server_report import SendCommand
 
 APPLY_ACL = "apply the output of `leaseforge acl`, and connect as the user of this role"
 _USE_FULL_LUA = "use a server or plan that runs Lua scripts as Redis 7 does"
@@ -69,40 +69,40 @@ def scratch_queues() -> Iterator[str]:
     return (f"!check-{number}" for number in range(200_000))
 
 
-async def probe_lua(ask: Ask, queue: str) -> Finding:
+async def probe_lua(send: SendCommand, queue: str) -> Finding:
     """Tries the features of Lua that some hosted servers lack."""
     for feature, code in _FEATURES.items():
         try:
-            await ask("EVAL", f"#!lua flags=no-writes\n{code}", 1, queue_key(queue, "guard"))
+            await send("EVAL", f"#!lua flags=no-writes\n{code}", 1, queue_key(queue, "guard"))
         except faults.ResponseError as error:
             return _refusal("lua", feature, error)
     return Finding("lua", "ok", "#!lua, cmsgpack and undeclared keys work")
 
 
-async def probe_scripts(ask: Ask, queue: str, scripts: Iterable[Script]) -> Finding:
+async def probe_scripts(send: SendCommand, queue: str, scripts: Iterable[Script]) -> Finding:
     """Sends each script with its flags and scratch keys. Redis compiles all of it, but it returns at its first line."""
     accepted = 0
     for script in scripts:
         shebang, _, code = script.text.partition("\n")
         keys = [queue_key(queue, f"job:{name}") for name in script.header.keys]
         try:
-            await ask("EVAL", f"{shebang}\ndo return 1 end {code}", len(keys), *keys)
+            await send("EVAL", f"{shebang}\ndo return 1 end {code}", len(keys), *keys)
         except faults.ResponseError as error:
             return _refusal("scripts", f"the script {script.name}", error)
         accepted += 1
     return Finding("scripts", "ok", f"Redis accepts all {accepted} scripts of the role")
 
 
-async def probe_job(ask: Ask, queue: str, steps: tuple[str, ...]) -> Finding:
+async def probe_job(send: SendCommand, queue: str, steps: tuple[str, ...]) -> Finding:
     """Takes a job through the named scripts and deletes their keys, in one atomic call."""
     lines, keys = [], {}
     for name in steps:
-        script, (arguments, state) = ENGINE.load(name), _STEPS[name]
+        script, (arguments, state) = SCRIPTS.load(name), _STEPS[name]
         _, _, code = script.text.partition("\n")
         lines.append(f"step('{name}', {{ {arguments} }}, '{state}', function(KEYS, ARGV, redis)\n{code}end)")
-        keys[name] = [key for _, key in queue_keys(queue, *script.header.keys[1:])]
+        keys[name] = [key for _, key in fixed_keys(script, queue)]
     try:
-        await ask("EVAL", _SCRATCH_JOB % "\n".join(lines), 1, queue_key(queue, "guard"), json.dumps(keys))
+        await send("EVAL", _SCRATCH_JOB % "\n".join(lines), 1, queue_key(queue, "guard"), json.dumps(keys))
     except faults.ResponseError as error:
         return _refusal("job", "a scratch job", error)
     return Finding("job", "ok", f"a scratch job passed {', '.join(steps)}")

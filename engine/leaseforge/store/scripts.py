@@ -12,12 +12,15 @@ A function named after `tries` is a fast path. It runs before the others are cre
 import hashlib
 import re
 import string
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from importlib.resources import files
 from importlib.resources.abc import Traversable
 
-_KEY = re.compile(r"^-- KEYS\[(\d+)\] +(\w+) +(\w+) +(\S.*)$", re.MULTILINE)
+from leaseforge.store.script_keys import FIXED_KEYS, PASSED_KEYS
+
+_KEYS = re.compile(r"^-- keys (.+)$", re.MULTILINE)
 _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
@@ -39,13 +42,12 @@ _FLUSHES = {
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The header of a script: names and types of its keys, names of its arguments, the files it uses, its flags.
+    """The header of a script: names of its keys and arguments, the files it uses, its flags.
 
     `repeated` names the last arguments, which the caller may pass any number of times as a group.
     """
 
     keys: tuple[str, ...]
-    key_types: tuple[str, ...]
     args: tuple[str, ...]
     repeated: tuple[str, ...]
     uses: tuple[str, ...]
@@ -62,42 +64,50 @@ class Script:
     text: str
     sha: str
     header: Header
+    key_types: tuple[str, ...]
 
 
 def parse_header(text: str) -> Header:
     """Reads the header comment of a script. Raises ValueError if the numbering has a gap."""
     text, _, _ = text.partition("\nlocal ")
-    keys = [(int(number), name) for number, name, _, _ in _KEY.findall(text)]
     args = [(int(number), bool(dots), names) for number, dots, names in _ARG.findall(text)]
-    if [n for n, _ in keys] != list(range(1, len(keys) + 1)):
-        raise ValueError(f"KEYS are not numbered from 1 without a gap: {keys}")
     if [n for n, _, _ in args] != list(range(1, len(args) + 1)):
         raise ValueError(f"ARGV are not numbered from 1 without a gap: {args}")
     if any(is_repeated for _, is_repeated, _ in args[:-1]):
         raise ValueError("only the last ARGV may repeat")
-    uses = _USES.search(text)
     flags = _FLAGS.search(text)
     tries = _TRIES.search(text)
     return Header(
-        keys=tuple(name for _, name in keys),
-        key_types=tuple(kind for _, _, kind, _ in _KEY.findall(text)),
+        keys=_listed(_KEYS, text),
         args=tuple(names.split()[0] for _, is_repeated, names in args if not is_repeated),
         repeated=tuple(part.split()[0] for _, is_repeated, names in args if is_repeated for part in names.split("|")),
-        uses=tuple(part.strip() for part in uses[1].split(",")) if uses else (),
+        uses=_listed(_USES, text),
         flags=flags[1].strip() if flags else "",
-        defers=tuple(name.strip() for line in _DEFERS.findall(text) for name in line.split(",")),
+        defers=_listed(_DEFERS, text),
         tries=tries[1] if tries else "",
     )
+
+
+def _listed(line: re.Pattern[str], text: str) -> tuple[str, ...]:
+    return tuple(name.strip() for names in line.findall(text) for name in names.split(","))
 
 
 class ScriptLibrary:
     """The Lua files in all folders of a package. No two may have the same name.
 
     Files in a folder `lib` are parts that several scripts use. A part that the package lacks comes from `base`.
+    `key_types` has the Redis type of each key that a header can name.
     """
 
-    def __init__(self, package: Traversable, *, base: "ScriptLibrary | None" = None) -> None:
+    def __init__(
+        self,
+        package: Traversable,
+        *,
+        base: "ScriptLibrary | None" = None,
+        key_types: Mapping[str, str] = FIXED_KEYS | PASSED_KEYS,
+    ) -> None:
         self.base = base
+        self.key_types = key_types
         self.load = lru_cache(maxsize=None)(self._load)
         self.files_of = lru_cache(maxsize=None)(self._files_of)
         self.source = lru_cache(maxsize=None)(self._source)
@@ -142,6 +152,8 @@ class ScriptLibrary:
 
     def _load(self, name: str) -> Script:
         header = parse_header(self.source(name))
+        if unknown := [key for key in header.keys if key not in self.key_types]:
+            raise ValueError(f"{name} names unknown keys: {', '.join(unknown)}")
         names = self.files_of(name)
         table = ", ".join(f"{key} = KEYS[{number}]" for number, key in enumerate(header.keys, 1))
         statements = [
@@ -169,7 +181,8 @@ class ScriptLibrary:
         text = shebang + "\n".join(
             fast_path + (_defer(used, ending, header.defers) if header.defers else used + ending)
         )
-        return Script(name, text, hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), header)
+        sha = hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
+        return Script(name, text, sha, header, tuple(self.key_types[key] for key in header.keys))
 
 
 @lru_cache(1024)
@@ -233,4 +246,4 @@ def _call_deferred(code: str, names: tuple[str, ...]) -> str:
     return code
 
 
-ENGINE = ScriptLibrary(files("leaseforge"))
+SCRIPTS = ScriptLibrary(files("leaseforge"))

@@ -7,11 +7,10 @@ from typing import Any, Literal
 import structlog
 
 from leaseforge.model.errors import ReplicasUnavailable, StoreUnsuitable
-from leaseforge.model.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
+from leaseforge.model.keys import LAYOUT_VERSION, SYSTEM, layout_fix, layout_problem
 from leaseforge.observability.log_events import STORE_UNSAFE
-from leaseforge.store.call import Call, Replicated
+from leaseforge.store.call import Call, Replicated, script_call
 from leaseforge.store.retry import is_retryable
-from leaseforge.store.scripts import ENGINE
 from leaseforge.store.server_report import software_name
 
 MIN_VERSION = (7, 0)
@@ -163,6 +162,4 @@ def layout_call() -> Call[None]:
     def read(raw: bytes) -> None:
         enforce([check_layout(raw)])
 
-    return Call(
-        ENGINE.load("layout_version"), (("schema", system_key("schema")),), (("version", LAYOUT_VERSION),), read
-    )
+    return script_call("layout_version", SYSTEM, (("version", LAYOUT_VERSION),), read)

@@ -15,9 +15,9 @@ from typing import Any
 import redis.exceptions as faults
 
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable, to_store_error
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.scripts import SCRIPTS
 
-Ask = Callable[..., Awaitable[Any]]
+SendCommand = Callable[..., Awaitable[Any]]
 """Sends one command to one server and returns the reply."""
 
 MAX_SLOW_CALLS = 64
@@ -113,13 +113,13 @@ class ServerReport:
     has_too_few_replicas: bool = False
 
 
-async def read_report(address: str, ask: Ask) -> ServerReport:
+async def read_report(address: str, send: SendCommand) -> ServerReport:
     """Reads the state of one server. Raises StoreUnavailable if it does not answer."""
     refused: list[str] = []
 
     async def send(*command: str | int) -> Any:
         try:
-            return await ask(*command)
+            return await send(*command)
         except _REFUSALS as error:
             # The user may not run the command, or a hosted server does not have it.
             if is_retryable(error):
@@ -162,10 +162,10 @@ async def read_report(address: str, ask: Ask) -> ServerReport:
     )
 
 
-async def read_replication(ask: Ask) -> Replication | None:
+async def read_replication(send: SendCommand) -> Replication | None:
     """Returns None unless the server is a primary that has replicas, or had some recently. Raises StoreError."""
     try:
-        info = _info(await ask("INFO", "replication", "stats"))
+        info = _info(await send("INFO", "replication", "stats"))
     except CLIENT_ERRORS as error:
         raise to_store_error(error) from error
     if info.get("role") != "master" or not info.get("repl_backlog_active"):
@@ -256,4 +256,4 @@ def _command_name(command: Sequence[bytes]) -> str:
 
 @cache
 def _script_names() -> Mapping[str, str]:
-    return {script.sha: script.name for script in (ENGINE.load(name) for name in ENGINE.names())}
+    return {script.sha: script.name for script in (SCRIPTS.load(name) for name in SCRIPTS.names())}

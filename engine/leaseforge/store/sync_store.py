@@ -9,7 +9,7 @@ from redis.exceptions import NoScriptError
 
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Batch, Call, Plan, Replicated, Step
+from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
@@ -105,7 +105,7 @@ class SyncStore:
     def _step(self, step: Step) -> Any:
         if isinstance(step, Call):
             return self._call(step)
-        if isinstance(step, Batch):
+        if isinstance(step, Pipeline):
             return self.run_many(step.calls)
         if isinstance(step, Replicated):
             return self._replicated(step)

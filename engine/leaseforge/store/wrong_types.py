@@ -17,7 +17,7 @@ def wrong_type_error(call: Call[Any], types: Sequence[bytes]) -> WrongKeyType:
 
     A script may also use keys that the call does not list. The error then names only their prefix.
     """
-    expected = call.script.header.key_types
+    expected = call.script.key_types
     keys = [
         key
         for (_, key), kind, found in zip(call.keys, expected, types, strict=False)

@@ -1,8 +1,6 @@
 -- count_due: counts the scheduled and the retrying jobs that are due before each of some times
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] scheduled zset id -> due time
--- KEYS[3] retrying  zset id -> due time
+-- keys guard, scheduled, retrying
 -- ARGV[1...] before_ms int rising
 -- returns the counts of scheduled jobs, the counts of retrying jobs
 -- flags no-writes

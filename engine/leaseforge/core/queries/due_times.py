@@ -5,8 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.core.queries.queues import read_each
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +28,5 @@ def count_due(queues: Sequence[str], times: Sequence[datetime]) -> Plan[DueCount
 
 def due_call(queue: str, times: Sequence[datetime]) -> Call[DueCounts]:
     """Reads the counts of one queue."""
-    keys = queue_keys(queue, "scheduled", "retrying")
     before_ms = [round(time.timestamp() * 1000) for time in times]
-    return Call(ENGINE.load("count_due"), keys, (), lambda raw: DueCounts(*raw), before_ms)
+    return script_call("count_due", queue, (), lambda raw: DueCounts(*raw), before_ms)

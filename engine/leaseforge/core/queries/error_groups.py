@@ -11,8 +11,7 @@ from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ErrorGroup, Seconds
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 _HOURS = 48
 _HOUR_MS = 3_600_000
@@ -54,7 +53,7 @@ def read_largest_groups(
     keys_by_queue: dict[str, list[str]] = {}
     for _, name, key in order[offset : offset + limit]:
         keys_by_queue.setdefault(name, []).append(key)
-    groups = yield from Batch([error_groups_call(name, keys) for name, keys in keys_by_queue.items()])
+    groups = yield from Pipeline([error_groups_call(name, keys) for name, keys in keys_by_queue.items()])
     items = sorted(
         (group for part in groups for group in part), key=lambda group: (-group.size, group.queue, group.key)
     )
@@ -69,9 +68,9 @@ def get_error_group(queue: str, key: str) -> Plan[ErrorGroup | None]:
 
 
 def _group_sizes_call(queue: str, seen_within: float) -> Call[list[tuple[str, int]]]:
-    return Call(
-        ENGINE.load("read_error_group_sizes"),
-        queue_keys(queue, "groups"),
+    return script_call(
+        "read_error_group_sizes",
+        queue,
         (("seen_within_ms", round(seen_within * 1000)),),
         lambda raw: [(key.decode("utf-8", "surrogateescape"), size) for key, size in raw],
     )
@@ -79,9 +78,9 @@ def _group_sizes_call(queue: str, seen_within: float) -> Call[list[tuple[str, in
 
 def error_groups_call(queue: str, keys: Sequence[str]) -> Call[list[ErrorGroup]]:
     """Reads several groups of a queue. Unknown keys are left out."""
-    return Call(
-        ENGINE.load("read_error_groups"),
-        queue_keys(queue, "groups"),
+    return script_call(
+        "read_error_groups",
+        queue,
         (),
         lambda raw: [_read_group(queue, row, now_ms=raw[0]) for row in raw[1]],
         [key.encode("utf-8", "surrogateescape") for key in keys],

@@ -2,8 +2,7 @@
 --
 -- Reads up to 100 jobs that were deleted in the time of each deletion. If there are more, it counts as restorable.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] deleted zset id -> time of deletion
+-- keys guard, deleted
 -- ARGV[1...] operation text | start_ms int | end_ms int
 -- returns the operations
 -- flags no-writes

@@ -6,8 +6,7 @@ from typing import Any
 
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,4 +35,4 @@ def held_keys_call(queue: str, offset: int, limit: int) -> Call[Page[HeldKey]]:
         return Page(keys, total, offset, limit)
 
     args = (("offset", offset), ("limit", limit))
-    return Call(ENGINE.load("read_held_keys"), queue_keys(queue, "held_keys"), args, read)
+    return script_call("read_held_keys", queue, args, read)

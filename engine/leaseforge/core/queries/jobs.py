@@ -11,8 +11,7 @@ from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import Job, JobState, LogLine
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import check_queue_name, is_job_id
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 T = TypeVar("T")
 
@@ -43,7 +42,7 @@ def get_job_summary(job_id: str, *, queue: str | None = None, with_deleted: bool
 def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:
     if is_job_id(job_id):
         names = [queue] if queue is not None else (yield from list_queue_names())
-        replies = yield from Batch([job_call(name, job_id, content=content) for name in names])
+        replies = yield from Pipeline([job_call(name, job_id, content=content) for name in names])
         # The id of a deleted job may be in use again in another queue.
         for job in sorted(filter(None, replies), key=lambda job: job.state is JobState.DELETED):
             if with_deleted or job.state is not JobState.DELETED:
@@ -67,9 +66,8 @@ def list_jobs(queue: str, state: JobState, *, offset: int = 0, limit: int = 50) 
         )
         return Page(items, raw[0], offset, limit)
 
-    keys = (("guard", queue_key(queue, "guard")), ("set", queue_key(queue, state)))
     args = (("state", state.value), ("offset", offset), ("limit", limit))
-    return (yield from Call(ENGINE.load("read_jobs"), keys, args, read))
+    return (yield from script_call("read_jobs", queue, args, read, set=queue_key(queue, state)))
 
 
 def check_page(offset: int, limit: int) -> None:
@@ -87,11 +85,8 @@ def get_job_log(queue: str, job_id: str) -> Plan[list[LogLine]]:
     """The last 200 log lines of a job, oldest first; empty for an unknown job."""
     if not is_job_id(job_id):
         return []
-    call: Call[list[LogLine]] = Call(
-        ENGINE.load("read_log"),
-        queue_keys(check_queue_name(queue)),
-        (("id", job_id),),
-        lambda raw: [read_log_line(entry) for entry in raw],
+    call: Call[list[LogLine]] = script_call(
+        "read_log", check_queue_name(queue), (("id", job_id),), lambda raw: [read_log_line(entry) for entry in raw]
     )
     return (yield from call)
 
@@ -107,5 +102,4 @@ def job_call(queue: str, job_id: str, *, content: bool = True) -> Call[Job | Non
             queue, job_id, read_fields(record), payload=payload, result=result, history=history, score=score
         )
 
-    keys = queue_keys(queue, "running", "scheduled", "retrying")
-    return Call(ENGINE.load("read_job"), keys, (("id", job_id), ("content", int(content))), read)
+    return script_call("read_job", queue, (("id", job_id), ("content", int(content))), read)

@@ -16,9 +16,8 @@ from leaseforge.model import limits
 from leaseforge.model.decoding import int_or_zero
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import system_key
-from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.model.keys import SYSTEM, queue_key
+from leaseforge.store.call import Arg, Call, Pipeline, Plan, read_result_code, script_call
 
 UNFINISHED = ("scheduled", "retrying", "ready", "running")
 """The order in which `list_unfinished_ids` reads the states. A job only moves on in this order, unless it is in a new
@@ -27,7 +26,6 @@ _decode_texts = msgspec.msgpack.Decoder(list[str]).decode
 _decode_raw = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _LENGTH_BYTES = {0xD9: 2, 0xDA: 3, 0xDB: 5}
 """Bytes before the text of a msgpack string, by its first byte; 1 for short strings."""
-_SETTING_KEYS = (("journal", system_key("journal")),)
 MAX_RESTORED = 100
 """Jobs that one call restores. Other clients wait during the call."""
 
@@ -140,9 +138,7 @@ def read_records(queue: str, ids: Sequence[str]) -> Plan[list[JobRecord | None]]
     def read(raw: Sequence[Any]) -> list[JobRecord | None]:
         return [_read_record(job_id, row) for job_id, row in zip(asked, raw, strict=False)]
 
-    return (
-        yield from Call(ENGINE.load("read_records"), queue_keys(queue, "scheduled", "retrying"), (), read, list(asked))
-    )
+    return (yield from script_call("read_records", queue, (), read, list(asked)))
 
 
 def trim_changes(queue: str, up_to: str) -> Plan[None]:
@@ -150,9 +146,7 @@ def trim_changes(queue: str, up_to: str) -> Plan[None]:
 
     `up_to` itself stays in the stream: `read_changes` uses it to notice a gap.
     """
-    yield from Call(
-        ENGINE.load("trim_changes"), queue_keys(queue, "meta", "changes"), (("up_to", up_to),), lambda _: None
-    )
+    yield from script_call("trim_changes", queue, (("up_to", up_to),), lambda _: None)
 
 
 def list_unfinished_ids(queue: str, cursor: str = "") -> Plan[tuple[list[str], str]]:
@@ -161,11 +155,12 @@ def list_unfinished_ids(queue: str, cursor: str = "") -> Plan[tuple[list[str], s
     Every job that is unfinished during all pages is returned, some more than once, unless `read_changes` names it.
     """
     state, _, place = (cursor or f"{UNFINISHED[0]} 0").partition(" ")
-    call: Call[tuple[list[str], str]] = Call(
-        ENGINE.load("list_unfinished"),
-        (*queue_keys(queue), ("set", queue_keys(queue, state)[1][1])),
+    call: Call[tuple[list[str], str]] = script_call(
+        "list_unfinished",
+        queue,
         (("place", place), ("limit", limits.MAX_BULK)),
         lambda raw: ([entry.decode(errors="replace") for entry in raw[1]], raw[0].decode()),
+        set=queue_key(queue, state),
     )
     ids, place = yield from call
     if place != "0":
@@ -201,22 +196,7 @@ def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) 
             _pack_strings(text for name, value in fields.items() for text in (name.encode(), value)),
             _pack_strings(b"0" if content is None else b"1" + content for content in contents),
         ]
-    names = (
-        "meta",
-        "ready",
-        "running",
-        "scheduled",
-        "retrying",
-        "completed",
-        "cancelled",
-        "dead",
-        "deleted",
-        "groups",
-        "wake",
-    )
-    call: Call[list[str]] = Call(
-        ENGINE.load("restore_jobs"), queue_keys(queue, *names), (), lambda raw: [word.decode() for word in raw], rest
-    )
+    call: Call[list[str]] = script_call("restore_jobs", queue, (), lambda raw: [word.decode() for word in raw], rest)
     return (yield from call)
 
 
@@ -267,7 +247,7 @@ def journal_state(unchanged: Collection[QueueJournal] = ()) -> Plan[JournalState
     when_full, max_entries = _read_setting((yield from _system_setting_call()))
     names = yield from list_queue_names()
     queues = {queue.queue: queue for queue in unchanged}
-    for queue in (yield from Batch([read_journal_call(name) for name in names if name not in queues])):
+    for queue in (yield from Pipeline([read_journal_call(name) for name in names if name not in queues])):
         queues[queue.queue] = queue
     return JournalState(when_full, max_entries, tuple(queues[name] for name in names))
 
@@ -285,7 +265,7 @@ def queues_to_copy(state: JournalState, known: Collection[str]) -> Plan[list[Que
     setting = yield from _system_setting_call()  # read again: it may have been turned off since
     if _read_setting(setting)[1] == 0:
         return list(state.queues)
-    answers = yield from Batch([queue_setting_call(name, setting, is_new=True) for name in new])
+    answers = yield from Pipeline([queue_setting_call(name, setting, is_new=True) for name in new])
     unused = {name for name, answer in zip(new, answers, strict=True) if answer is not ResultCode.OK}
     return [queue for queue in state.queues if queue.queue not in unused]
 
@@ -302,7 +282,7 @@ def read_journal_call(queue: str) -> Call[QueueJournal]:
         is_on = _read_setting(setting.decode())[1] > 0
         return QueueJournal(queue, is_on, last.decode(), copied.decode(), waiting, age_ms / 1000)
 
-    return Call(ENGINE.load("read_journal"), queue_keys(queue, "meta", "changes"), (), read)
+    return script_call("read_journal", queue, (), read)
 
 
 def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
@@ -314,9 +294,7 @@ def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
         cursor = entries[-2].decode() if entries else after
         return Changes(queue, tuple(ids), cursor, state != b"complete", waiting, state == b"lost")
 
-    return Call(
-        ENGINE.load("read_changes"), queue_keys(queue, "meta", "changes"), (("after", after), ("limit", limit)), read
-    )
+    return script_call("read_changes", queue, (("after", after), ("limit", limit)), read)
 
 
 def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
@@ -347,20 +325,19 @@ def _without_length(packed: bytes) -> bytes:
 
 def _set_everywhere(setting: str) -> Plan[None]:
     # New queues read the setting after they are in the list, so none is missed.
-    yield from Call(ENGINE.load("set_journal"), _SETTING_KEYS, (("setting", setting),), read_result_code)
+    yield from script_call("set_journal", SYSTEM, (("setting", setting),), read_result_code)
     names = yield from list_queue_names()
-    yield from Batch([queue_setting_call(name, setting) for name in names])
+    yield from Pipeline([queue_setting_call(name, setting) for name in names])
 
 
 def _system_setting_call() -> Call[str]:
-    return Call(ENGINE.load("read_journal_setting"), _SETTING_KEYS, (), lambda raw: raw.decode(errors="replace"))
+    return script_call("read_journal_setting", SYSTEM, (), lambda raw: raw.decode(errors="replace"))
 
 
 def queue_setting_call(queue: str, setting: str, *, is_known: bool = False, is_new: bool = False) -> Call[ResultCode]:
     """Changes the journal of one queue: ok, or not_found if it never had a job and is not `is_known`."""
-    keys = queue_keys(queue, "meta", "changes")
     args = (("setting", setting), ("is_known", int(is_known)), ("is_new", int(is_new)))
-    return Call(ENGINE.load("set_queue_journal"), keys, args, read_result_code)
+    return script_call("set_queue_journal", queue, args, read_result_code)
 
 
 def _read_setting(setting: str) -> tuple[str, int]:

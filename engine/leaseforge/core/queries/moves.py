@@ -7,8 +7,7 @@ from typing import TypeVar
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.validation import is_job_id
-from leaseforge.store.call import Batch, Call, Pause, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, script_call
 
 T = TypeVar("T")
 ARRIVAL_TIMEOUT_S = 10.0
@@ -39,7 +38,7 @@ def _find_new_queue(job_id: str, origin: str | None, deadline: float) -> Plan[st
     misses = 0
     while misses < 2:
         names = yield from list_queue_names()
-        replies = yield from Batch([read_move_call(name, job_id) for name in names])
+        replies = yield from Pipeline([read_move_call(name, job_id) for name in names])
         for name, (earlier, _) in zip(names, replies, strict=True):
             if earlier and (origin is None or origin in earlier):
                 return name
@@ -54,9 +53,6 @@ def _find_new_queue(job_id: str, origin: str | None, deadline: float) -> Plan[st
 
 def read_move_call(queue: str, job_id: str) -> Call[tuple[list[str], bool]]:
     """The earlier queues of a job of this queue, and whether the job is leaving it."""
-    return Call(
-        ENGINE.load("read_move"),
-        queue_keys(queue, "outbox"),
-        (("id", job_id),),
-        lambda raw: (raw[0].decode("utf-8", "replace").split(), bool(raw[1])),
+    return script_call(
+        "read_move", queue, (("id", job_id),), lambda raw: (raw[0].decode("utf-8", "replace").split(), bool(raw[1]))
     )

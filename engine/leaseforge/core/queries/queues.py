@@ -10,11 +10,10 @@ from typing import Any, TypeVar
 from leaseforge.model.decoding import int_or_zero, read_fields
 from leaseforge.model.errors import QueueNotFound, WrongKeyType
 from leaseforge.model.jobs import JobState
-from leaseforge.model.keys import system_key
+from leaseforge.model.keys import SYSTEM
 from leaseforge.model.limits import MAX_PAUSE_MS
 from leaseforge.model.validation import LIMIT_NAMES, check_queue_name, queue_name_problem
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 T = TypeVar("T")
 
@@ -98,9 +97,9 @@ SIZES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", 
 
 def list_queue_names() -> Plan[list[str]]:
     """The sorted names of all queues, at most 1,000. Invalid names are left out."""
-    call: Call[list[str]] = Call(
-        ENGINE.load("read_queues"),
-        (("queues", system_key("queues")),),
+    call: Call[list[str]] = script_call(
+        "read_queues",
+        SYSTEM,
         (),
         lambda raw: [name for entry in raw if not queue_name_problem(name := entry.decode("utf-8", "replace"))],
     )
@@ -138,7 +137,7 @@ def read_each(
     """
     calls = [call_for(name) for name in queues]
     try:
-        return (yield from Batch(calls))
+        return (yield from Pipeline(calls))
     except WrongKeyType:
         replies = []
         for name, call in zip(queues, calls, strict=True):
@@ -178,7 +177,7 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
             paused_by=user.decode(errors="replace"),
         )
 
-    return Call(ENGINE.load("read_queue"), queue_keys(name, "meta", "counts", *SIZES), (), read)
+    return script_call("read_queue", name, (), read)
 
 
 def _damaged_queue(name: str, error: WrongKeyType) -> QueueInfo:

@@ -1,7 +1,6 @@
 -- read_error_group_sizes: counts the dead jobs of each error group that has some or was seen recently
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] groups hash error groups: key -> last seen
+-- keys guard, groups
 -- ARGV[1] seen_within_ms int groups without dead jobs count if they were seen within this time
 -- returns per group: key, size
 -- flags no-writes

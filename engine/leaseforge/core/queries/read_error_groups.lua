@@ -1,7 +1,6 @@
 -- read_error_groups: reads some error groups
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] groups hash error groups: key -> last seen
+-- keys guard, groups
 -- ARGV[1...] group text its key; at most 100
 -- returns the time, and per group that exists: key, number of dead jobs, last seen, fields and values of `error:<key>`
 -- flags no-writes

@@ -1,7 +1,6 @@
 -- read_held_keys: reads a page of the keys whose jobs wait for a slot, the key with the most jobs first
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] held_keys zset key -> number of held jobs
+-- keys guard, held_keys
 -- ARGV[1] offset int keys to skip
 -- ARGV[2] limit  int maximum number of keys
 -- returns number of all such keys; per key: key, held jobs, running jobs, limit of its next job or nil

@@ -1,9 +1,6 @@
 -- read_job: reads one job
 --
--- KEYS[1] guard      none  never exists, see lib/queue.lua
--- KEYS[2] running    zset  id -> lease expiry
--- KEYS[3] scheduled  zset  id -> due time
--- KEYS[4] retrying   zset  id -> due time
+-- keys guard, running, scheduled, retrying
 -- ARGV[1] id      text the job
 -- ARGV[2] content int  0: without payload, result and history
 -- returns record fields and values, payload, result, history entries, due or lease expiry; or empty

@@ -3,8 +3,7 @@
 -- Ready jobs are in the order of claims, scheduled and retrying ones by due time, running ones by lease expiry, ended
 -- ones newest first.
 --
--- KEYS[1] guard  none  never exists, see lib/queue.lua
--- KEYS[2] set    zset  the state's set
+-- keys guard, set
 -- ARGV[1] state  text  the state
 -- ARGV[2] offset int   number of jobs to skip
 -- ARGV[3] limit  int   maximum number of jobs, 1 to 100

@@ -1,6 +1,6 @@
 -- read_log: reads the log of one job
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] id text the job
 -- returns the lines, oldest first, msgpack: number, time, fencing integer, text
 -- flags no-writes

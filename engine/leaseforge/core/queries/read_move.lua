@@ -1,7 +1,6 @@
 -- read_move: reads whether a job was moved to this queue or is leaving it
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] outbox hash jobs for other queues
+-- keys guard, outbox
 -- ARGV[1] id text the job
 -- returns its earlier queues, separated by spaces; 1 if it is leaving
 -- flags no-writes

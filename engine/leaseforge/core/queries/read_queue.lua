@@ -3,17 +3,7 @@
 -- The oldest ready job is the first of its priority. The script looks at the first 16 priorities and at the last one.
 -- While keys take turns, any job may be the oldest. The script then also looks at the first 50 jobs and the last one.
 --
--- KEYS[1] guard      none  never exists, see lib/queue.lua
--- KEYS[2] meta       hash  paused, sequence
--- KEYS[3] counts     hash  totals of all transitions
--- KEYS[4] ready      zset  claimable jobs
--- KEYS[5] running    zset  id -> lease expiry
--- KEYS[6] scheduled  zset  id -> due time
--- KEYS[7] retrying   zset  id -> due time
--- KEYS[8] completed  zset  id -> end time
--- KEYS[9] cancelled  zset  id -> end time
--- KEYS[10] dead      zset  id -> end time
--- KEYS[11] deleted   zset  id -> time of deletion
+-- keys guard, meta, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted
 -- returns now, {end or 0, user} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs; or empty
 -- flags no-writes
 -- uses queue

@@ -1,6 +1,6 @@
 -- read_queues: reads the names of all queues
 --
--- KEYS[1] queues zset names of all queues -> when first seen
+-- keys queues
 -- returns names in alphabetical order
 -- flags no-writes
 local function read_queues(K, A)

@@ -5,8 +5,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from leaseforge.core.queries.queues import read_each
-from leaseforge.store.call import Arg, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, Plan, script_call
 
 _MARGIN = timedelta(seconds=5)
 """The times of a deletion may come from another clock than that of Redis."""
@@ -31,5 +30,4 @@ def restorable_call(queue: str, deletions: Sequence[DeletionPeriod]) -> Call[lis
     rest: list[Arg] = []
     for operation, start, end in deletions:
         rest += (operation, round((start - _MARGIN).timestamp() * 1000), round((end + _MARGIN).timestamp() * 1000))
-    keys = queue_keys(queue, "deleted")
-    return Call(ENGINE.load("find_restorable"), keys, (), lambda raw: [each.decode() for each in raw], rest)
+    return script_call("find_restorable", queue, (), lambda raw: [each.decode() for each in raw], rest)

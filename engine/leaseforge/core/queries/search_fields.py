@@ -14,15 +14,13 @@ import msgspec
 
 from leaseforge.model import limits
 from leaseforge.model.jobs import NewJob
-from leaseforge.model.keys import system_key
+from leaseforge.model.keys import SYSTEM
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery
 from leaseforge.model.redaction import is_secret
-from leaseforge.store.call import Call, Plan
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 FieldsByType = Mapping[str, Sequence[str]]
-FIELDS_KEY = ("fields", system_key("search-fields"))
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,23}")
 """Short enough that a name and a UUID fit into one tag."""
 _decode_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
@@ -60,7 +58,7 @@ def list_search_fields() -> Call[list[SearchField]]:
     def read(raw: Sequence[bytes]) -> list[SearchField]:
         return sorted(_read_fields(raw), key=lambda field: (field.name, field.type))
 
-    return Call(ENGINE.load("read_search_fields"), (FIELDS_KEY,), (), read)
+    return script_call("read_search_fields", SYSTEM, (), read)
 
 
 def read_declared_fields(query: JobQuery) -> Plan[tuple[str, ...]]:
@@ -74,7 +72,7 @@ def publish_search_fields(fields: FieldsByType) -> Call[int]:
     """Replaces the fields of these job types. Returns the number of fields of all types."""
     rest = [word for job_type, names in fields.items() for word in (job_type, " ".join(names))]
     args = (("limit", limits.MAX_PUBLISHED_SEARCH_FIELDS),)
-    return Call(ENGINE.load("publish_search_fields"), (FIELDS_KEY,), args, int, rest)
+    return script_call("publish_search_fields", SYSTEM, args, int, rest)
 
 
 def read_fields_by_type(raw: Sequence[bytes]) -> FieldsByType:

@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from leaseforge.model.errors import StoreError
-from leaseforge.store.call import Arg, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, Plan, script_call
 
 _PAGE = 200
 _MAX_PAGES = 50
@@ -75,9 +74,9 @@ def report_batches(queue: str) -> Plan[int]:
 
 def read_reports_call(queue: str, batch: str = "") -> Call[list[Report]]:
     """Reads the report of one batch, or a page of the reports that are due."""
-    return Call(
-        ENGINE.load("read_reports"),
-        queue_keys(queue, "reports"),
+    return script_call(
+        "read_reports",
+        queue,
         (("batch", batch), ("limit", _PAGE)),
         lambda raw: [Report(name.decode(errors="replace"), *numbers) for name, *numbers in raw],
     )
@@ -86,12 +85,8 @@ def read_reports_call(queue: str, batch: str = "") -> Call[list[Report]]:
 def receive_reports_call(home: str, source: str, reports: Sequence[Report]) -> Call[list[str]]:
     """Delivers reports of the queue `source`. Returns `waiting` or `over` for each."""
     rest: list[Arg] = [value for report in reports for value in report]
-    return Call(
-        ENGINE.load("receive_reports"),
-        queue_keys(home),
-        (("source", source),),
-        lambda raw: [answer.decode() for answer in raw],
-        rest,
+    return script_call(
+        "receive_reports", home, (("source", source),), lambda raw: [answer.decode() for answer in raw], rest
     )
 
 
@@ -100,4 +95,4 @@ def mark_reported_call(queue: str, reports: Sequence[Report], answers: Sequence[
     rest: list[Arg] = []
     for report, answer in zip(reports, answers, strict=True):
         rest += [report.batch, report.rev, answer]
-    return Call(ENGINE.load("mark_reported"), queue_keys(queue, "reports"), (), lambda _: None, rest)
+    return script_call("mark_reported", queue, (), lambda _: None, rest)

@@ -3,12 +3,7 @@
 -- A running job stays running until its worker settles it. The worker learns of the request when it next renews the
 -- lease. If the job completes or fails for good before that, this result stands.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] counts    hash totals of all transitions
--- KEYS[3] ready     zset claimable jobs
--- KEYS[4] scheduled zset id -> due time
--- KEYS[5] retrying  zset id -> due time
--- KEYS[6] cancelled zset id -> end time
+-- keys guard, counts, ready, scheduled, retrying, cancelled
 -- ARGV[1] id             text the job
 -- ARGV[2] action_id      text id of the operator's action; a repeated id returns already_done
 -- ARGV[3] allowed_states text allowed states, separated by spaces; empty: all states

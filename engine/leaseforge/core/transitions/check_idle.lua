@@ -3,8 +3,7 @@
 -- A queue is idle if no job is ready, running or due soon, and nothing was counted for 20 s. The check then counts as a
 -- sweep, so that recover.lua sees no outage. An idle queue still needs a sweep every 30 s, which removes old jobs.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] meta  hash settings, last sequence, next fencing number, sweep times
+-- keys guard, meta
 -- returns 1 if the queue is idle, 0 if it needs a sweep
 -- flags allow-oom
 

@@ -12,17 +12,7 @@
 --
 -- An entry in ready that does not match its job is removed. A job that cannot be read becomes dead.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] meta    hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts  hash totals of all transitions
--- KEYS[4] types   hash job types that statistics count by name
--- KEYS[5] ready   zset claimable jobs
--- KEYS[6] running zset id -> lease expiry
--- KEYS[7] dead    zset id -> end time
--- KEYS[8] groups  hash error groups: key -> last seen
--- KEYS[9] wake    list one token at most, wakes one idle worker
--- KEYS[10] claim   string this lane's last claim: number, first fencing number, ids
--- KEYS[11] scheduled zset id -> due time
+-- keys guard, meta, counts, types, ready, running, dead, groups, wake, scheduled, claim
 -- ARGV[1] run_id   text  the worker's run id
 -- ARGV[2] number   int   the exchange's number within the run and queue
 -- ARGV[3] lease_ms int   length of the lease

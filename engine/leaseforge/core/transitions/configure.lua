@@ -2,12 +2,7 @@
 --
 -- An empty value clears a setting, `~` leaves it unchanged. A higher limit wakes a worker at once.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] meta    hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] ready   zset claimable jobs
--- KEYS[4] running zset id -> lease expiry
--- KEYS[5] wake    list one token at most, wakes one idle worker
--- KEYS[6] scheduled zset id -> due time
+-- keys guard, meta, ready, running, wake, scheduled
 -- ARGV[1] max_running  int   maximum number of running jobs
 -- ARGV[2] rate         float claims per second
 -- ARGV[3] burst        int   claims that an idle queue may save up, at least 1; default: a tenth of the rate

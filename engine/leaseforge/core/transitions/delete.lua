@@ -3,16 +3,7 @@
 -- Never deletes a job that has a lease. A running job without one can only be deleted or requeued, because `recover`
 -- searches by lease and does not find it.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] counts    hash totals of all transitions
--- KEYS[3] ready     zset claimable jobs
--- KEYS[4] running   zset id -> lease expiry
--- KEYS[5] scheduled zset id -> due time
--- KEYS[6] retrying  zset id -> due time
--- KEYS[7] completed zset id -> end time
--- KEYS[8] cancelled zset id -> end time
--- KEYS[9] dead      zset id -> end time
--- KEYS[10] deleted   zset id -> time of deletion
+-- keys guard, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted
 -- ARGV[1] id             text the job
 -- ARGV[2] allowed_states text allowed states, separated by spaces; empty: all states
 -- ARGV[3] action_id text id of the operator's action, stored as last_op

@@ -9,13 +9,7 @@
 --
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, wake
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
 -- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.

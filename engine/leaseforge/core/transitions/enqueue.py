@@ -2,6 +2,7 @@
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from itertools import chain, repeat
@@ -10,20 +11,18 @@ from typing import Any
 import msgspec
 
 from leaseforge.core.queries.journal_changes import adopt_journal_setting
-from leaseforge.core.queries.search_fields import FIELDS_KEY, FieldsByType, read_fields_by_type, with_search_tags
+from leaseforge.core.queries.search_fields import FieldsByType, read_fields_by_type, with_search_tags
 from leaseforge.core.transitions.idempotency import idempotency_fields
 from leaseforge.core.transitions.journal_confirmation import check_journal_is_on, wait_for_postgres
 from leaseforge.model import limits
 from leaseforge.model.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
 from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode
-from leaseforge.model.keys import LAYOUT_VERSION, layout_fix, layout_problem, system_key
+from leaseforge.model.keys import LAYOUT_VERSION, SYSTEM, layout_fix, layout_problem
 from leaseforge.model.validation import JSON, check_job
 from leaseforge.observability import tracing
-from leaseforge.store.call import Arg, Call, Plan, Replicated, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, Plan, Replicated, script_call
 
 _pack = msgspec.msgpack.Encoder().encode
-_KEYS = ("meta", "counts", "ready", "running", "scheduled", "wake")
 _MAX_PLAIN_BYTES = 16 * 1024
 """The same as LARGE_PAYLOAD in enqueue.lua."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -68,8 +67,8 @@ def _plain_call(
     ids = arguments[::2]
     if len(set(ids)) < len(ids):
         return None
-    keys, shared = queue_keys(queue, *_KEYS), (("type", job_type), ("created_by", created_by or ""))
-    return Call(ENGINE.load("enqueue_plain"), keys, shared, partial(_read_reply, queue, ids), arguments)
+    shared = (("type", job_type), ("created_by", created_by or ""))
+    return script_call("enqueue_plain", queue, shared, partial(_read_reply, queue, ids), arguments)
 
 
 def store_jobs(
@@ -110,13 +109,9 @@ def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
 
 @lru_cache(maxsize=1024)
 def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType]:
-    return Call(
-        ENGINE.load("register_queue"),
-        (("queues", system_key("queues")), FIELDS_KEY, ("schema", system_key("schema"))),
-        (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION)),
-        partial(_read_registration, queue),
-        registers="" if anew else queue,
-    )
+    args = (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION))
+    call = script_call("register_queue", SYSTEM, args, partial(_read_registration, queue))
+    return call if anew else replace(call, registers=queue)
 
 
 def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
@@ -130,9 +125,8 @@ def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
 
 def enqueue_packed_call(queue: str, jobs: Iterable[PackedJob]) -> Call[EnqueueReply]:
     """Stores jobs that are validated and packed, such as follow-ups from an outbox."""
-    keys = queue_keys(queue, *_KEYS)
     arguments: list[Any] = list(chain.from_iterable(jobs))
-    return Call(ENGINE.load("enqueue"), keys, (), partial(_read_reply, queue, arguments[::6]), arguments)
+    return script_call("enqueue", queue, (), partial(_read_reply, queue, arguments[::6]), arguments)
 
 
 def _read_reply(queue: str, ids: Sequence[str], raw: Sequence[Any]) -> EnqueueReply:

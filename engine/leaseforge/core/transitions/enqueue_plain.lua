@@ -5,13 +5,7 @@
 --
 -- Unlike enqueue.lua, the fast path does not check the types of `running` and `scheduled`, which it does not use.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, wake
 -- ARGV[1] type       text the type of all jobs
 -- ARGV[2] created_by text the user who creates them, or empty
 -- ARGV[3...] id text | payload bytes

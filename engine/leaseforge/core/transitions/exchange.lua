@@ -4,21 +4,8 @@
 -- A worker has one exchange in flight per claim key. After a lost reply it sends the same number again, which is safe:
 -- see settle and claim.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] types     hash job types that statistics count by name
--- KEYS[5] ready     zset claimable jobs
--- KEYS[6] running   zset id -> lease expiry
--- KEYS[7] scheduled zset id -> due time
--- KEYS[8] retrying  zset id -> due time
--- KEYS[9] completed zset id -> end time
--- KEYS[10] cancelled zset id -> end time
--- KEYS[11] dead      zset id -> end time
--- KEYS[12] groups    hash error groups: key -> last seen
--- KEYS[13] wake      list one token at most, wakes one idle worker
--- KEYS[14] outbox    hash follow-ups for other queues
--- KEYS[15] claim     string this lane's last claim: number, first fencing number, ids
+-- keys guard, meta, counts, types, ready, running, scheduled, retrying, completed, cancelled, dead, groups, wake
+-- keys outbox, claim
 -- ARGV[1] run_id   text  the worker's run id
 -- ARGV[2] number   int   the exchange's number within the run and queue
 -- ARGV[3] lease_ms int   length of the lease

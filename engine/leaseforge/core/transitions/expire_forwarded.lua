@@ -2,7 +2,7 @@
 --
 -- Such a key now only stops a slow worker that had read the follow-up before.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] ttl_ms int remaining life of the keys
 -- ARGV[2...] digest text
 -- returns ok

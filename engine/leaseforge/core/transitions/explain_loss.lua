@@ -4,8 +4,7 @@
 -- state. A job that is dead as `poison` gets the reason `held_gil` if a task held Python's interpreter lock: no process
 -- crashed.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] groups hash error groups: key -> last seen
+-- keys guard, groups
 -- ARGV[1] kind    text held_gil or lease_lost
 -- ARGV[2] message text the cause, shown to operators
 -- ARGV[3...] id text | token text

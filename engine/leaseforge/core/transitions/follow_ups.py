@@ -27,8 +27,7 @@ from leaseforge.model.errors import (
 )
 from leaseforge.model.jobs import NewJob, ResultCode
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Arg, Call, Plan, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, Plan, read_result_code, script_call
 
 _CONFLICT = "its idempotency key was used for another job"
 FORWARDED_KEY_MS = 600_000
@@ -132,8 +131,8 @@ def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting], int]]:
     def read(raw: tuple[int, list[bytes], int]) -> tuple[int, list[_Waiting], int]:
         return raw[0], [_waiting(entry) for entry in raw[1]], raw[2]
 
-    call: Call[tuple[int, list[_Waiting], int]] = Call(
-        ENGINE.load("read_outbox"), queue_keys(queue, "outbox", "reports"), (("limit", min(limit, limits.CHUNK)),), read
+    call: Call[tuple[int, list[_Waiting], int]] = script_call(
+        "read_outbox", queue, (("limit", min(limit, limits.CHUNK)),), read
     )
     return (yield from call)
 
@@ -141,13 +140,13 @@ def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting], int]]:
 def remove_forwarded_call(queue: str, done: Sequence[tuple[str, str, str]]) -> Call[int]:
     """Removes follow-ups from the outbox, given as (id, parent id, reason of a refusal or '')."""
     rest: list[Arg] = [word for entry in done for word in entry]
-    return Call(ENGINE.load("remove_forwarded"), queue_keys(queue, "counts", "outbox"), (), lambda raw: int(raw), rest)
+    return script_call("remove_forwarded", queue, (), lambda raw: int(raw), rest)
 
 
 def expire_forwarded_call(queue: str, digests: Sequence[str]) -> Call[ResultCode]:
     """Shortens the life of idempotency keys in the queue that follow-ups were forwarded to."""
     args = (("ttl_ms", FORWARDED_KEY_MS),)
-    return Call(ENGINE.load("expire_forwarded"), queue_keys(queue), args, read_result_code, digests)
+    return script_call("expire_forwarded", queue, args, read_result_code, digests)
 
 
 def _packed(word: Arg) -> bytes:

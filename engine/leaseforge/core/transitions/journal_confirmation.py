@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 from leaseforge.core.queries.journal_changes import is_journal_on, read_journal_call
 from leaseforge.model.errors import BadInput, FieldProblem, JournalLate
-from leaseforge.store.call import Batch, Pause, Plan
+from leaseforge.store.call import Pause, Pipeline, Plan
 
 TIMEOUT_S = 10.0
 FIRST_PAUSE_S = 0.02
@@ -22,10 +22,10 @@ def check_journal_is_on() -> Plan[None]:
 def wait_for_postgres(queues: Collection[str], *, timeout_s: float = TIMEOUT_S) -> Plan[None]:
     """Waits until Postgres has all changes of these queues up to now. Raises JournalLate after `timeout_s`."""
     calls = [read_journal_call(queue) for queue in queues]
-    latest = [state.last for state in (yield from Batch(calls))]
+    latest = [state.last for state in (yield from Pipeline(calls))]
     deadline, pause_s = time.monotonic() + timeout_s, FIRST_PAUSE_S
     while True:
-        states = yield from Batch(calls)
+        states = yield from Pipeline(calls)
         # Before the first copy of a new queue, `copied` is empty.
         if all(state.copied and state.has_copied(entry) for state, entry in zip(states, latest, strict=True)):
             return

@@ -2,8 +2,7 @@
 --
 -- Lines are numbered within the attempt, so a repeated call adds none twice. The last 200 lines of a job are kept.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] counts hash totals of all transitions
+-- keys guard, counts
 -- ARGV[1] id    text the job
 -- ARGV[2] token text the token it was claimed with
 -- ARGV[3] first int  number of the first line, from 1

@@ -1,7 +1,6 @@
 -- mark_error_known: marks an error group as known, or removes the mark
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] groups hash error groups: key -> last seen
+-- keys guard, groups
 -- ARGV[1] group text its key
 -- ARGV[2] known int  1 sets the mark, 0 removes it
 -- returns ok or not_found

@@ -4,14 +4,14 @@ from leaseforge.core.queries.error_groups import check_group
 from leaseforge.model.errors import ErrorGroupNotFound
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Call, Plan, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Plan, read_result_code, script_call
 
 
 def mark_error_known(queue: str, group: str, *, known: bool = True) -> Plan[None]:
     """Sets or removes the mark. Raises ErrorGroupNotFound."""
     check_group(group)
-    keys = queue_keys(check_queue_name(queue), "groups")
     args = (("group", group.encode("utf-8", "replace")), ("known", int(known)))
-    if (yield from Call(ENGINE.load("mark_error_known"), keys, args, read_result_code)) is ResultCode.NOT_FOUND:
+    if (
+        yield from script_call("mark_error_known", check_queue_name(queue), args, read_result_code)
+    ) is ResultCode.NOT_FOUND:
         raise ErrorGroupNotFound(group)

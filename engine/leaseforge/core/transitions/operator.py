@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from leaseforge.core.queries.jobs import get_job_summary, job_call
-from leaseforge.core.queries.queues import SIZES, get_queue, list_queue_names
+from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.queries.search_fields import list_search_fields, search_tags
 from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.model import limits
@@ -34,19 +34,18 @@ from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.schedule import to_unix_ms
 from leaseforge.model.validation import LIMIT_NAMES, check_action_id, check_limits, check_queue_name, check_replay
 from leaseforge.observability import tracing
-from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, Pipeline, Plan, read_result_code, script_call
 
 
 def pause_call(queue: str, until_ms: int = 0, user: str = "") -> Call[ResultCode]:
     """Pauses a queue: ok, already_done or not_found."""
     args = (("until_ms", until_ms), ("user", user))
-    return Call(ENGINE.load("pause"), queue_keys(queue, "meta"), args, read_result_code)
+    return script_call("pause", queue, args, read_result_code)
 
 
 def resume_call(queue: str) -> Call[ResultCode]:
     """Resumes a queue: ok, already_done or not_found."""
-    return Call(ENGINE.load("resume"), queue_keys(queue, "meta", "ready", "running", "wake"), (), read_result_code)
+    return script_call("resume", queue, (), read_result_code)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +87,9 @@ def purge_call(
     options: DeleteOptions = _RESTORABLE,
 ) -> Call[PurgedChunk]:
     """Deletes up to 200 of the jobs that were ready or held at `as_of_ms` (Redis time)."""
-    return Call(
-        ENGINE.load("purge"),
-        queue_keys(queue, "counts", "ready", "deleted"),
+    return script_call(
+        "purge",
+        queue,
         (("sequence", sequence), ("as_of_ms", as_of_ms), ("score", score), ("skip", skip), *options.args()),
         lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2], raw[3]),
     )
@@ -102,9 +101,9 @@ def purge_dead_call(queue: str, *, before_ms: int, options: DeleteOptions = _RES
     Returns the number of deleted jobs, of removed entries and of restorable jobs. Some entries may belong to jobs that
     are not dead.
     """
-    return Call(
-        ENGINE.load("purge_dead"),
-        queue_keys(queue, "counts", "dead", "deleted"),
+    return script_call(
+        "purge_dead",
+        queue,
         (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args()),
         lambda raw: (raw[0], raw[1], raw[2]),
     )
@@ -127,9 +126,9 @@ def retry_call(
     queue: str, job_id: str, *, action_id: str, payload: bytes | None = None, search: tuple[str, ...] = ()
 ) -> Call[ActionResult]:
     """Dead to ready: ok, already_done, not_found or conflict."""
-    return Call(
-        ENGINE.load("retry"),
-        queue_keys(queue, "meta", "counts", "ready", "running", "dead", "wake"),
+    return script_call(
+        "retry",
+        queue,
         (
             ("id", job_id),
             ("action_id", action_id),
@@ -143,10 +142,7 @@ def retry_call(
 
 def requeue_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
     """Completed, cancelled or dead to ready: ok, already_done, not_found or conflict."""
-    names = ("meta", "counts", "ready", "running", "completed", "cancelled", "dead", "wake")
-    return Call(
-        ENGINE.load("requeue"), queue_keys(queue, *names), (("id", job_id), ("action_id", action_id)), read_action
-    )
+    return script_call("requeue", queue, (("id", job_id), ("action_id", action_id)), read_action)
 
 
 def cancel_call(
@@ -156,9 +152,9 @@ def cancel_call(
 
     Empty `allowed_states` means all states.
     """
-    return Call(
-        ENGINE.load("cancel"),
-        queue_keys(queue, "counts", "ready", "scheduled", "retrying", "cancelled"),
+    return script_call(
+        "cancel",
+        queue,
         (("id", job_id), ("action_id", action_id), ("allowed_states", " ".join(allowed_states))),
         read_action,
     )
@@ -166,9 +162,8 @@ def cancel_call(
 
 def promote_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
     """Scheduled or retrying to ready: ok, already_done, not_found or conflict."""
-    names = ("meta", "counts", "ready", "running", "scheduled", "retrying", "wake")
     args = (("id", job_id), ("action_id", action_id))
-    return Call(ENGINE.load("promote_job"), queue_keys(queue, *names), args, read_action)
+    return script_call("promote_job", queue, args, read_action)
 
 
 def delete_call(
@@ -176,13 +171,13 @@ def delete_call(
 ) -> Call[ActionResult]:
     """Deletes a job that has no lease: ok, not_found or conflict. Empty `allowed_states` means all states."""
     args = (("id", job_id), ("allowed_states", " ".join(allowed_states)), *options.args())
-    return Call(ENGINE.load("delete"), queue_keys(queue, "counts", *SIZES), args, read_action)
+    return script_call("delete", queue, args, read_action)
 
 
 def restore_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
     """Deleted to the state before: ok, already_done, not_found or conflict."""
     args = (("id", job_id), ("action_id", action_id))
-    return Call(ENGINE.load("restore"), queue_keys(queue, "counts", *SIZES, "groups", "wake"), args, read_action)
+    return script_call("restore", queue, args, read_action)
 
 
 def read_action(raw: Sequence[Any]) -> ActionResult:
@@ -340,11 +335,8 @@ def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[Resu
     """Stores the limits of a registered queue: ok. Raises BadInput."""
     checked_changes = check_limits(changes)
     values = [_format_limit(checked_changes[name]) if name in checked_changes else "~" for name in LIMIT_NAMES]
-    return Call(
-        ENGINE.load("configure"),
-        queue_keys(check_queue_name(queue), "meta", "ready", "running", "wake", "scheduled"),
-        tuple(zip(LIMIT_NAMES, values, strict=True)),
-        read_result_code,
+    return script_call(
+        "configure", check_queue_name(queue), tuple(zip(LIMIT_NAMES, values, strict=True)), read_result_code
     )
 
 
@@ -393,7 +385,7 @@ def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions
 def _find_queues(job_id: str, queue: str | None, *, with_deleted: bool) -> Plan[list[str]]:
     """Searches `queue`, or else all queues, for the job. Usually returns one queue or none."""
     names = [queue] if queue is not None else (yield from list_queue_names())
-    jobs = yield from Batch([job_call(name, job_id, content=False) for name in names])
+    jobs = yield from Pipeline([job_call(name, job_id, content=False) for name in names])
     return [job.queue for job in jobs if job is not None and (with_deleted or job.state is not JobState.DELETED)]
 
 

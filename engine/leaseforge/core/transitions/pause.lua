@@ -2,8 +2,7 @@
 --
 -- Running jobs continue. Enqueue, promotion and recovery continue too. A second pause replaces the end of the first.
 --
--- KEYS[1] guard  none  never exists, see lib/queue.lua
--- KEYS[2] meta   hash  paused, paused_until, paused_by
+-- keys guard, meta
 -- ARGV[1] until_ms int  the first sweep after this time resumes the queue; 0: no end
 -- ARGV[2] user     text who pauses it, may be empty
 -- returns ok, already_done (it was paused with the same end), not_found (no such queue)

@@ -1,7 +1,6 @@
 -- progress: stores how far a running job is, and the time
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] counts hash totals of all transitions
+-- keys guard, counts
 -- ARGV[1] id       text the job
 -- ARGV[2] token    text the token it was claimed with
 -- ARGV[3] progress text percent, a space, a note of at most 48 bytes

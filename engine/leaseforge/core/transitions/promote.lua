@@ -3,16 +3,7 @@
 -- Moves up to `limit` due jobs, earliest first. Each goes behind the jobs that are already ready at its priority.
 -- Keys take turns, and a job that was held for its key keeps its place: see lib/fairness.lua.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] retrying  zset id -> due time
--- KEYS[8] dead      zset id -> end time
--- KEYS[9] groups    hash error groups: key -> last seen
--- KEYS[10] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, retrying, dead, groups, wake
 -- ARGV[1] limit int maximum number of jobs, 1 to 200
 -- returns number of jobs promoted
 -- flags allow-oom

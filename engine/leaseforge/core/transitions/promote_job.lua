@@ -3,14 +3,7 @@
 -- An operator runs a waiting job now. It goes behind the jobs that are already ready at its priority.
 -- Keys take turns, and their limits still apply: see lib/fairness.lua.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] retrying  zset id -> due time
--- KEYS[8] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, retrying, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- returns answer (ok, already_done, not_found, conflict), the job's state, empty; traced transitions, if any

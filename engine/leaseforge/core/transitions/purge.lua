@@ -4,10 +4,7 @@
 -- `as_of_ms` or before. Newer jobs stay. The caller repeats the call with the returned position until there is none.
 -- Jobs that a key limit holds in `scheduled` count as ready. Their chunks come last.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] counts hash totals of all transitions
--- KEYS[3] ready  zset claimable jobs
--- KEYS[4] deleted   zset id -> time of deletion
+-- keys guard, counts, ready, deleted
 -- ARGV[1] sequence int   the queue's sequence when the count was shown
 -- ARGV[2] as_of_ms int   Redis time when the count was shown
 -- ARGV[3] score    text  score where the last chunk ended, -inf for the first chunk, or held

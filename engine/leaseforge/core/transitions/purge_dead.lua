@@ -3,10 +3,7 @@
 -- Deletes up to `limit` jobs that died before `before_ms`, oldest first. A job that was retried and died again later
 -- stays.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] counts hash totals of all transitions
--- KEYS[3] dead   zset id -> end time
--- KEYS[4] deleted   zset id -> time of deletion
+-- keys guard, counts, dead, deleted
 -- ARGV[1] before_ms int Redis time
 -- ARGV[2] limit     int maximum number of jobs, 1 to 200
 -- ARGV[3] action_id text id of the operator's action, stored as last_op

@@ -3,9 +3,7 @@
 -- A random sample decides how many jobs each queue gets, so that a queue that takes none does not block the others.
 -- Some workers of this layout keep no order: their jobs are returned as sampled, and the ids that they left are removed.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] outbox hash follow-ups for other queues
--- KEYS[3] reports zset batch name -> time of its next report
+-- keys guard, outbox, reports
 -- ARGV[1] limit int maximum number, 1 to 200
 -- returns size of the outbox, packed follow-ups, number of due reports of batches
 -- flags allow-oom

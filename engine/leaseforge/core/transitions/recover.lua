@@ -9,17 +9,7 @@
 -- 5 s if leases are shorter. Otherwise sweeps that are slower than a lease would never recover anything. A lease counts
 -- as `lease_cap_ms` at most, so that one worker with a long lease does not delay the recovery of all others.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] types     hash job types that statistics count by name
--- KEYS[5] ready     zset claimable jobs
--- KEYS[6] running   zset id -> lease expiry
--- KEYS[7] retrying  zset id -> due time
--- KEYS[8] cancelled zset id -> end time
--- KEYS[9] dead      zset id -> end time
--- KEYS[10] groups    hash error groups: key -> last seen
--- KEYS[11] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, types, ready, running, retrying, cancelled, dead, groups, wake
 -- ARGV[1] limit           int maximum number of jobs, 1 to 200
 -- ARGV[2] max_recoveries  int lost leases and crashes allowed; one more makes a job poison
 -- ARGV[3] backoff_base_ms int pause before the second recovery, doubled each time

@@ -3,9 +3,7 @@
 -- Lists, lookups by job id and workers that serve all queues read this list. The reply has the layout version and
 -- the published search fields, so that a producer needs no second call for them.
 --
--- KEYS[1] queues zset names of all queues -> when first seen
--- KEYS[2] fields zset field name, space, job type -> time of the first publication
--- KEYS[3] schema string layout version of the stored data
+-- keys queues, fields, schema
 -- ARGV[1] limit   int maximum number of queues
 -- ARGV[2] name    text the queue
 -- ARGV[3] version int layout version of the caller

@@ -2,9 +2,7 @@
 --
 -- A refusal is counted, and noted in the log of the parent job.
 --
--- KEYS[1] guard  none never exists, see lib/queue.lua
--- KEYS[2] counts hash totals of all transitions
--- KEYS[3] outbox hash follow-ups for other queues
+-- keys guard, counts, outbox
 -- ARGV[1...] id text | parent text | refusal text or empty
 -- returns number of follow-ups removed
 -- flags allow-oom

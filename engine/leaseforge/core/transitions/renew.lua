@@ -2,10 +2,7 @@
 --
 -- Renews up to 200 leases, each only with its token. An expired lease can be renewed until `recover` has taken the job.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] meta    hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts  hash totals of all transitions
--- KEYS[4] running zset id -> lease expiry
+-- keys guard, meta, counts, running
 -- ARGV[1] lease_ms int length of the lease from now
 -- ARGV[2...] id text | token text
 -- returns per job: ok, cancelled (renewed, but the handler should stop), already_done, fenced

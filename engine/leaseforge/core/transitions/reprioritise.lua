@@ -3,11 +3,7 @@
 -- The job keeps its sequence and its due time. One that waits for its key becomes ready, so that the next claim sorts it
 -- among the other jobs of its key.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] ready     zset claimable jobs
--- KEYS[3] running   zset id -> lease expiry
--- KEYS[4] scheduled zset id -> due time
--- KEYS[5] wake      list one token at most, wakes one idle worker
+-- keys guard, ready, running, scheduled, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- ARGV[3] priority  int  the new priority

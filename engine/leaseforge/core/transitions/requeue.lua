@@ -3,15 +3,7 @@
 -- An operator runs an ended job again. Its result is deleted. A running job without a lease can be requeued too,
 -- because `recover` searches by lease and does not find it.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] completed zset id -> end time
--- KEYS[7] cancelled zset id -> end time
--- KEYS[8] dead      zset id -> end time
--- KEYS[9] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, completed, cancelled, dead, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- returns answer (ok, already_done, not_found, conflict), the job's state, holder of its unique key or empty; traced transitions, if any

@@ -3,10 +3,7 @@
 -- Holds a job until a time. It keeps its attempts, and its unique key counts from that time. A job that waits for its
 -- batch is refused.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] ready     zset claimable jobs
--- KEYS[3] scheduled zset id -> due time
--- KEYS[4] retrying  zset id -> due time
+-- keys guard, ready, scheduled, retrying
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- ARGV[3] at_ms     int  the due time, or 0

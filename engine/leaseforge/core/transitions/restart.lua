@@ -4,12 +4,7 @@
 -- renews the lease. The job returns to its old place. This counts as a release, not as a failure or a lost lease.
 -- A job that an operator has cancelled becomes cancelled.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] counts    hash totals of all transitions
--- KEYS[3] ready     zset claimable jobs
--- KEYS[4] running   zset id -> lease expiry
--- KEYS[5] cancelled zset id -> end time
--- KEYS[6] wake      list one token at most, wakes one idle worker
+-- keys guard, counts, ready, running, cancelled, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- ARGV[3] attempt   int  the attempt to end; 0: any. A later attempt is a conflict

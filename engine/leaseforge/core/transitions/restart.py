@@ -6,15 +6,13 @@ from leaseforge.core.transitions.operator import ActionResult, act_on_job, read_
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.validation import check_action_id
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 
 def restart_call(queue: str, job_id: str, *, action_id: str, attempt: int | None = None) -> Call[ActionResult]:
     """Running to ready: ok, already_done, not_found or conflict."""
-    keys = queue_keys(queue, "counts", "ready", "running", "cancelled", "wake")
     args = (("id", job_id), ("action_id", action_id), ("attempt", attempt or 0))
-    return Call(ENGINE.load("restart"), keys, args, read_action)
+    return script_call("restart", queue, args, read_action)
 
 
 def restart_job(

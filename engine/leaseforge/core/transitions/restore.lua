@@ -3,18 +3,7 @@
 -- The job gets its old place: its position in `ready`, its due time or the time of its end. A job that has not ended
 -- takes its unique key again. If another live job holds that key, it stays deleted.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] counts    hash totals of all transitions
--- KEYS[3] ready     zset claimable jobs
--- KEYS[4] running   zset id -> lease expiry
--- KEYS[5] scheduled zset id -> due time
--- KEYS[6] retrying  zset id -> due time
--- KEYS[7] completed zset id -> end time
--- KEYS[8] cancelled zset id -> end time
--- KEYS[9] dead      zset id -> end time
--- KEYS[10] deleted   zset id -> time of deletion
--- KEYS[11] groups    hash error groups: key -> last seen
--- KEYS[12] wake      list one token at most, wakes one idle worker
+-- keys guard, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted, groups, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- returns answer (ok, already_done, not_found, conflict), the job's state, the job that holds its unique key

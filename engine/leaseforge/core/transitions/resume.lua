@@ -1,10 +1,6 @@
 -- resume: allows claims from a paused queue again
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] meta    hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] ready   zset claimable jobs
--- KEYS[4] running zset id -> lease expiry
--- KEYS[5] wake    list one token at most, wakes one idle worker
+-- keys guard, meta, ready, running, wake
 -- returns ok, already_done (it was not paused), not_found (no such queue)
 -- flags allow-oom
 -- uses queue

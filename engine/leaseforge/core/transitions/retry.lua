@@ -3,13 +3,7 @@
 -- An operator runs a dead job again, with another payload if `replace` is 1. Failures and lost leases start again at 0.
 -- The number of attempts and the history continue.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] meta    hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts  hash totals of all transitions
--- KEYS[4] ready   zset claimable jobs
--- KEYS[5] running zset id -> lease expiry
--- KEYS[6] dead    zset id -> end time
--- KEYS[7] wake    list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, dead, wake
 -- ARGV[1] id        text  the job
 -- ARGV[2] action_id text  id of the operator's action; a repeated id returns already_done
 -- ARGV[3] replace   int   1: `payload` replaces the job's payload

@@ -14,20 +14,8 @@
 --
 -- Everything that may raise is read or checked before the first write, because Redis does not undo writes.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] types     hash job types that statistics count by name
--- KEYS[5] ready     zset claimable jobs
--- KEYS[6] running   zset id -> lease expiry
--- KEYS[7] scheduled zset id -> due time
--- KEYS[8] retrying  zset id -> due time
--- KEYS[9] completed zset id -> end time
--- KEYS[10] cancelled zset id -> end time
--- KEYS[11] dead      zset id -> end time
--- KEYS[12] groups    hash error groups: key -> last seen
--- KEYS[13] outbox    hash follow-ups for other queues
--- KEYS[14] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, types, ready, running, scheduled, retrying, completed, cancelled, dead, groups, outbox
+-- keys wake
 -- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
 -- returns per job: the state it has now, or fenced, or already_done
 -- flags allow-oom

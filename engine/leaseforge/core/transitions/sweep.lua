@@ -4,21 +4,8 @@
 -- replaces a wake token that a worker took before it died, and resumes a queue whose pause has ended.
 -- check_idle.lua must notice every kind of work that cannot wait for 30 s.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] types     hash job types that statistics count by name
--- KEYS[5] ready     zset claimable jobs
--- KEYS[6] running   zset id -> lease expiry
--- KEYS[7] scheduled zset id -> due time
--- KEYS[8] retrying  zset id -> due time
--- KEYS[9] completed zset id -> end time
--- KEYS[10] cancelled zset id -> end time
--- KEYS[11] dead      zset id -> end time
--- KEYS[12] groups    hash error groups: key -> last seen
--- KEYS[13] wake      list one token at most, wakes one idle worker
--- KEYS[14] outbox    hash follow-ups for other queues
--- KEYS[15] deleted   zset id -> time of deletion
+-- keys guard, meta, counts, types, ready, running, scheduled, retrying, completed, cancelled, dead, groups, wake
+-- keys outbox, deleted
 -- ARGV[1] limit           int maximum number of jobs to recover, and to promote
 -- ARGV[2] max_recoveries  int lost leases and crashes allowed; one more makes a job poison
 -- ARGV[3] backoff_base_ms int pause before the second recovery, doubled each time

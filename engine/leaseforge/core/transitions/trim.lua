@@ -7,13 +7,7 @@
 -- A completed job whose `keep_until` has not passed only leaves its set. Its keys expire at that time.
 -- Deleted jobs are erased after a day, or at once while Redis is more than 80 % full.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] completed zset id -> end time
--- KEYS[5] cancelled zset id -> end time
--- KEYS[6] dead      zset id -> end time
--- KEYS[7] deleted   zset id -> time of deletion
+-- keys guard, meta, counts, completed, cancelled, dead, deleted
 -- ARGV[1] trim_limit  int maximum number of jobs to remove, 1 to 500
 -- ARGV[2] recent_ms   int jobs that ended less than this long ago are kept
 -- ARGV[3] age_ms      int maximum age of completed and cancelled jobs

@@ -9,8 +9,7 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode, Seconds, to_ms
 from leaseforge.model.validation import check_action_id
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 
 def reprioritise_job(job_id: str, priority: int, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
@@ -41,15 +40,13 @@ def reschedule_job(
 def reprioritise_call(queue: str, job_id: str, *, action_id: str, priority: int) -> Call[ActionResult]:
     """Changes the priority: ok, already_done, not_found or conflict."""
     args = (("id", job_id), ("action_id", action_id), ("priority", priority))
-    return Call(
-        ENGINE.load("reprioritise"), queue_keys(queue, "ready", "running", "scheduled", "wake"), args, read_action
-    )
+    return script_call("reprioritise", queue, args, read_action)
 
 
 def reschedule_call(queue: str, job_id: str, *, action_id: str, at_ms: int, delay_ms: int) -> Call[ActionResult]:
     """Ready, scheduled or retrying to scheduled: ok, already_done, not_found or conflict."""
     args = (("id", job_id), ("action_id", action_id), ("at_ms", at_ms), ("delay_ms", delay_ms))
-    return Call(ENGINE.load("reschedule"), queue_keys(queue, "ready", "scheduled", "retrying"), args, read_action)
+    return script_call("reschedule", queue, args, read_action)
 
 
 def priority_problems(priority: object) -> Iterator[FieldProblem]:

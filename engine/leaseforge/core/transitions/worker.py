@@ -17,24 +17,9 @@ from leaseforge.model.jobs import JobState, NewJob, ResultCode
 from leaseforge.model.keys import claim_key
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.validation import truncate
-from leaseforge.store.call import Arg, Call, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, read_result_code, script_call
 
 _pack = msgspec.msgpack.Encoder().encode
-_ALL_KEYS = (
-    "meta",
-    "counts",
-    "types",
-    "ready",
-    "running",
-    "scheduled",
-    "retrying",
-    "completed",
-    "cancelled",
-    "dead",
-    "groups",
-    "wake",
-)
 
 LEASE_LOST = "lease_lost"
 """Error kind of an attempt whose worker did not renew the lease."""
@@ -160,13 +145,13 @@ def exchange_call(
         follow_ups += len(settlement.follow_ups)
     if follow_ups > limits.MAX_FOLLOW_UPS:
         raise ValueError(f"an exchange carries at most {limits.MAX_FOLLOW_UPS} follow-ups")
-    keys = queue_keys(queue, *_ALL_KEYS, "outbox")
-    return Call(
-        ENGINE.load("exchange"),
-        (*keys, ("claim", claim_key(queue, run_id, lane))),
+    return script_call(
+        "exchange",
+        queue,
         (("run_id", run_id), ("number", number), ("lease_ms", lease_ms), ("want", want)),
         lambda raw: _read_exchange(queue, raw),
         packed,
+        claim=claim_key(queue, run_id, lane),
     )
 
 
@@ -177,9 +162,9 @@ def renew_call(queue: str, *, lease_ms: int, leases: Sequence[tuple[str, str]]) 
     """
     if not 0 < len(leases) <= limits.CHUNK:
         raise ValueError(f"renew takes 1 to {limits.CHUNK} leases, not {len(leases)}")
-    return Call(
-        ENGINE.load("renew"),
-        queue_keys(queue, "meta", "counts", "running"),
+    return script_call(
+        "renew",
+        queue,
         (("lease_ms", lease_ms),),
         lambda raw: tuple(ResultCode(code.decode()) for code in raw),
         [value for lease in leases for value in lease],
@@ -193,9 +178,9 @@ def explain_loss(queue: str, leases: Sequence[tuple[str, str]], *, kind: str, me
     """
     if not 0 < len(leases) <= limits.CHUNK:
         raise ValueError(f"explain_loss takes 1 to {limits.CHUNK} leases, not {len(leases)}")
-    return Call(
-        ENGINE.load("explain_loss"),
-        queue_keys(queue, "groups"),
+    return script_call(
+        "explain_loss",
+        queue,
         (("kind", kind), ("message", truncate(message, limits.MAX_MESSAGE_BYTES))),
         int,
         [value for lease in leases for value in lease],
@@ -219,10 +204,9 @@ def sweep_call(
     `spread` (0 to 1000) distributes recovered jobs over up to half of their backoff, so that they do not all return at
     the same time.
     """
-    keys = queue_keys(queue, *_ALL_KEYS, "outbox", "deleted")
-    return Call(
-        ENGINE.load("sweep"),
-        keys,
+    return script_call(
+        "sweep",
+        queue,
         (
             ("limit", limit),
             ("max_recoveries", max_recoveries),
@@ -243,7 +227,7 @@ def sweep_call(
 
 def check_idle_call(queue: str) -> Call[bool]:
     """Returns whether the next sweep of a queue can be left out."""
-    return Call(ENGINE.load("check_idle"), queue_keys(queue, "meta"), (), bool)
+    return script_call("check_idle", queue, (), bool)
 
 
 def _read_sweep(raw: Sequence[Any]) -> SweepResult:
@@ -333,12 +317,7 @@ def progress_call(queue: str, job_id: str, token: str, *, percent: int, note: st
     if not 0 <= percent <= 100:
         raise ValueError(f"progress is from 0 to 100 percent, not {percent}")
     progress = f"{percent} {truncate(note, limits.MAX_PROGRESS_NOTE_BYTES)}".strip()
-    return Call(
-        ENGINE.load("progress"),
-        queue_keys(queue, "counts"),
-        (("id", job_id), ("token", token), ("progress", progress)),
-        read_result_code,
-    )
+    return script_call("progress", queue, (("id", job_id), ("token", token), ("progress", progress)), read_result_code)
 
 
 def log_call(queue: str, job_id: str, token: str, *, first: int, lines: Sequence[str]) -> Call[ResultCode]:
@@ -348,9 +327,9 @@ def log_call(queue: str, job_id: str, token: str, *, first: int, lines: Sequence
     """
     if not 0 < len(lines) <= limits.MAX_LOG_LINES or first < 1:
         raise ValueError(f"a call logs 1 to {limits.MAX_LOG_LINES} lines")
-    return Call(
-        ENGINE.load("log"),
-        queue_keys(queue, "counts"),
+    return script_call(
+        "log",
+        queue,
         (("id", job_id), ("token", token), ("first", first)),
         read_result_code,
         [truncate(line, limits.MAX_LOG_LINE_BYTES) for line in lines],

@@ -1,23 +1,21 @@
 """Calls of the alert scripts. They do not look into the rules."""
 
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import system_key
-from leaseforge.store.call import Call, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.model.keys import SYSTEM
+from leaseforge.store.call import Call, read_result_code, script_call
 
 MAX_RULES = 30
-_KEYS = (("rules", system_key("alerts")),)
 
 
 def save_rule_call(name: str, before: bytes, after: bytes) -> Call[ResultCode]:
     """Replaces the rule `before`. Empty bytes stand for no rule."""
     args = (("name", name), ("before", before), ("after", after), ("limit", MAX_RULES))
-    return Call(ENGINE.load("save_alert_rule"), _KEYS, args, read_result_code)
+    return script_call("save_alert_rule", SYSTEM, args, read_result_code)
 
 
 def rules_call() -> Call[dict[str, bytes]]:
     """Reads all rules by name."""
-    return Call(ENGINE.load("read_alert_rules"), _KEYS, (), _by_name)
+    return script_call("read_alert_rules", SYSTEM, (), _by_name)
 
 
 def _by_name(reply: list[bytes]) -> dict[str, bytes]:

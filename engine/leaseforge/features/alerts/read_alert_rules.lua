@@ -1,6 +1,6 @@
 -- read_alert_rules: reads all alert rules
 --
--- KEYS[1] rules hash name -> rule
+-- keys rules
 -- returns name, rule, name, rule, ...
 -- flags no-writes
 local function read_alert_rules(K, A)

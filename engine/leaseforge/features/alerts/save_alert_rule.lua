@@ -1,6 +1,6 @@
 -- save_alert_rule: creates, changes or deletes an alert rule, if it is still the one that the caller read
 --
--- KEYS[1] rules hash name -> rule
+-- keys rules
 -- ARGV[1] name   text
 -- ARGV[2] before text the rule that the caller read; empty to create it
 -- ARGV[3] after  text the new rule; empty to delete it

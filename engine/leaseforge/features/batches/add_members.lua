@@ -3,13 +3,7 @@
 -- Stores jobs as enqueue does, and notes how many this producer has sent to this queue. Jobs that it sent before are
 -- duplicates, even if they have new ids or have been removed meanwhile.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, wake
 -- ARGV[1] batch    text name of the batch
 -- ARGV[2] producer text id of the producer
 -- ARGV[3] offset   int  number of jobs that it has sent to this queue before these

@@ -3,8 +3,7 @@
 -- While a batch waits, its report is repeated every 30 s, because a failover may lose one. When it is over, this queue's
 -- counts expire. Counts that have changed since they were read stay due, behind the other reports.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] reports zset batch name -> time of its next report
+-- keys guard, reports
 -- ARGV[1...] batch text | rev int | answer waiting, over or failed
 -- returns ok
 -- flags allow-oom

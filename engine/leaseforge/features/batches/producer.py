@@ -17,8 +17,8 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, BatchOver, FieldProblem, IdempotencyConflict
 from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.model.validation import check_job, check_queue_name
-from leaseforge.store.call import Call, Plan, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, read_result_code, script_call
+from leaseforge.store.scripts import SCRIPTS
 
 DEFAULT_WITHIN_MS = 30 * 86_400_000
 MAX_WITHIN_MS = 365 * 86_400_000
@@ -112,20 +112,20 @@ class _Producer:
 def start_batch_call(then: NewJob, producer_id: str) -> Call[EnqueueReply]:
     """Stores the `then` job of a batch. Its delay is the deadline."""
     args = (("batch", batch_name(then.queue, then.id)), ("producer", producer_id))
-    return replace(enqueue_packed_call(then.queue, pack_jobs([then])), script=ENGINE.load("start_batch"), args=args)
+    return replace(enqueue_packed_call(then.queue, pack_jobs([then])), script=SCRIPTS.load("start_batch"), args=args)
 
 
 def add_members_call(batch: str, producer_id: str, offset: int, jobs: Sequence[NewJob]) -> Call[EnqueueReply]:
     """Stores members in one queue. `offset` counts the jobs that this producer has sent there before."""
     args = (("batch", batch), ("producer", producer_id), ("offset", offset))
     call = enqueue_packed_call(jobs[0].queue, pack_jobs(jobs))
-    return replace(call, script=ENGINE.load("add_members"), args=args)
+    return replace(call, script=SCRIPTS.load("add_members"), args=args)
 
 
 def producer_call(batch: str, producer_id: str, step: Literal["begin", "resume", "finish"]) -> Call[ResultCode]:
     """Notes that a producer begins or finishes adding members."""
     args = (("batch", batch), ("producer", producer_id), ("step", step))
-    return Call(ENGINE.load("set_batch_producer"), queue_keys(home_of(batch)), args, read_result_code)
+    return script_call("set_batch_producer", home_of(batch), args, read_result_code)
 
 
 def _store_then(then: NewJob, producer_id: str) -> Plan[Enqueued]:

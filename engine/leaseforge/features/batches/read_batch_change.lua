@@ -1,6 +1,6 @@
 -- read_batch_change: when a member last joined or left a batch whose `then` job still waits
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] batch text name of the batch; its home is this queue
 -- returns nil, or the time in us, the type of `then`, its counts of members
 -- flags no-writes

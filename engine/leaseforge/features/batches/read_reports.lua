@@ -1,7 +1,6 @@
 -- read_reports: reads this queue's counts of batches whose home is another queue
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] reports zset batch name -> time of its next report
+-- keys guard, reports
 -- ARGV[1] batch text name of one batch, or empty for those whose report is due
 -- ARGV[2] limit int  maximum number of batches
 -- returns per batch: name, rev, open, completed, dead, cancelled, removed; rev is 0 if the counts are missing

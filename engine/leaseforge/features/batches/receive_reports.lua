@@ -2,7 +2,7 @@
 --
 -- A report holds all counts of that queue and a rising number. A repeated or late report changes nothing.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] source text the queue that reports
 -- ARGV[2...] batch text | rev int | open int | completed int | dead int | cancelled int | removed int
 -- returns per batch: waiting, or over if it needs no further report

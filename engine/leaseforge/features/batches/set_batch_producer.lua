@@ -2,7 +2,7 @@
 --
 -- In between it counts as an open member, so that the batch cannot end. A producer that is done cannot begin again.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] batch    text name of the batch
 -- ARGV[2] producer text id of the producer
 -- ARGV[3] step     text begin, resume (only if it has begun before) or finish

@@ -3,13 +3,7 @@
 -- Stores the `then` job of a batch as enqueue does. Its delay is the deadline. The producer counts as an open member
 -- until it calls `set_batch_producer`. The id of an earlier batch is a duplicate as long as its counts are kept.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] counts    hash totals of all transitions
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due time
--- KEYS[7] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, counts, ready, running, scheduled, wake
 -- ARGV[1] batch    text name of the batch
 -- ARGV[2] producer text id of the producer
 -- ARGV[3...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty

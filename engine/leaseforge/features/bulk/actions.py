@@ -44,7 +44,7 @@ from leaseforge.model.errors import (
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.query import MAX_QUERY_LENGTH
 from leaseforge.model.validation import queue_name_problem
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 MAX_ID_BYTES = 64
 
@@ -110,7 +110,7 @@ def count_open_operations() -> Plan[OpenOperations]:
     calls = [
         list_operations_call(OPEN, offset=0, limit=0, states=states) for states in (open_states, [BulkState.STOPPED])
     ]
-    (unfinished, _), (stopped, _) = yield from Batch(calls)
+    (unfinished, _), (stopped, _) = yield from Pipeline(calls)
     return OpenOperations(unfinished, stopped)
 
 
@@ -193,7 +193,7 @@ def _halt(operation_id: str, run: int) -> Plan[BulkOperation]:
     operation = yield from get_operation(operation_id)
     if operation.state not in (BulkState.PAUSED, BulkState.ABORTED) or not operation.run:
         return operation
-    replies = yield from Batch([halt_call(queue, operation_id, run) for queue in operation.queues])
+    replies = yield from Pipeline([halt_call(queue, operation_id, run) for queue in operation.queues])
     if any(reply.result != ResultCode.OK for reply in replies):
         return operation
     return replace(

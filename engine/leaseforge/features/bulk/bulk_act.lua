@@ -4,23 +4,8 @@
 -- the same call, so that each job is changed only once, even if the runner crashes. A job that fails does not
 -- affect the others.
 --
--- KEYS[1] guard     none never exists, see queue.lua
--- KEYS[2] meta      hash paused, sequence, fence, limits, sweep times
--- KEYS[3] counts    hash totals
--- KEYS[4] ready     zset claimable jobs
--- KEYS[5] running   zset id -> lease expiry
--- KEYS[6] scheduled zset id -> due
--- KEYS[7] retrying  zset id -> due
--- KEYS[8] completed zset id -> finished
--- KEYS[9] cancelled zset id -> finished
--- KEYS[10] dead      zset id -> finished
--- KEYS[11] deleted   zset id -> time of deletion
--- KEYS[12] groups    hash error groups: key -> last seen
--- KEYS[13] wake      list wake token
--- KEYS[14] outbox    hash jobs for other queues
--- KEYS[15] progress  hash progress in this queue, see bulk_progress.lua
--- KEYS[16] chosen    list id and revision of the remaining jobs
--- KEYS[17] watched   zset watched jobs -> last check
+-- keys guard, meta, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted, groups, wake
+-- keys outbox, progress, chosen, watched
 -- ARGV[1] term      int  the runner's term; an earlier one is refused
 -- ARGV[2] run       int  number of the run; a halted one is refused
 -- ARGV[3] at        int  jobs handled before this call; a repeated call does nothing

@@ -3,8 +3,7 @@
 -- Runs, pauses or aborts a bulk operation for an operator. Returns already_done if it already has the new state.
 -- `discard` aborts an operation only if it was never run.
 --
--- KEYS[1] guard     none never exists
--- KEYS[2] operation hash the operation
+-- keys guard, operation
 -- ARGV[1] verb    text run, pause, abort
 -- ARGV[2] user    text name of the user
 -- ARGV[3] reason  text reason, or empty

@@ -8,10 +8,7 @@
 --
 -- A source is a list of sets that together have all matching jobs. The first step chooses the smallest source.
 --
--- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
--- KEYS[3] chosen   list id and revision of the collected jobs
--- KEYS[4] seen     set  collected jobs that a later step can meet again
+-- keys guard, progress, chosen, seen
 -- ARGV[1] term     int     the runner's term; an earlier one is refused
 -- ARGV[2] step     int     number of this step
 -- ARGV[3] as_of_ms int     Redis time at which the operation was created

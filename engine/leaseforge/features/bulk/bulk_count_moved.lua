@@ -2,9 +2,7 @@
 --
 -- The caller reads the outcomes, because the jobs are in another queue. Each job is counted once.
 --
--- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
--- KEYS[3] watched  zset watched jobs -> last check
+-- keys guard, progress, watched
 -- ARGV[1] limit int number of jobs to return, 0 to 100
 -- ARGV[2...] id text | counter well, again or empty
 -- returns ids of the least recently checked jobs

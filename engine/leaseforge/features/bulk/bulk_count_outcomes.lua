@@ -4,9 +4,7 @@
 -- failed again. Jobs that were cancelled, deleted or replayed by another action are no longer watched. Each job is
 -- counted once.
 --
--- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
--- KEYS[3] watched  zset watched jobs -> last check
+-- keys guard, progress, watched
 -- ARGV[1] operation text the operation's id
 -- ARGV[2] limit     int  number of jobs, 1 to 100
 -- returns answer (ok, not_found), fields and values of the progress

@@ -4,10 +4,7 @@
 -- limited, for each user and in total. Also removes expired operations from the lists, and the oldest finished
 -- ones if there are too many.
 --
--- KEYS[1] guard      none never exists
--- KEYS[2] operation  hash the operation
--- KEYS[3] operations zset id -> created
--- KEYS[4] alive      zset id -> created, unfinished operations
+-- keys guard, operation, operations, alive
 -- ARGV[1] id         text the operation
 -- ARGV[2] user       text name of the user
 -- ARGV[3] max_own    int  limit of unfinished operations of the user

@@ -2,8 +2,7 @@
 --
 -- Refuses further calls of a runner that does not know yet that the operation was paused or aborted.
 --
--- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
+-- keys guard, progress
 -- ARGV[1] run int the run to stop; later runs are not affected
 -- returns answer (ok, not_found), fields and values of the progress
 -- flags allow-oom

@@ -2,8 +2,7 @@
 --
 -- The state 'dropped' means aborted before the first run. With a limit of 0, only the total is returned.
 --
--- KEYS[1] guard      none never exists
--- KEYS[2] operations zset id -> created
+-- keys guard, operations
 -- ARGV[1] offset int operations to skip
 -- ARGV[2] limit  int number of operations, 0 to 100; 0 only with states
 -- ARGV[3...] state text

@@ -1,7 +1,6 @@
 -- bulk_read: returns a bulk operation
 --
--- KEYS[1] guard     none never exists
--- KEYS[2] operation hash the operation
+-- keys guard, operation
 -- returns fields and values, or empty
 -- flags no-writes
 -- uses queue

@@ -1,8 +1,6 @@
 -- bulk_read_progress: returns the progress of a bulk operation in a queue
 --
--- KEYS[1] guard    none never exists, see queue.lua
--- KEYS[2] progress hash progress in this queue, see bulk_progress.lua
--- KEYS[3] chosen   list id and revision of the remaining jobs
+-- keys guard, progress, chosen
 -- ARGV[1] sample int number of jobs to return, 0 to 500
 -- returns fields and values of the progress, then per job shown: id, type or empty, error group or empty
 -- flags no-writes

@@ -3,10 +3,7 @@
 -- Stores the progress of the runner, if it is still the leader. The fields are always stored. The state changes only
 -- if it is still `before`, so that the runner does not overwrite the action of an operator.
 --
--- KEYS[1] guard     none never exists
--- KEYS[2] leader    hash the leader: holder, expires_at, term
--- KEYS[3] operation hash the operation
--- KEYS[4] alive     zset id -> created, unfinished operations
+-- keys guard, leader, operation, alive
 -- ARGV[1] term    int  the runner's term
 -- ARGV[2] id      text the operation
 -- ARGV[3] before  text the state the runner knows

@@ -8,10 +8,9 @@ import msgspec
 
 from leaseforge.model.decoding import Fields, TracedTransition, int_or_zero, read_fields, read_traced_transitions
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import bulk_key, system_key
+from leaseforge.model.keys import SYSTEM, bulk_key, system_key
 from leaseforge.model.limits import KEEP_OPERATION_MS, MAX_OPERATIONS, MAX_OPERATIONS_ALIVE, MAX_OPERATIONS_OF_ONE
-from leaseforge.store.call import Arg, Call, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, script_call
 
 LEADER_ROLE = "bulk"
 """The process that is the leader for this role runs all bulk operations."""
@@ -74,7 +73,6 @@ def collect_call(
     sources: Sequence[Sequence[str]],
 ) -> Call[BulkReply]:
     """Collects the next jobs of a queue: ok, already_done, fenced."""
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen", "seen"))
     args: tuple[tuple[str, Arg], ...] = (
         ("term", term),
         ("step", step),
@@ -85,7 +83,7 @@ def collect_call(
         ("sources", msgspec.msgpack.encode(sources)),
         ("keep_ms", KEEP_OPERATION_MS),
     )
-    return Call(ENGINE.load("bulk_collect"), keys, args, _reply)
+    return script_call("bulk_collect", queue, args, _reply, **_progress_keys(queue, operation_id))
 
 
 def act_call(
@@ -102,11 +100,6 @@ def act_call(
     value: Arg = "",
 ) -> Call[BulkReply]:
     """Changes the next jobs of a queue: ok, already_done, fenced, halted, not_found."""
-    states = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", "dead", "deleted")
-    keys = (
-        *queue_keys(queue, "meta", "counts", *states, "groups", "wake", "outbox"),
-        *_progress_keys(queue, operation_id, "chosen", "watched"),
-    )
     args: tuple[tuple[str, Arg], ...] = (
         ("term", term),
         ("run", run),
@@ -119,26 +112,35 @@ def act_call(
         ("user", user),
         ("value", value),
     )
-    return Call(ENGINE.load("bulk_act"), keys, args, _reply)
+    return script_call("bulk_act", queue, args, _reply, **_progress_keys(queue, operation_id))
 
 
 def count_outcomes_call(queue: str, operation_id: str, *, limit: int) -> Call[BulkReply]:
     """Counts which jobs completed or failed again: ok, not_found."""
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
-    return Call(ENGINE.load("bulk_count_outcomes"), keys, (("operation", operation_id), ("limit", limit)), _reply)
+    return script_call(
+        "bulk_count_outcomes",
+        queue,
+        (("operation", operation_id), ("limit", limit)),
+        _reply,
+        **_progress_keys(queue, operation_id),
+    )
 
 
 def count_moved_call(queue: str, operation_id: str, counters: Mapping[str, str], *, limit: int) -> Call[list[str]]:
     """Counts moved jobs, each as well, again or '' for neither. Returns the next `limit` jobs to check."""
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "watched"))
-    script = ENGINE.load("bulk_count_moved")
-    return Call(script, keys, (("limit", limit),), lambda raw: [job_id.decode() for job_id in raw], _flat(counters))
+    return script_call(
+        "bulk_count_moved",
+        queue,
+        (("limit", limit),),
+        lambda raw: [job_id.decode() for job_id in raw],
+        _flat(counters),
+        **_progress_keys(queue, operation_id),
+    )
 
 
 def halt_call(queue: str, operation_id: str, run: int) -> Call[BulkReply]:
     """Refuses further changes by this run and earlier ones: ok, not_found."""
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id))
-    return Call(ENGINE.load("bulk_halt"), keys, (("run", run),), _reply)
+    return script_call("bulk_halt", queue, (("run", run),), _reply, **_progress_keys(queue, operation_id))
 
 
 def read_progress_call(
@@ -150,14 +152,12 @@ def read_progress_call(
         rows = [[value.decode("utf-8", "replace") for value in row] for row in raw[1]]
         return _progress(raw[0]), rows
 
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen"))
-    return Call(ENGINE.load("bulk_read_progress"), keys, (("sample", sample),), read)
+    return script_call("bulk_read_progress", queue, (("sample", sample),), read, **_progress_keys(queue, operation_id))
 
 
 def drop_progress_call(queue: str, operation_id: str) -> Call[int]:
     """Deletes the progress in a queue."""
-    keys = (*queue_keys(queue), *_progress_keys(queue, operation_id, "chosen", "seen", "watched"))
-    return Call(ENGINE.load("bulk_drop"), keys, (), lambda raw: int(raw))
+    return script_call("bulk_drop", queue, (), lambda raw: int(raw), **_progress_keys(queue, operation_id))
 
 
 def create_call(operation_id: str, fields: Mapping[str, str], *, user: str) -> Call[tuple[ResultCode, tuple[str, ...]]]:
@@ -177,8 +177,16 @@ def create_call(operation_id: str, fields: Mapping[str, str], *, user: str) -> C
         ("max_listed", MAX_OPERATIONS),
         ("keep_ms", KEEP_OPERATION_MS),
     )
-    keys = (*_guard(), _operation(operation_id), ("operations", system_key(ALL)), ("alive", system_key(OPEN)))
-    return Call(ENGINE.load("bulk_create"), keys, args, read, _flat(fields))
+    return script_call(
+        "bulk_create",
+        SYSTEM,
+        args,
+        read,
+        _flat(fields),
+        operation=_operation_key(operation_id),
+        operations=system_key(ALL),
+        alive=system_key(OPEN),
+    )
 
 
 def change_state_call(
@@ -189,13 +197,13 @@ def change_state_call(
     `fields` are stored if the state changes.
     """
     args = (("verb", verb), ("user", user), ("reason", reason), ("keep_ms", KEEP_OPERATION_MS))
-    keys = (*_guard(), _operation(operation_id))
-    return Call(
-        ENGINE.load("bulk_change_state"),
-        keys,
+    return script_call(
+        "bulk_change_state",
+        SYSTEM,
         args,
         lambda raw: (ResultCode(raw[0].decode()), raw[1].decode(), int(raw[2])),
         _flat(fields or {}),
+        operation=_operation_key(operation_id),
     )
 
 
@@ -214,21 +222,27 @@ def save_progress_call(
         ("is_over", int(is_over)),
         ("keep_ms", KEEP_OPERATION_MS),
     )
-    leader = ("leader", system_key(f"leader:{LEADER_ROLE}"))
-    keys = (*_guard(), leader, _operation(operation_id), ("alive", system_key(OPEN)))
-    return Call(
-        ENGINE.load("bulk_save_progress"),
-        keys,
+    return script_call(
+        "bulk_save_progress",
+        SYSTEM,
         args,
         lambda raw: (ResultCode(raw[0].decode()), raw[1].decode()),
         _flat(fields),
+        leader=system_key(f"leader:{LEADER_ROLE}"),
+        operation=_operation_key(operation_id),
+        alive=system_key(OPEN),
     )
 
 
 def read_operation_call(operation_id: str) -> Call[Raw | None]:
     """Reads an operation, or None."""
-    keys = (*_guard(), _operation(operation_id))
-    return Call(ENGINE.load("bulk_read"), keys, (), lambda raw: (operation_id, read_fields(raw)) if raw else None)
+    return script_call(
+        "bulk_read",
+        SYSTEM,
+        (),
+        lambda raw: (operation_id, read_fields(raw)) if raw else None,
+        operation=_operation_key(operation_id),
+    )
 
 
 def list_operations_call(
@@ -239,23 +253,18 @@ def list_operations_call(
     def read(raw: Sequence[Any]) -> tuple[int, list[Raw]]:
         return raw[0], [(operation_id.decode(), read_fields(fields)) for operation_id, fields in raw[1]]
 
-    keys = (*_guard(), ("operations", system_key(index)))
-    return Call(ENGINE.load("bulk_list"), keys, (("offset", offset), ("limit", limit)), read, tuple(states))
-
-
-def _guard() -> tuple[tuple[str, str], ...]:
-    return (("guard", system_key("guard")),)
-
-
-def _operation(operation_id: str) -> tuple[str, str]:
-    return ("operation", system_key(f"bulk:{operation_id}"))
-
-
-def _progress_keys(queue: str, operation_id: str, *others: str) -> tuple[tuple[str, str], ...]:
-    return (
-        ("progress", bulk_key(queue, operation_id)),
-        *((name, bulk_key(queue, operation_id, name)) for name in others),
+    return script_call(
+        "bulk_list", SYSTEM, (("offset", offset), ("limit", limit)), read, tuple(states), operations=system_key(index)
     )
+
+
+def _operation_key(operation_id: str) -> str:
+    return system_key(f"bulk:{operation_id}")
+
+
+def _progress_keys(queue: str, operation_id: str) -> dict[str, str]:
+    lists = {name: bulk_key(queue, operation_id, name) for name in ("chosen", "seen", "watched")}
+    return {"progress": bulk_key(queue, operation_id), **lists}
 
 
 def _flat(fields: Mapping[str, str]) -> tuple[str, ...]:

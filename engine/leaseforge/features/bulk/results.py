@@ -10,7 +10,7 @@ from leaseforge.features.search.sets import choose_sets
 from leaseforge.model import limits
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.model.query import JobQuery
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 MAX_READ = 20_000
 """Records that one count reads in each state."""
@@ -19,7 +19,7 @@ _STATES = (JobState.DEAD, JobState.COMPLETED, JobState.RUNNING, JobState.RETRYIN
 
 def list_examples(operation: BulkOperation) -> Plan[list[Job]]:
     """Returns the first jobs that their search fields or tags tell apart."""
-    jobs = yield from Batch([job_call(job.queue, job.id, content=False) for job in operation.sample])
+    jobs = yield from Pipeline([job_call(job.queue, job.id, content=False) for job in operation.sample])
     return list({job.search or job.tags: job for job in jobs if job and (job.search or job.tags)}.values())
 
 

@@ -40,7 +40,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD
 from leaseforge.model.validation import truncate
 from leaseforge.observability import tracing
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 SAMPLE_SIZE = 20
 MAX_LISTED_ERRORS = 20
@@ -98,7 +98,7 @@ def load_progress(operation: BulkOperation) -> Plan[BulkProgress]:
         query = operation.order.query
         names = query.values("queue") or (yield from list_queue_names())
         queues = [name for name in names if query.allows("queue", name) and name != operation.order.change.to_queue]
-    replies = yield from Batch([read_progress_call(queue, operation.id) for queue in queues])
+    replies = yield from Pipeline([read_progress_call(queue, operation.id) for queue in queues])
     progress_by_queue = {queue: progress for queue, (progress, _) in zip(queues, replies, strict=True)}
     declared = yield from read_declared_fields(operation.order.query)
     return BulkProgress(operation, tuple(queues), progress_by_queue, declared_fields=declared)
@@ -228,14 +228,14 @@ def count_outcomes(work: BulkProgress) -> Plan[None]:
             yield from _count_moved(work, queue, to_queue)
         return
     calls = [count_outcomes_call(queue, work.operation.id, limit=limits.OPERATION_CHUNK) for queue in queues]
-    for queue, reply in zip(queues, (yield from Batch(calls)), strict=True):
+    for queue, reply in zip(queues, (yield from Pipeline(calls)), strict=True):
         if reply.result == "ok":
             work.by_queue[queue] = reply.progress
 
 
 def _count_moved(work: BulkProgress, queue: str, to_queue: str) -> Plan[None]:
     ids = yield from count_moved_call(queue, work.operation.id, {}, limit=limits.OPERATION_CHUNK)
-    jobs = yield from Batch([job_call(to_queue, job_id, content=False) for job_id in ids])
+    jobs = yield from Pipeline([job_call(to_queue, job_id, content=False) for job_id in ids])
     counters = {}
     for job_id, job in zip(ids, jobs, strict=True):
         if job is None or job.state in (JobState.CANCELLED, JobState.DELETED):
@@ -251,14 +251,14 @@ def _count_moved(work: BulkProgress, queue: str, to_queue: str) -> Plan[None]:
 def drop_empty_queues(work: BulkProgress) -> Plan[None]:
     """Deletes the progress in queues without matching jobs."""
     empty = [queue for queue in work.queues if not work.by_queue[queue].found]
-    yield from Batch([drop_progress_call(queue, work.operation.id) for queue in empty])
+    yield from Pipeline([drop_progress_call(queue, work.operation.id) for queue in empty])
     work.queues = tuple(queue for queue in work.queues if queue not in set(empty))
     work.by_queue = {queue: work.by_queue[queue] for queue in work.queues}
 
 
 def drop_progress(work: BulkProgress) -> Plan[None]:
     """Deletes the progress of a finished operation in all queues."""
-    yield from Batch([drop_progress_call(queue, work.operation.id) for queue in work.queues])
+    yield from Pipeline([drop_progress_call(queue, work.operation.id) for queue in work.queues])
 
 
 @lru_cache(maxsize=limits.MAX_OPERATIONS_ALIVE)

@@ -1,6 +1,6 @@
 -- read_closed_incidents: reads a page of closed incidents, last closed first
 --
--- KEYS[1] closed list records
+-- keys closed
 -- ARGV[1] first int index of the first record
 -- ARGV[2] last  int index of the last record
 -- returns the number of all closed incidents, the records

@@ -1,6 +1,6 @@
 -- read_open_incidents: reads all open incidents
 --
--- KEYS[1] open hash key -> record
+-- keys open
 -- returns key, record, key, record, ...
 -- flags no-writes
 local function read_open_incidents(K, A)

@@ -3,8 +3,7 @@
 -- Of several servers that try the same change, only one succeeds.
 -- The latest 1,000 closed incidents are kept.
 --
--- KEYS[1] open   hash key -> record
--- KEYS[2] closed list records, last closed first
+-- keys open, closed
 -- ARGV[1] key       text identifies the problem
 -- ARGV[2] before    text the record that the caller read; empty to open an incident
 -- ARGV[3] after     text the new record

@@ -2,8 +2,7 @@
 --
 -- Returns each job that stays in the set during all pages. A job may be returned twice.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] set   zset jobs of one state
+-- keys guard, set
 -- ARGV[1] place text position of the page, 0 for the first
 -- ARGV[2] limit int  approximate number of ids
 -- returns position of the next page or 0, ids

@@ -3,9 +3,7 @@
 -- The entry `after` itself must still be in the stream. If it is gone, entries after it may be gone too, and the script
 -- starts at the oldest entry. It adds an empty entry to an empty stream, so that the caller has one to continue from.
 --
--- KEYS[1] guard   none   never exists, see lib/queue.lua
--- KEYS[2] meta    hash   settings, last sequence, next fencing number, sweep times
--- KEYS[3] changes stream ids of changed jobs
+-- keys guard, meta, changes
 -- ARGV[1] after text the last entry that was read, or empty
 -- ARGV[2] limit int  stop after this number of ids, repeated ones included
 -- returns state (off, complete, gap, lost), number of entries left, then id and jobs of each entry

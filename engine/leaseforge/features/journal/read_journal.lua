@@ -1,8 +1,6 @@
 -- read_journal: reads the state of a queue's journal
 --
--- KEYS[1] guard   none   never exists, see lib/queue.lua
--- KEYS[2] meta    hash   settings, last sequence, next fencing number, sweep times
--- KEYS[3] changes stream ids of changed jobs
+-- keys guard, meta, changes
 -- returns setting or empty, last entry, last entry copied to Postgres, number of entries that were not copied, age of the oldest of them in ms
 -- flags no-writes
 -- uses queue

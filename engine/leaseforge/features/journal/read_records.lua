@@ -1,8 +1,6 @@
 -- read_records: reads all that Redis stores of some jobs, for their copies in Postgres
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] scheduled zset id -> due time
--- KEYS[3] retrying  zset id -> due time
+-- keys guard, scheduled, retrying
 -- ARGV[1...] id text
 -- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
 -- flags no-writes

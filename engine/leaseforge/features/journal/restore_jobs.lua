@@ -8,18 +8,7 @@
 --
 -- Redis refuses the whole call when its memory is full.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[3] ready     zset claimable jobs
--- KEYS[4] running   zset id -> lease expiry
--- KEYS[5] scheduled zset id -> due time
--- KEYS[6] retrying  zset id -> due time
--- KEYS[7] completed zset id -> end time
--- KEYS[8] cancelled zset id -> end time
--- KEYS[9] dead      zset id -> end time
--- KEYS[10] deleted   zset id -> time of deletion
--- KEYS[11] groups    hash error groups: key -> last seen
--- KEYS[12] wake      list one token at most, wakes one idle worker
+-- keys guard, meta, ready, running, scheduled, retrying, completed, cancelled, dead, deleted, groups, wake
 -- ARGV[1...] id text | rev int | due_at int or empty | fields packed names and values | content packed payload and result, each absent or present
 -- returns per job: restored, exists, ended
 -- uses queue

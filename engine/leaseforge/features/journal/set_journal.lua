@@ -1,6 +1,6 @@
 -- set_journal: changes whether new queues use the journal
 --
--- KEYS[1] journal string refuse:<entries>, accept:<entries> or off
+-- keys journal
 -- ARGV[1] setting text the new setting
 -- returns ok
 -- flags allow-oom

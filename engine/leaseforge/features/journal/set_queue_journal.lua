@@ -5,9 +5,7 @@
 -- A new queue gets the setting after its first jobs, which may have ended by then. So the script writes ended jobs to the
 -- stream. The reader finds the unfinished ones itself.
 --
--- KEYS[1] guard   none   never exists, see lib/queue.lua
--- KEYS[2] meta    hash   settings, last sequence, next fencing number, sweep times
--- KEYS[3] changes stream ids of changed jobs
+-- keys guard, meta, changes
 -- ARGV[1] setting text refuse:<entries>, accept:<entries> or off
 -- ARGV[2] is_known int 1: also if the queue has no job, because Postgres has jobs of it
 -- ARGV[3] is_new int 1: the journal was on in other queues when this one was created

@@ -2,9 +2,7 @@
 --
 -- Keeps the last copied entry: read_changes needs it to notice lost entries.
 --
--- KEYS[1] guard   none   never exists, see lib/queue.lua
--- KEYS[2] meta    hash   settings, last sequence, next fencing number, sweep times
--- KEYS[3] changes stream ids of changed jobs
+-- keys guard, meta, changes
 -- ARGV[1] up_to text the last entry that was copied
 -- returns number of entries removed
 -- flags allow-oom

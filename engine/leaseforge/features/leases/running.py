@@ -14,8 +14,7 @@ from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import QueueInfo, read_each
 from leaseforge.features.statistics.history import DAY_S, BucketSize, quantile, read_type_fields, type_statistics_call
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 MAX_RUNNING = 50_000
 """A scan ends after about this many jobs."""
@@ -84,12 +83,12 @@ def scan_call(queue: str, cursor: bytes = b"0") -> Call[tuple[bytes, list[_Row]]
     def read(raw: Sequence[Any]) -> tuple[bytes, list[_Row]]:
         return raw[0], _decode_rows(raw[1].decode(errors="replace")) if raw[1] else []
 
-    return Call(ENGINE.load("scan_running"), queue_keys(queue, "running"), (("cursor", cursor),), read)
+    return script_call("scan_running", queue, (("cursor", cursor),), read)
 
 
 def read_running_jobs(listed: Iterable[RunningJob]) -> Plan[list[Job]]:
     """Reads the records of listed jobs, without payloads. Leaves out those that have ended since."""
-    jobs = yield from Batch([job_call(job.queue, job.id, content=False) for job in listed])
+    jobs = yield from Pipeline([job_call(job.queue, job.id, content=False) for job in listed])
     return [job for job in jobs if job and job.state is JobState.RUNNING]
 
 

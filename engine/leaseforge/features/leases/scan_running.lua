@@ -2,8 +2,7 @@
 --
 -- Renewals reorder the set all the time, so only a scan meets every job. It may meet a job twice.
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] running zset id -> lease expiry
+-- keys guard, running
 -- ARGV[1] cursor text 0, or the cursor of the last reply
 -- returns next cursor (0 at the end), JSON list of {id, type, worker, started_at} or nil without jobs
 -- flags no-writes

@@ -19,8 +19,7 @@ from leaseforge.model import limits
 from leaseforge.model.decoding import datetime_or_epoch, int_or_zero, read_members
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import queue_name_problem
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 SKIPPED_RUNS = 3
 STALLED_AFTER = timedelta(hours=1)
@@ -102,7 +101,7 @@ def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSch
     names = [queue.name for queue in queues if not queue.paused and any(queue.counts[state] for state in _UNFINISHED)]
     replies = yield from read_each(names, blocked_schedules_call, lambda *_: [])
     rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
-    jobs = yield from Batch([job_call(queue, job_id, content=False) for queue, _, job_id, _, _ in rows])
+    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, _, job_id, _, _ in rows])
     return [
         BlockedSchedule(name, job, skips, since)
         for (_, name, _, skips, since), job in zip(rows, jobs, strict=True)
@@ -117,7 +116,7 @@ def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetim
         return [(name.decode(), job.decode(), skips, datetime_or_epoch(ms)) for name, job, skips, ms in raw]
 
     args = (("skips", SKIPPED_RUNS), ("limit", MAX_FOUND))
-    return Call(ENGINE.load("read_blocked_schedules"), queue_keys(queue, "schedules"), args, read)
+    return script_call("read_blocked_schedules", queue, args, read)
 
 
 def _find_stalled_batches(
@@ -133,7 +132,7 @@ def _find_stalled_batches(
     for job in due:
         if job.batch and job.batch_queue and not queue_name_problem(job.batch_queue):
             members.setdefault((job.batch_queue, job.batch), job)
-    changes = yield from Batch([batch_change_call(*batch) for batch in members])
+    changes = yield from Pipeline([batch_change_call(*batch) for batch in members])
     return [
         StalledBatch(batch_id, queue, *change, member)
         for ((queue, batch_id), member), change in zip(members.items(), changes, strict=True)
@@ -149,4 +148,4 @@ def batch_change_call(queue: str, batch_id: str) -> Call[tuple[str, int, datetim
             return None
         return (raw[1] or b"").decode(errors="replace"), members.open, datetime_or_epoch(int_or_zero(raw[0]) // 1000)
 
-    return Call(ENGINE.load("read_batch_change"), queue_keys(queue), (("batch", f"{queue}/{batch_id}"),), read)
+    return script_call("read_batch_change", queue, (("batch", f"{queue}/{batch_id}"),), read)

@@ -27,7 +27,7 @@ from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.keys import LAYOUT_VERSION, MIGRATING, SYSTEM, old_layout, system_key
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 from leaseforge.store.server_check import check_layout, enforce
 
 STEPS = (
@@ -127,5 +127,5 @@ def _check_permissions() -> Plan[None]:
 
 def _identify_servers(queues: Sequence[str]) -> Plan[list[list[bytes]]]:
     """Returns the id of the Redis process that has each queue."""
-    reports = yield from Batch([command_call("INFO", "server", queue=queue) for queue in (SYSTEM, *queues)])
+    reports = yield from Pipeline([command_call("INFO", "server", queue=queue) for queue in (SYSTEM, *queues)])
     return [re.findall(rb"run_id:(\w+)", report) for report in reports]

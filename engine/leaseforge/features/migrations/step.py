@@ -10,12 +10,13 @@ from typing import Any
 
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Arg, Call, Plan, queue_keys
+from leaseforge.store.call import Arg, Call, Plan, fixed_keys
 from leaseforge.store.permissions import JOB_KEYS, Permissions, library_commands, library_scripts
-from leaseforge.store.scripts import ENGINE, ScriptLibrary
+from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
+from leaseforge.store.scripts import ScriptLibrary
 
 # The engine's library skips this folder, so that only the Redis user for migrations gets these commands.
-SCRIPTS = ScriptLibrary(files("leaseforge.features.migrations") / "_scripts", base=ENGINE)
+SCRIPTS = ScriptLibrary(files("leaseforge.features.migrations") / "_scripts", base=ENGINE_SCRIPTS)
 AUTH_PREFIX = "lf-auth:{sys}:"
 
 
@@ -44,7 +45,8 @@ class MigrationStep:
 
 def script_call(name: str, queue: str, *arguments: Arg) -> Call[Any]:
     """Calls a script of this folder on the server that has the queue."""
-    return Call(SCRIPTS.load(name), queue_keys(queue), (), lambda reply: reply, arguments)
+    script = SCRIPTS.load(name)
+    return Call(script, fixed_keys(script, queue), (), lambda reply: reply, arguments)
 
 
 def command_call(*words: Arg, queue: str = SYSTEM) -> Call[Any]:
@@ -60,5 +62,5 @@ def read_hash(key: str) -> Plan[dict[str, str]]:
 
 def migration_permissions() -> Permissions:
     """All keys, the commands of the engine, and those that find and rename keys."""
-    commands = library_commands(ENGINE) | library_commands(SCRIPTS) | {"smembers"}
+    commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS) | {"smembers"}
     return Permissions((JOB_KEYS, f"{AUTH_PREFIX}*"), commands, library_scripts(SCRIPTS))

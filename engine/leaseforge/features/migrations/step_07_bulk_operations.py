@@ -10,7 +10,7 @@ from leaseforge.features.bulk.calls import drop_progress_call
 from leaseforge.features.migrations.step import MigrationStep, StepContext, command_call, read_hash
 from leaseforge.model.errors import BadInput
 from leaseforge.model.keys import system_key
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 _TIMES = ("created_since", "created_until", "finished_since", "finished_until")
 
@@ -30,7 +30,7 @@ def convert_operations(context: StepContext) -> Plan[None]:
             context.warn(f"the bulk operation {operation_id} cannot be converted and is no longer shown: {error}")
             continue
         if fields.get("state") == "collecting":
-            yield from Batch([drop_progress_call(queue, operation_id) for queue in context.queues])
+            yield from Pipeline([drop_progress_call(queue, operation_id) for queue in context.queues])
         yield from command_call("HSET", key, "query", query, "groups", groups, "change", "{}")
         context.advance(1)
 

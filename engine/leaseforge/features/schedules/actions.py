@@ -36,7 +36,7 @@ from leaseforge.model.jobs import Durability, NewJob, ResultCode
 from leaseforge.model.limits import MAX_PAGE, MAX_TYPE_BYTES
 from leaseforge.model.schedule import Schedule, due_times, has_same_times, to_unix_ms
 from leaseforge.model.validation import check_action_id, check_job, check_queue_name
-from leaseforge.store.call import Arg, Batch, Plan
+from leaseforge.store.call import Arg, Pipeline, Plan
 
 _NAME = re.compile(rf"[A-Za-z0-9._:/-]{{1,{MAX_TYPE_BYTES}}}")
 _ABANDONED_AFTER_MS = 10_000
@@ -57,7 +57,7 @@ def list_schedules(
             _, names = yield from names_call(queue_name, MAX_SCHEDULES)
             page += [(queue_name, name) for name in names[offset:]]
         offset = max(0, offset - size)
-    found = yield from Batch([read_call(*entry, runs=runs) for entry in page[:limit]])
+    found = yield from Pipeline([read_call(*entry, runs=runs) for entry in page[:limit]])
     return SchedulePage(
         [stored.info for stored in found if stored.info and not stored.has_moved], sum(size for size, _ in sizes)
     )

@@ -13,8 +13,7 @@ from leaseforge.model.errors import BadInput, JournalFull
 from leaseforge.model.jobs import ENDED, JobState, NewJob, ResultCode
 from leaseforge.model.keys import queue_key
 from leaseforge.model.schedule import Schedule, build_schedule, from_unix_ms
-from leaseforge.store.call import Arg, Call, queue_keys, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Arg, Call, read_result_code, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +51,9 @@ def pack_definition(job: NewJob, when: Schedule) -> bytes:
 
 def names_call(queue: str, limit: int) -> Call[tuple[int, list[str]]]:
     """Reads the number of a queue's schedules, and up to `limit` names."""
-    return Call(
-        ENGINE.load("read_schedule_names"),
-        queue_keys(queue, "schedules"),
+    return script_call(
+        "read_schedule_names",
+        queue,
         (("limit", limit),),
         lambda raw: (raw[0], sorted(name.decode(errors="replace") for name in raw[1])),
     )
@@ -87,7 +86,7 @@ def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
             return Snapshot(now_ms, rev.decode(), error=f"cannot read schedule {name} of queue {queue}: {error}")
         return Snapshot(now_ms, info.rev, due_ms, info, has_moved=bool(moved_due))
 
-    return Call(ENGINE.load("read_schedule"), _keys(queue, name), (("name", name), ("limit", runs)), read)
+    return script_call("read_schedule", queue, (("name", name), ("limit", runs)), read, **_schedule_keys(queue, name))
 
 
 def write_call(queue: str, name: str, rev: str, due_ms: int | None, fields: Mapping[str, Arg]) -> Call[ResultCode]:
@@ -105,12 +104,14 @@ def hand_over_call(queue: str, name: str, stored: Snapshot) -> Call[ResultCode]:
 def _write_call(queue: str, name: str, rev: str, next_due: Arg, fields: Mapping[str, Arg]) -> Call[ResultCode]:
     args = (("name", name), ("rev", rev), ("next_due", next_due), ("limit", MAX_SCHEDULES))
     rest = [word for pair in fields.items() for word in pair]
-    return Call(ENGINE.load("write_schedule"), _keys(queue, name), args, read_result_code, rest)
+    return script_call("write_schedule", queue, args, read_result_code, rest, **_schedule_keys(queue, name))
 
 
 def delete_call(queue: str, name: str, rev: str) -> Call[ResultCode]:
     """Deletes a schedule and its runs."""
-    return Call(ENGINE.load("delete_schedule"), _keys(queue, name), (("name", name), ("rev", rev)), read_result_code)
+    return script_call(
+        "delete_schedule", queue, (("name", name), ("rev", rev)), read_result_code, **_schedule_keys(queue, name)
+    )
 
 
 def fire_call(name: str, rev: str, overlap: str, job: NewJob, run: NewRun) -> Call[tuple[str, bool]]:
@@ -121,7 +122,6 @@ def fire_call(name: str, rev: str, overlap: str, job: NewJob, run: NewRun) -> Ca
             raise JournalFull(f"schedule {name} cannot run: the journal of queue {job.queue} is full. Start Postgres")
         return raw[0].decode(), bool(raw[1])
 
-    job_keys = queue_keys(job.queue, "meta", "counts", "ready", "running", "scheduled", "retrying", "cancelled", "wake")
     args = (
         ("name", name),
         ("rev", rev),
@@ -132,15 +132,13 @@ def fire_call(name: str, rev: str, overlap: str, job: NewJob, run: NewRun) -> Ca
         ("missed", run.missed),
         ("is_manual", int(run.is_manual)),
     )
-    keys = _keys(job.queue, name) + job_keys[1:]
-    return Call(ENGINE.load("fire_schedule"), keys, args, read, pack_job(replace(job, id=run.id)))
-
-
-def _keys(queue: str, name: str) -> tuple[tuple[str, str], ...]:
-    return (
-        *queue_keys(queue, "schedules"),
-        *((key, queue_key(queue, f"{key}:{name}")) for key in ("schedule", "runs")),
+    return script_call(
+        "fire_schedule", job.queue, args, read, pack_job(replace(job, id=run.id)), **_schedule_keys(job.queue, name)
     )
+
+
+def _schedule_keys(queue: str, name: str) -> dict[str, str]:
+    return {key: queue_key(queue, f"{key}:{name}") for key in ("schedule", "runs")}
 
 
 def _read_run(run_id: bytes, packed: bytes, job: Sequence[bytes | None]) -> ScheduleRun:

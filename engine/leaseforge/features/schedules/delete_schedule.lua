@@ -2,10 +2,7 @@
 --
 -- Its jobs stay.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
--- KEYS[3] schedule  hash definition and runs of the schedule
--- KEYS[4] runs      list ids of its last 50 runs, newest first
+-- keys guard, schedules, schedule, runs
 -- ARGV[1] name text the schedule
 -- ARGV[2] rev  text the revision that the caller read
 -- returns ok, also if it is gone already; or conflict

@@ -5,18 +5,7 @@
 --
 -- Without allow-oom: a full Redis refuses the call, as a full journal does. The schedule then stays due.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
--- KEYS[3] schedule  hash definition and runs of the schedule
--- KEYS[4] runs      list ids of its last 50 runs, newest first
--- KEYS[5] meta      hash settings, last sequence, next fencing number, sweep times
--- KEYS[6] counts    hash totals of all transitions
--- KEYS[7] ready     zset claimable jobs
--- KEYS[8] running   zset id -> lease expiry
--- KEYS[9] scheduled zset id -> due time
--- KEYS[10] retrying  zset id -> due time
--- KEYS[11] cancelled zset id -> end time
--- KEYS[12] wake      list one token at most, wakes one idle worker
+-- keys guard, schedules, meta, counts, ready, running, scheduled, retrying, cancelled, wake, schedule, runs
 -- ARGV[1] name      text the schedule
 -- ARGV[2] rev       text the revision that the caller read
 -- ARGV[3] next_due  text next due time in ms, or inf

@@ -1,7 +1,6 @@
 -- read_blocked_schedules: the schedules of a queue that skip their runs because their last job has not ended
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
+-- keys guard, schedules
 -- ARGV[1] skips int minimum number of skipped runs since the last job
 -- ARGV[2] limit int maximum number of schedules
 -- returns per schedule: name, id of the job, skipped runs (at most 50), due time of the first of them

@@ -1,9 +1,6 @@
 -- read_schedule: one schedule with its last runs
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
--- KEYS[3] schedule  hash definition and runs of the schedule
--- KEYS[4] runs      list ids of its last 50 runs, newest first
+-- keys guard, schedules, schedule, runs
 -- ARGV[1] name  text the schedule
 -- ARGV[2] limit int maximum number of runs
 -- returns the time in ms, next due time, {rev, definition, paused_until, declared_at, moved_due}, per run {id, run, {state, start, end}}

@@ -1,7 +1,6 @@
 -- read_schedule_names: the schedules of a queue
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
+-- keys guard, schedules
 -- ARGV[1] limit int maximum number of names; 0 only counts
 -- returns number of schedules, their names
 -- flags no-writes

@@ -3,10 +3,7 @@
 -- A schedule that moves to another queue leaves `schedules`, but its hash stays for a day. Workers that know nothing of
 -- moves take it for paused. Without the hash they would create it again.
 --
--- KEYS[1] guard     none never exists, see lib/queue.lua
--- KEYS[2] schedules zset name -> next due time, inf while paused
--- KEYS[3] schedule  hash definition and runs of the schedule
--- KEYS[4] runs      list ids of its last 50 runs, newest first
+-- keys guard, schedules, schedule, runs
 -- ARGV[1] name     text the schedule
 -- ARGV[2] rev      text the revision that the caller read; empty for a new schedule
 -- ARGV[3] next_due text next due time in ms, inf, or moved

@@ -9,8 +9,7 @@ from leaseforge.core.queries.queues import get_queue
 from leaseforge.model.decoding import int_or_zero, read_tags
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 SAMPLE_SIZE = 400
 """With this many jobs, a share is within 5 percentage points in 19 of 20 samples."""
@@ -69,8 +68,9 @@ def composition_call(queue: str, state: JobState) -> Call[Composition]:
             priorities=_shares(priorities, len(sample), total),
         )
 
-    keys = (*queue_keys(queue, "type_counts"), ("set", queue_key(queue, state)))
-    return Call(ENGINE.load("read_composition"), keys, (("state", state.value), ("limit", SAMPLE_SIZE)), read)
+    return script_call(
+        "read_composition", queue, (("state", state.value), ("limit", SAMPLE_SIZE)), read, set=queue_key(queue, state)
+    )
 
 
 def _shares(counts: Mapping[str, int], counted: int, total: int) -> tuple[Share, ...]:

@@ -1,7 +1,6 @@
 -- count_by_type: reads the number of a queue's jobs by state and type
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] type_counts hash number of jobs by <state>:<type>
+-- keys guard, type_counts
 -- ARGV[1] limit int maximum number of fields
 -- ARGV[2...] field text reads only these fields, if any are given
 -- returns fields and values, joined by the byte 255; or nil if there are more than `limit`

@@ -2,7 +2,7 @@
 --
 -- The time grows with the smallest set. The caller limits its size.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1...] set text index:<name>, or a state other than ready
 -- returns the number of jobs
 -- flags no-writes

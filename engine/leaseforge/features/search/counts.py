@@ -11,8 +11,7 @@ from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD, JobQuery
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 MAX_COMPARED = 100_000
 """Entries that one count may look up in other sets, in all queues together. Each takes Redis about a microsecond."""
@@ -62,7 +61,7 @@ def _check_each_job(query: JobQuery, selection: Selection) -> Plan[JobCounts | N
         if sum(scanner.searched for scanner in scanners) > 2 * limits.MAX_SEARCHED:
             return None
         calls = [scanner.next_call(min(limits.CHUNK, scanner.job_set.size + 1)) for scanner in unfinished]
-        for scanner, reply in zip(unfinished, (yield from Batch(calls)), strict=True):
+        for scanner, reply in zip(unfinished, (yield from Pipeline(calls)), strict=True):
             scanner.advance(reply)
     unique = {(match.job_set.queue, match.member): match for scanner in scanners for match in scanner.matches}
     sums = Counter((match.state, match.type) for match in unique.values())
@@ -107,7 +106,7 @@ def _compare_sets(query: JobQuery, selection: Selection) -> Plan[dict[JobState, 
     costs = [cost for _, cost, _ in calls]
     if sum(costs) > MAX_COMPARED or max(costs, default=0) > limits.MAX_SEARCHED:
         return None
-    for (state, _, _), count in zip(calls, (yield from Batch([call for _, _, call in calls])), strict=True):
+    for (state, _, _), count in zip(calls, (yield from Pipeline([call for _, _, call in calls])), strict=True):
         by_state[state] += count
     if subtracts:
         by_state[JobState.READY] -= sum(count for state, count in by_state.items() if state is not JobState.READY)
@@ -122,10 +121,9 @@ def counters_call(queue: str, fields: Sequence[str] = ()) -> Call[list[bytes] | 
             return None
         return raw.split(b"\xff") if raw else []
 
-    keys = queue_keys(queue, "type_counts")
-    return Call(ENGINE.load("count_by_type"), keys, (("limit", limits.MAX_SEARCHED),), read, fields)
+    return script_call("count_by_type", queue, (("limit", limits.MAX_SEARCHED),), read, fields)
 
 
 def common_call(queue: str, names: Sequence[str]) -> Call[int]:
     """Counts the jobs that are in all of these sets."""
-    return Call(ENGINE.load("count_common"), queue_keys(queue), (), int, names)
+    return script_call("count_common", queue, (), int, names)

@@ -8,7 +8,7 @@ from leaseforge.model import limits
 from leaseforge.model.jobs import Job
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 _BATCH_WITH_CONTENT = 8
 """Jobs read at a time with payload and result. Each may have a megabyte."""
@@ -36,5 +36,5 @@ async def export_jobs(store: Store, query: JobQuery, *, with_content: bool, limi
 
 
 def _read_with_content(jobs: Sequence[Job]) -> Plan[list[Job]]:
-    read = yield from Batch([job_call(job.queue, job.id) for job in jobs])
+    read = yield from Pipeline([job_call(job.queue, job.id) for job in jobs])
     return [job for job in read if job is not None]

@@ -9,7 +9,7 @@ from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.jobs import Job, JobState, Parent
 from leaseforge.model.query import JobQuery
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 MAX_PAGES = 2
 """Pages of 100 jobs that are read from a family, and from a batch."""
@@ -62,7 +62,7 @@ def get_family(job: Job) -> Plan[Family]:
     if unlocated := {root, job.batch or root} - {job_id for _, job_id in (*jobs, *parents)}:
         queues = yield from list_queue_names()
         wanted.update((queue, job_id) for queue in queues for job_id in unlocated)
-    replies = yield from Batch([job_call(*key, content=False) for key in wanted - jobs.keys()])
+    replies = yield from Pipeline([job_call(*key, content=False) for key in wanted - jobs.keys()])
     jobs |= {(found.queue, found.id): found for found in replies if found}
 
     removed = [parent for key, parent in parents.items() if key not in jobs]

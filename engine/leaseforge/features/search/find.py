@@ -6,16 +6,16 @@ from math import isnan
 from typing import Any
 
 from leaseforge.core.queries.jobs import check_page
-from leaseforge.features.search.scanner import Match, Position, SetScanner, set_keys
+from leaseforge.features.search.scanner import Match, Position, SetScanner
 from leaseforge.features.search.sets import JobSet, choose_sets
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.decoding import read_fields, read_job
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.keys import queue_key
 from leaseforge.model.query import JobQuery
-from leaseforge.store.call import Batch, Call, Plan
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 _SECTIONS: dict[str, int] = {JobState.RUNNING: 0, JobState.READY: 1, JobState.SCHEDULED: 2, JobState.RETRYING: 2}
 """A list shows its sections one after another. The sets of a section have comparable scores and are merged."""
@@ -82,7 +82,7 @@ def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tupl
     size = sum(scanner.job_set.size for scanner in scanners)
     steps = {scanner: 2 + limit * scanner.job_set.size // size for scanner in scanners}
     while True:
-        replies = yield from Batch([scanner.next_call(count) for scanner, count in steps.items()])
+        replies = yield from Pipeline([scanner.next_call(count) for scanner, count in steps.items()])
         for scanner, reply in zip(steps, replies, strict=True):
             scanner.advance(reply)
 
@@ -108,7 +108,7 @@ def _read_jobs(matches: Sequence[Match], matcher: bytes) -> Plan[tuple[Job, ...]
     members: dict[JobSet, list[bytes]] = {}
     for match in matches:
         members.setdefault(match.job_set, []).append(match.member)
-    replies = yield from Batch([matches_call(job_set, listed, matcher) for job_set, listed in members.items()])
+    replies = yield from Pipeline([matches_call(job_set, listed, matcher) for job_set, listed in members.items()])
     by_set = dict(zip(members, replies, strict=True))
     jobs = [job for match in matches if (job := by_set[match.job_set].get(match.member))]
     # A job that changed its state during the search can be in two sets.
@@ -124,7 +124,14 @@ def matches_call(job_set: JobSet, members: Sequence[bytes], matcher: bytes) -> C
             for member, job_id, record, score in raw
         }
 
-    return Call(ENGINE.load("read_matches"), set_keys(job_set), (("matcher", matcher),), read, members)
+    return script_call(
+        "read_matches",
+        job_set.queue,
+        (("matcher", matcher),),
+        read,
+        members,
+        set=queue_key(job_set.queue, job_set.name),
+    )
 
 
 def _parse_cursor(cursor: str) -> tuple[int, int, tuple[float, bytes] | None]:

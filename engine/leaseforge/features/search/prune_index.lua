@@ -1,7 +1,6 @@
 -- prune_index: removes the entries without a job from one page of an index
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] set   zset the index
+-- keys guard, set
 -- ARGV[1] cursor text position of the page, 0 for the first
 -- ARGV[2] limit  int  approximate number of entries
 -- returns position of the next page or 0

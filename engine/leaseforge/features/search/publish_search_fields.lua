@@ -3,7 +3,7 @@
 -- A field that was already published keeps its time. If there are too many fields, the oldest are removed.
 -- The first decimal of a score is the position of the field in the task's list, 0 to 7.
 --
--- KEYS[1] fields zset field name, space, job type -> time of the first publication
+-- keys fields
 -- ARGV[1] limit int maximum number of fields
 -- ARGV[2...] type text | names text, separated by spaces
 -- returns number of fields

@@ -1,8 +1,6 @@
 -- read_composition: reads the counts by type and a random sample of a queue's jobs in one state
 --
--- KEYS[1] guard       none never exists, see lib/queue.lua
--- KEYS[2] type_counts hash state:type -> number of jobs
--- KEYS[3] set         zset the state's set
+-- keys guard, type_counts, set
 -- ARGV[1] state text the state
 -- ARGV[2] limit int  size of the sample
 -- returns number of jobs; per type: name, count; per sampled job: tags, search, created_by, priority

@@ -2,8 +2,7 @@
 --
 -- Leaves out jobs that no longer match. A damaged job is returned without fields, so that operators see it.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] set   zset the set in which they were found
+-- keys guard, set
 -- ARGV[1] matcher msgpack see matcher.py
 -- ARGV[2...] member text a member of the set
 -- returns per job: member, id, record fields and values, score in the set of its state

@@ -1,6 +1,6 @@
 -- read_search_fields: reads the search fields that workers have published
 --
--- KEYS[1] fields zset field name, space, job type -> time of the first publication
+-- keys fields
 -- returns members and scores
 -- flags no-writes
 local function read_search_fields(K, A)

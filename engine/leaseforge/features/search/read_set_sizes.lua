@@ -1,8 +1,6 @@
 -- read_set_sizes: counts the jobs in some sets of a queue
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] meta  hash exists if the queue exists
--- KEYS[3] type_counts hash number of jobs by <state>:<type>
+-- keys guard, meta, type_counts
 -- ARGV[1] types msgpack job types; if any are given, a state that has none of them counts as empty
 -- ARGV[2...] set text a state, index:<name>, or job:<id> for one job | low text lowest score | high text highest score
 -- returns now, then the size of each set; or empty if there is no such queue

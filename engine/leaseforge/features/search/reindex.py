@@ -6,8 +6,7 @@ from typing import Any
 
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 PAGE_SIZE = 500
 
@@ -46,16 +45,20 @@ def reindex_queue(queue: str) -> Plan[Reindexed]:
 
 def reindex_call(queue: str, state: JobState, progress: bytes = b"", *, limit: int | None = None) -> Call[list[Any]]:
     """Indexes one page of a state. The header of reindex_jobs.lua describes the reply."""
-    keys = (*queue_keys(queue, "counts", "type_counts"), ("set", queue_key(queue, state)))
     args = (("state", state.value), ("progress", progress), ("limit", limit or PAGE_SIZE))
-    return Call(ENGINE.load("reindex_jobs"), keys, args, list)
+    return script_call("reindex_jobs", queue, args, list, set=queue_key(queue, state))
 
 
 def prune_index(queue: str, name: str) -> Plan[None]:
     """Removes the entries of an index, such as `tag:vip`, whose jobs do not exist."""
-    keys = (*queue_keys(queue), ("set", queue_key(queue, f"index:{name}")))
     cursor = b"0"
     while True:
-        cursor = yield from Call(ENGINE.load("prune_index"), keys, (("cursor", cursor), ("limit", PAGE_SIZE)), bytes)
+        cursor = yield from script_call(
+            "prune_index",
+            queue,
+            (("cursor", cursor), ("limit", PAGE_SIZE)),
+            bytes,
+            set=queue_key(queue, f"index:{name}"),
+        )
         if cursor == b"0":
             return

@@ -3,10 +3,7 @@
 -- The caller passes each reply's `progress` to the next call. Counts over several pages are stored only if no job
 -- changed its state in between, which the queue's totals show. Index keys of the wrong type are replaced.
 --
--- KEYS[1] guard       none never exists, see lib/queue.lua
--- KEYS[2] counts      hash totals of all transitions
--- KEYS[3] type_counts hash number of jobs by state and type
--- KEYS[4] set         zset jobs of one state
+-- keys guard, counts, type_counts, set
 -- ARGV[1] state    text  the state of this set
 -- ARGV[2] progress bytes from the last reply; empty for the first page
 -- ARGV[3] limit    int   approximate number of jobs

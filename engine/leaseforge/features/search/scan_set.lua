@@ -1,7 +1,6 @@
 -- scan_set: checks the next jobs of a set against a query
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] set   zset a state or an index; see `entries_after` for a single job
+-- keys guard, set
 -- ARGV[1] descending int     1: the highest score is first
 -- ARGV[2] score      text    continue after this position; empty: start at the beginning
 -- ARGV[3] member     text    member of the position

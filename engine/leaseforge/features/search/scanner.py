@@ -8,8 +8,7 @@ from typing import Any, NamedTuple
 from leaseforge.features.search.sets import JobSet
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
-from leaseforge.store.call import Call, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, script_call
 
 _ASCENDING = frozenset({JobState.RUNNING, JobState.READY, JobState.SCHEDULED, JobState.RETRYING})
 _INVERTED = bytes(reversed(range(256)))
@@ -60,7 +59,9 @@ class SetScanner:
             ("limit", limit),
             ("matcher", self._matcher),
         )
-        return Call(ENGINE.load("scan_set"), set_keys(self.job_set), args, list)
+        return script_call(
+            "scan_set", self.job_set.queue, args, list, set=queue_key(self.job_set.queue, self.job_set.name)
+        )
 
     def advance(self, reply: Sequence[Any]) -> None:
         """Adds the matches of a step and moves to its end."""
@@ -83,8 +84,3 @@ class SetScanner:
             else:
                 score = nextafter(score, inf)
         return Position((score, short), score, short)
-
-
-def set_keys(job_set: JobSet) -> tuple[tuple[str, str], ...]:
-    """The keys of a script that reads one set."""
-    return (*queue_keys(job_set.queue), ("set", queue_key(job_set.queue, job_set.name)))

@@ -14,8 +14,7 @@ from leaseforge.model.jobs import ENDED, JobState
 from leaseforge.model.query import WORD, Condition, JobQuery, word_tags
 from leaseforge.model.ranges import parse_range
 from leaseforge.model.validation import is_job_id
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 _INDEX_KINDS = {"tag": "tag", "creator": "creator", "batch": "batch", "family": "family", "group": "error"}
 _ALL_SCORES = (-inf, inf)
@@ -116,7 +115,7 @@ def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]], types: Seq
     """Reads the Redis time, then the number of entries of each set within its scores. Empty for an unknown queue."""
     rest = [part for name, (low, high) in scores.items() for part in (name, str(low), str(high))]
     args = (("types", msgspec.msgpack.encode(types)),)
-    return Call(ENGINE.load("read_set_sizes"), queue_keys(queue, "meta", "type_counts"), args, list, rest)
+    return script_call("read_set_sizes", queue, args, list, rest)
 
 
 def _read_sizes(

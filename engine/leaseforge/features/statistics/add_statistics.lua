@@ -2,7 +2,7 @@
 --
 -- New values replace earlier ones, so storing a bucket twice does not count it twice.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] step   int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] ttl_ms int how long the buckets are kept
 -- ARGV[3...] bucket int | field text | value int, or bytes for `types`

@@ -22,9 +22,8 @@ from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.model.decoding import int_or_zero, read_fields
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Arg, Batch, Call, Plan, queue_keys
+from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
-from leaseforge.store.scripts import ENGINE
 
 SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced")
 DURATION_CLASSES = 32
@@ -151,7 +150,7 @@ def get_waiting(queues: Sequence[str], *, seconds: int = 3600, step: BucketSize 
 
     def call(queue: str) -> Call[Waiting]:
         args = (("step", int(size)), ("buckets", buckets))
-        return Call(ENGINE.load("read_waiting"), queue_keys(check_queue_name(queue)), args, read)
+        return script_call("read_waiting", check_queue_name(queue), args, read)
 
     unknown = Waiting(datetime.now(UTC) - timedelta(seconds=size * buckets), size, (None,) * buckets)
     return (yield from read_each(queues, call, lambda *_: unknown))
@@ -160,7 +159,7 @@ def get_waiting(queues: Sequence[str], *, seconds: int = 3600, step: BucketSize 
 def sample_waiting_call(queue: str) -> Call[int]:
     """Records how many jobs wait in a queue now."""
     rest = [int(value) for pair in KEPT_BUCKETS.items() for value in pair]
-    return Call(ENGINE.load("sample_waiting"), queue_keys(queue, "ready"), (), int, rest)
+    return script_call("sample_waiting", queue, (), int, rest)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +198,7 @@ def get_type_statistics(queue: str, *, seconds: int = 900) -> Plan[list[TypeStat
         type_statistics_call(queue, step, newest - passed, min(_TYPE_CHUNK, buckets - passed))
         for passed in range(_TYPE_CHUNK, buckets, _TYPE_CHUNK)
     ]
-    for _, further in (yield from Batch(rest)):
+    for _, further in (yield from Pipeline(rest)):
         for field, value in further.items():
             sums[field] = sums.get(field, 0) + value
     return read_type_fields(sums)
@@ -277,7 +276,7 @@ def _stats_call(queue: str, step: BucketSize, buckets: int, ago_s: int = 0) -> C
         return raw[0], [[int_or_zero(value) for value in row] for row in raw[1]]
 
     args = (("step", int(step)), ("buckets", buckets), ("ago_s", ago_s))
-    return Call(ENGINE.load("read_statistics"), queue_keys(queue), args, read, SERIES)
+    return script_call("read_statistics", queue, args, read, SERIES)
 
 
 def type_statistics_call(queue: str, step: BucketSize, newest: int, buckets: int) -> Call[tuple[int, dict[str, int]]]:
@@ -292,12 +291,12 @@ def type_statistics_call(queue: str, step: BucketSize, newest: int, buckets: int
         return raw[0], sums
 
     args = (("step", int(step)), ("newest", newest), ("buckets", buckets))
-    return Call(ENGINE.load("read_type_statistics"), queue_keys(queue), args, read)
+    return script_call("read_type_statistics", queue, args, read)
 
 
 def roll_up_call(queue: str) -> Call[int]:
     """Rolls up the buckets of a queue. The sweeps of workers do this too, but a queue may have no workers."""
-    return Call(ENGINE.load("roll_up"), queue_keys(queue, "meta"), (), lambda raw: int(raw))
+    return script_call("roll_up", queue, (), lambda raw: int(raw))
 
 
 def add_statistics_call(step: BucketSize, buckets: int, tables: Sequence[tuple[int, list[list[int]]]]) -> Call[int]:
@@ -320,7 +319,7 @@ def store_types_call(step: BucketSize, bucket: int, fields: Mapping[str, int]) -
 def _store_call(step: BucketSize, sums: Mapping[tuple[int, str], int | bytes]) -> Call[int]:
     rest: list[Arg] = [arg for (bucket, name), value in sums.items() for arg in (bucket, name, value)]
     args = (("step", int(step)), ("ttl_ms", KEPT_BUCKETS[step] * step * 1000))
-    return Call(ENGINE.load("add_statistics"), queue_keys(SYSTEM), args, lambda raw: int(raw), rest)
+    return script_call("add_statistics", SYSTEM, args, lambda raw: int(raw), rest)
 
 
 def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:

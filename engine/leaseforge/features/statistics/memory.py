@@ -5,8 +5,7 @@ from dataclasses import dataclass
 
 from leaseforge.core.queries.queues import read_each
 from leaseforge.model.jobs import JobState
-from leaseforge.store.call import Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Plan, script_call
 
 _OVERHEAD_BYTES = 400
 """What Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
@@ -38,4 +37,4 @@ def job_sizes_call(queue: str) -> Call[list[MemoryUse]]:
             if jobs
         ]
 
-    return Call(ENGINE.load("sample_job_sizes"), queue_keys(queue), (), read, [state.value for state in JobState])
+    return script_call("sample_job_sizes", queue, (), read, [state.value for state in JobState])

@@ -1,6 +1,6 @@
 -- read_releases: reads the releases, oldest first
 --
--- KEYS[1] releases zset release -> start of its first worker
+-- keys releases
 -- returns releases and their start times
 -- flags no-writes
 local function read_releases(K, A)

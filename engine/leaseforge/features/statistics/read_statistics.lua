@@ -1,6 +1,6 @@
 -- read_statistics: reads the latest buckets of one size, oldest first
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] buckets int number of buckets, 1 to 720
 -- ARGV[3] ago_s   int age of the newest bucket in seconds

@@ -3,7 +3,7 @@
 -- A bucket with 100 busy job types has several thousand fields, so the caller reads a longer time in several calls.
 -- The buckets of all queues together hold these fields compressed, in the field `types`.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] step    int length of a bucket in seconds: 10, 300, 3600, 86400
 -- ARGV[2] newest  int the newest of the buckets (Unix time / step), or -1 for the current one
 -- ARGV[3] buckets int number of buckets, 1 to 4, or up to 6 of 10 s

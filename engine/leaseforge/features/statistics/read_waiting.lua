@@ -1,6 +1,6 @@
 -- read_waiting: reads the latest samples of waiting jobs, oldest first
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] step    int length of a bucket in seconds
 -- ARGV[2] buckets int number of buckets, 1 to 720
 -- returns the first bucket, then per bucket the number of jobs, nil without a sample

@@ -1,6 +1,6 @@
 -- record_releases: stores the earliest start of each release, and keeps the latest 500 releases
 --
--- KEYS[1] releases zset release -> start of its first worker
+-- keys releases
 -- ARGV[1...] release text | started_at int
 -- returns the number of stored releases
 -- flags allow-oom

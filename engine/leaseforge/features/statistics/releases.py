@@ -5,11 +5,8 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from leaseforge.model.decoding import int_or_zero, read_fields
-from leaseforge.model.keys import system_key
-from leaseforge.store.call import Arg, Call
-from leaseforge.store.scripts import ENGINE
-
-_KEYS = (("releases", system_key("releases")),)
+from leaseforge.model.keys import SYSTEM
+from leaseforge.store.call import Arg, Call, script_call
 
 
 class Release(NamedTuple):
@@ -24,7 +21,7 @@ def record_releases(releases: Iterable[Release]) -> Call[int]:
     rest: list[Arg] = []
     for at, name in releases:
         rest += (name, round(at.timestamp() * 1000))
-    return Call(ENGINE.load("record_releases"), _KEYS, (), int, rest)
+    return script_call("record_releases", SYSTEM, (), int, rest)
 
 
 def list_releases() -> Call[list[Release]]:
@@ -34,4 +31,4 @@ def list_releases() -> Call[list[Release]]:
         starts = read_fields(raw)
         return [Release(datetime.fromtimestamp(int_or_zero(ms) / 1000, UTC), name) for name, ms in starts.items()]
 
-    return Call(ENGINE.load("read_releases"), _KEYS, (), read)
+    return script_call("read_releases", SYSTEM, (), read)

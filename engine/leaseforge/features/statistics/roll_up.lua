@@ -3,8 +3,7 @@
 -- Adds each bucket once and in order, at most 60 per call and fewer if they are large. The first call for a queue
 -- starts with the oldest bucket that is kept, because jobs may have been enqueued long before the first sweep.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] meta  hash settings, last sequence, next fencing number, sweep times
+-- keys guard, meta
 -- returns how many buckets were added
 -- flags allow-oom
 -- uses queue

@@ -3,7 +3,7 @@
 -- Reads up to 10 jobs, spread evenly over the state, and fewer if they are large. It adds up the lengths of their
 -- values, because a Redis user for Leaseforge need not be allowed to run MEMORY USAGE.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1...] state text
 -- returns per state: number of jobs, number of measured jobs, their bytes
 -- flags no-writes

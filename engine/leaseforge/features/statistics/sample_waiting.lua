@@ -2,8 +2,7 @@
 --
 -- One hash holds 100 buckets, so that Redis stores it compactly.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] ready zset waiting jobs
+-- keys guard, ready
 -- ARGV[1...] step int | kept_buckets int
 -- returns the number of waiting jobs
 -- flags allow-oom

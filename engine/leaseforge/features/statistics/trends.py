@@ -23,7 +23,7 @@ from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 MAX_HISTORY_S = KEPT_BUCKETS[BucketSize.DAY] * DAY_S
 MIN_ATTEMPTS = 20
@@ -128,7 +128,7 @@ def get_history(
     builder = _HistoryBuilder()
     for offset in range(0, len(buckets), _BUCKETS_PER_BATCH):
         calls = [type_statistics_call(source, step, each, 1) for each in buckets[offset : offset + _BUCKETS_PER_BATCH]]
-        for _, fields in (yield from Batch(calls)):
+        for _, fields in (yield from Pipeline(calls)):
             builder.add(_select_type(fields, job_type) if job_type else fields)
     return builder.build(buckets[0] * step, step, now_s)
 

@@ -3,9 +3,7 @@
 -- The command stays until the worker confirms it or its report expires. Workers with long leases report less often than
 -- `ttl_ms`, so the command lives at least as long as the report.
 --
--- KEYS[1] workers zset   id -> last seen
--- KEYS[2] worker  string last report of this worker
--- KEYS[3] command string pending command: id, space, quiet | resume | stop
+-- keys workers, worker, command
 -- ARGV[1] id      text the worker
 -- ARGV[2] command text quiet, resume, stop
 -- ARGV[3] ttl_ms  int  minimum lifetime of the command

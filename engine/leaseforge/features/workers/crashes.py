@@ -9,7 +9,7 @@ from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.jobs import Job
 from leaseforge.model.redaction import redact_and_cut
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 
 MAX_LOG_BYTES = 4096
 MAX_JOBS = 100
@@ -57,7 +57,7 @@ def list_interrupted_jobs(info: WorkerInfo) -> Plan[list[InterruptedJob]]:
     leased = [(entry.job.queue, entry.job.id) for entry in (yield from get_reported_leases(info)) if entry.lease]
     recovered = [(job.queue, job.id) for job in (yield from lost_jobs(info))]
     ids = list(dict.fromkeys(leased + recovered))[:MAX_JOBS]
-    jobs = yield from Batch([job_call(queue, job_id, content=False) for queue, job_id in ids])
+    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, job_id in ids])
     ran_s = {job.id: max((info.last_seen_at - job.started_at).total_seconds(), 0) for job in info.running}
     # `recoveries` includes this crash only after the lease has expired.
     found = [

@@ -1,8 +1,6 @@
 -- deregister_worker: removes a worker that has stopped
 --
--- KEYS[1] workers  zset   id -> last seen
--- KEYS[2] worker   string last report of this worker
--- KEYS[3] command  string pending command
+-- keys workers, worker, command
 -- ARGV[1] id text the worker's run id
 -- ARGV[2...] queue text
 -- returns ok

@@ -10,8 +10,7 @@ from leaseforge.model.decoding import datetime_or_none, fence_of_token, int_or_z
 from leaseforge.model.jobs import Progress
 from leaseforge.model.keys import lost_key, queue_key
 from leaseforge.model.validation import is_job_id, queue_name_problem
-from leaseforge.store.call import Batch, Call, Plan, queue_keys
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,7 @@ def get_reported_leases(info: WorkerInfo) -> Plan[tuple[ReportedJobLease, ...]]:
         # A report may contain invalid names. Such jobs are shown without a lease.
         if queue_name_problem(job.queue) is None and is_job_id(job.id):
             by_queue.setdefault(job.queue, []).append(job.id)
-    replies = yield from Batch([leases_call(queue, ids) for queue, ids in by_queue.items()])
+    replies = yield from Pipeline([leases_call(queue, ids) for queue, ids in by_queue.items()])
     leases = {
         (queue, job_id): lease
         for (queue, ids), reply in zip(by_queue.items(), replies, strict=True)
@@ -66,7 +65,7 @@ class LostJob:
 def lost_jobs(info: WorkerInfo) -> Plan[tuple[LostJob, ...]]:
     """The jobs whose leases the worker lost within the last hour, at most 100 of each of its queues."""
     queues = [name for name in info.queues if queue_name_problem(name) is None]
-    replies = yield from Batch([lost_call(queue, info.id) for queue in queues])
+    replies = yield from Pipeline([lost_call(queue, info.id) for queue in queues])
     return tuple(job for jobs in replies for job in jobs)
 
 
@@ -84,8 +83,7 @@ def _listed_jobs_call(queue: str, key: str) -> Call[list[LostJob]]:
     def read(raw: Sequence[Any]) -> list[LostJob]:
         return [LostJob(job_id, queue, job_type, state) for job_id, job_type, state in map(_decode_row, raw)]
 
-    keys = (*queue_keys(queue), ("lost", key))
-    return Call(ENGINE.load("read_lost"), keys, (), read)
+    return script_call("read_lost", queue, (), read, lost=key)
 
 
 def _decode_row(row: Sequence[bytes]) -> list[str]:
@@ -99,7 +97,7 @@ def leases_call(queue: str, ids: Sequence[str]) -> Call[list[Lease | None]]:
         now = datetime_or_none(raw[0])
         return [_lease(now, row) if row and now else None for row in raw[1]]
 
-    return Call(ENGINE.load("read_leases"), queue_keys(queue, "running"), (), read, ids)
+    return script_call("read_leases", queue, (), read, ids)
 
 
 def _lease(now: datetime, row: Sequence[bytes | None]) -> Lease | None:

@@ -2,8 +2,7 @@
 --
 -- An empty value removes that of the type. If there are too many types, those published longest ago are removed.
 --
--- KEYS[1] values    hash type -> value
--- KEYS[2] published zset type -> time of the last publication
+-- keys values, published
 -- ARGV[1] limit int maximum number of types
 -- ARGV[2...] type text | value text
 -- returns number of types with a value

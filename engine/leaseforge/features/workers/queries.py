@@ -12,9 +12,8 @@ from leaseforge.features.workers.model import Command, WorkerInfo, WorkerReport,
 from leaseforge.model import limits
 from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.errors import WorkerNotFound
-from leaseforge.model.keys import system_key, worker_command_key, worker_key
-from leaseforge.store.call import Call, Plan
-from leaseforge.store.scripts import ENGINE
+from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
+from leaseforge.store.call import Call, Plan, script_call
 
 
 def list_workers(*, offset: int = 0, limit: int = limits.MAX_PAGE) -> Plan[Page[WorkerInfo]]:
@@ -26,12 +25,7 @@ def list_workers(*, offset: int = 0, limit: int = limits.MAX_PAGE) -> Plan[Page[
         items = tuple(info for row in raw[2] if (info := _worker(now, *row)) is not None)
         return Page(items, raw[1], offset, limit)
 
-    call: Call[Page[WorkerInfo]] = Call(
-        ENGINE.load("read_workers"),
-        (("workers", system_key("workers")),),
-        (("offset", offset), ("limit", limit)),
-        read,
-    )
+    call: Call[Page[WorkerInfo]] = script_call("read_workers", SYSTEM, (("offset", offset), ("limit", limit)), read)
     return (yield from call)
 
 
@@ -61,12 +55,14 @@ def _worker_call(worker_id: str) -> Call[WorkerInfo | None]:
         info = _worker(int(raw[0]), worker_id.encode(), raw[1], raw[2]) if raw else None
         return info and replace(info, wanted=_pending_command(raw[3]))
 
-    keys = (
-        ("workers", system_key("workers")),
-        ("worker", worker_key(worker_id)),
-        ("command", worker_command_key(worker_id)),
+    return script_call(
+        "read_worker",
+        SYSTEM,
+        (("id", worker_id),),
+        read,
+        worker=worker_key(worker_id),
+        command=worker_command_key(worker_id),
     )
-    return Call(ENGINE.load("read_worker"), keys, (("id", worker_id),), read)
 
 
 def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> WorkerInfo | None:

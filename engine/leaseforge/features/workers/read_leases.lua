@@ -1,7 +1,6 @@
 -- read_leases: reads the leases and tokens of jobs that a worker reported
 --
--- KEYS[1] guard   none never exists, see lib/queue.lua
--- KEYS[2] running zset id -> lease expiry
+-- keys guard, running
 -- ARGV[1...] id text
 -- returns now, then per id: token, lease expiry, attempts, progress, cancel_requested; empty if it does not run
 -- flags no-writes

@@ -1,7 +1,6 @@
 -- read_lost: reads the jobs whose leases a worker lost within the last hour, or the jobs that crashed twice
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
--- KEYS[2] lost  list ids of the jobs
+-- keys guard, lost
 -- returns per job, newest loss first: id, type, current state; deleted jobs are left out
 -- flags no-writes
 -- uses queue

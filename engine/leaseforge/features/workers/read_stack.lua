@@ -1,6 +1,6 @@
 -- read_stack: reads a worker's last answer to a request for the stack of a job
 --
--- KEYS[1] stack string time, space, stack
+-- keys stack
 -- returns the answer, or empty
 -- flags no-writes
 local function read_stack(K, A)

@@ -1,6 +1,6 @@
 -- read_task_info: reads the payload schema or the defaults of a job type
 --
--- KEYS[1] values hash type -> value
+-- keys values
 -- ARGV[1] type text the job type
 -- returns the value, or empty
 -- flags no-writes

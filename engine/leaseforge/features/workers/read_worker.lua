@@ -1,8 +1,6 @@
 -- read_worker: reads the last report of a worker and its pending command
 --
--- KEYS[1] workers zset   id -> last seen
--- KEYS[2] worker  string last report of this worker
--- KEYS[3] command string pending command: id, space, quiet | resume | stop
+-- keys workers, worker, command
 -- ARGV[1] id text the worker
 -- returns now, last seen, report, command or empty; or empty
 -- flags no-writes

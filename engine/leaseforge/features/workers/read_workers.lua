@@ -1,6 +1,6 @@
 -- read_workers: reads one page of the workers, the last seen first, including lost ones
 --
--- KEYS[1] workers zset id -> last seen
+-- keys workers
 -- ARGV[1] offset int number of workers to skip
 -- ARGV[2] limit  int maximum number of workers, 1 to 1,000
 -- returns now, total, then per worker: id, last seen, report

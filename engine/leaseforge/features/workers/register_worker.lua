@@ -2,10 +2,7 @@
 --
 -- The command is returned with each report until the worker confirms its id, so a lost reply does not lose it.
 --
--- KEYS[1] workers  zset   id -> last seen
--- KEYS[2] worker   string last report of this worker
--- KEYS[3] command  string pending command: id, space, quiet | resume | stop
--- KEYS[4] stack_requests hash job id -> time of the request
+-- keys workers, worker, command, stack_requests
 -- ARGV[1] id      text    the worker's run id
 -- ARGV[2] report  msgpack its report
 -- ARGV[3] ttl_ms  int     without another report within this time the worker is lost

@@ -9,9 +9,8 @@ from leaseforge.features.workers.model import Command, Registered, WorkerReport,
 from leaseforge.features.workers.stacks import stack_requests_key
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import system_key, worker_command_key, worker_key
-from leaseforge.store.call import Call, Plan, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
+from leaseforge.store.call import Call, Plan, read_result_code, script_call
 
 _pack = msgspec.msgpack.Encoder().encode
 
@@ -25,28 +24,26 @@ def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered
         job_ids = tuple(job_id.decode(errors="replace") for job_id in raw[3])
         return Registered(raw[0].decode(), raw[1].decode(), consumers, is_new=bool(raw[2]), stack_requests=job_ids)
 
-    return Call(
-        ENGINE.load("register_worker"),
-        (*_worker_keys(report.id), ("stack_requests", stack_requests_key(report.id))),
+    return script_call(
+        "register_worker",
+        SYSTEM,
         (("id", report.id), ("report", _pack(report)), ("ttl_ms", report.ttl_ms), ("heard", heard)),
         read,
         queues,
+        stack_requests=stack_requests_key(report.id),
+        **_worker_keys(report.id),
     )
 
 
 def deregister_worker(worker_id: str, queues: Sequence[str]) -> Call[bool]:
     """Removes a worker that has stopped from the list."""
-    return Call(
-        ENGINE.load("deregister_worker"), _worker_keys(worker_id), (("id", worker_id),), lambda raw: True, tuple(queues)
+    return script_call(
+        "deregister_worker", SYSTEM, (("id", worker_id),), lambda raw: True, tuple(queues), **_worker_keys(worker_id)
     )
 
 
-def _worker_keys(worker_id: str) -> tuple[tuple[str, str], ...]:
-    return (
-        ("workers", system_key("workers")),
-        ("worker", worker_key(worker_id)),
-        ("command", worker_command_key(worker_id)),
-    )
+def _worker_keys(worker_id: str) -> dict[str, str]:
+    return {"worker": worker_key(worker_id), "command": worker_command_key(worker_id)}
 
 
 def command_worker(worker_id: str, command: str) -> Plan[bool]:
@@ -58,10 +55,11 @@ def command_worker(worker_id: str, command: str) -> Plan[bool]:
         raise BadInput([FieldProblem("command", f"must be one of {', '.join(Command)}")])
     if not is_worker_id(worker_id):
         return False
-    call: Call[ResultCode] = Call(
-        ENGINE.load("command_worker"),
-        _worker_keys(worker_id),
+    call: Call[ResultCode] = script_call(
+        "command_worker",
+        SYSTEM,
         (("id", worker_id), ("command", command), ("ttl_ms", 60_000)),
         read_result_code,
+        **_worker_keys(worker_id),
     )
     return (yield from call) is ResultCode.OK

@@ -2,7 +2,7 @@
 --
 -- The request stays until the worker answers it or `ttl_ms` has passed.
 --
--- KEYS[1] stack_requests hash job id -> time of the request
+-- keys stack_requests
 -- ARGV[1] id     text the job
 -- ARGV[2] ttl_ms int  lifetime of the request
 -- returns now

@@ -1,7 +1,6 @@
 -- save_stack: stores a worker's answer to a request for the stack of a job
 --
--- KEYS[1] stack_requests hash   job id -> time of the request
--- KEYS[2] stack          string time, space, stack
+-- keys stack_requests, stack
 -- ARGV[1] id     text the job
 -- ARGV[2] stack  text the stack, or empty if the worker does not run the job
 -- ARGV[3] ttl_ms int  lifetime of the answer

@@ -10,13 +10,12 @@ from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.queries import get_worker
 from leaseforge.model.decoding import datetime_or_epoch, datetime_or_none
 from leaseforge.model.errors import WorkerNotFound
-from leaseforge.model.keys import system_key
+from leaseforge.model.keys import SYSTEM, system_key
 from leaseforge.model.limits import MAX_LEASE_MS
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Call, read_result_code
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, read_result_code, script_call
 
 MAX_STACK_BYTES = 16 * 1024
 _KEEP_ANSWER_MS = 10 * 60_000
@@ -91,16 +90,27 @@ def _stack_key(worker_id: str, job_id: str) -> str:
 
 def request_stack_call(worker_id: str, job_id: str) -> Call[datetime]:
     """Stores a request, and returns its time."""
-    keys = (("stack_requests", stack_requests_key(worker_id)),)
-    return Call(ENGINE.load("request_stack"), keys, (("id", job_id), ("ttl_ms", MAX_LEASE_MS)), datetime_or_epoch)
+    return script_call(
+        "request_stack",
+        SYSTEM,
+        (("id", job_id), ("ttl_ms", MAX_LEASE_MS)),
+        datetime_or_epoch,
+        stack_requests=stack_requests_key(worker_id),
+    )
 
 
 def save_stack_call(worker_id: str, job_id: str, text: str) -> Call[object]:
     """Stores a worker's answer, masked and cut to its last 16 KiB. '' means that the worker does not run the job."""
-    keys = (("stack_requests", stack_requests_key(worker_id)), ("stack", _stack_key(worker_id, job_id)))
     stack = redact_and_cut(text, MAX_STACK_BYTES, keep_end=True)
     arguments = (("id", job_id), ("stack", stack), ("ttl_ms", _KEEP_ANSWER_MS))
-    return Call(ENGINE.load("save_stack"), keys, arguments, read_result_code)
+    return script_call(
+        "save_stack",
+        SYSTEM,
+        arguments,
+        read_result_code,
+        stack_requests=stack_requests_key(worker_id),
+        stack=_stack_key(worker_id, job_id),
+    )
 
 
 def read_stack_call(worker_id: str, job_id: str) -> Call[JobStack]:
@@ -112,4 +122,4 @@ def read_stack_call(worker_id: str, job_id: str) -> Call[JobStack]:
         at, _, text = raw.decode(errors="replace").partition(" ")
         return JobStack(StackStatus.OK if text else StackStatus.NOT_RUNNING, text, datetime_or_none(at))
 
-    return Call(ENGINE.load("read_stack"), (("stack", _stack_key(worker_id, job_id)),), (), read)
+    return script_call("read_stack", SYSTEM, (), read, stack=_stack_key(worker_id, job_id))

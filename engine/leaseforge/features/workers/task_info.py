@@ -12,13 +12,13 @@ from leaseforge.model.jobs import Options
 from leaseforge.model.keys import (
     PAYLOAD_SCHEMAS,
     PAYLOAD_SCHEMAS_PUBLISHED,
+    SYSTEM,
     TASK_DEFAULTS,
     TASK_DEFAULTS_PUBLISHED,
     system_key,
 )
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge.store.call import Call
-from leaseforge.store.scripts import ENGINE
+from leaseforge.store.call import Call, script_call
 
 
 def publish_payload_schemas(forms: Mapping[str, bytes]) -> Call[int]:
@@ -26,32 +26,48 @@ def publish_payload_schemas(forms: Mapping[str, bytes]) -> Call[int]:
     flat: list[str | bytes] = []
     for job_type, schema in forms.items():
         flat += [job_type, schema if len(schema) <= limits.MAX_FORM_BYTES else b""]
-    keys = (("values", system_key(PAYLOAD_SCHEMAS)), ("published", system_key(PAYLOAD_SCHEMAS_PUBLISHED)))
-    return Call(ENGINE.load("publish_task_info"), keys, (("limit", limits.MAX_FORMS),), int, tuple(flat))
+    return script_call(
+        "publish_task_info",
+        SYSTEM,
+        (("limit", limits.MAX_FORMS),),
+        int,
+        tuple(flat),
+        values=system_key(PAYLOAD_SCHEMAS),
+        published=system_key(PAYLOAD_SCHEMAS_PUBLISHED),
+    )
 
 
 def payload_schema_call(job_type: str) -> Call[bytes | None]:
     """The JSON Schema for the payloads of a job type, or None."""
-    return Call(
-        ENGINE.load("read_task_info"),
-        (("values", system_key(PAYLOAD_SCHEMAS)),),
+    return script_call(
+        "read_task_info",
+        SYSTEM,
         (("type", job_type),),
         lambda raw: bytes(raw) or None,
+        values=system_key(PAYLOAD_SCHEMAS),
     )
 
 
 def publish_task_defaults(policies: Mapping[str, RetryPolicy]) -> Call[int]:
     """Stores, by job type, the options of jobs that set none. The worker that starts last wins."""
     flat = [part for name, policy in policies.items() for part in (name, Options(**asdict(policy)).encode())]
-    keys = (("values", system_key(TASK_DEFAULTS)), ("published", system_key(TASK_DEFAULTS_PUBLISHED)))
-    return Call(ENGINE.load("publish_task_info"), keys, (("limit", limits.MAX_FORMS),), int, tuple(flat))
+    return script_call(
+        "publish_task_info",
+        SYSTEM,
+        (("limit", limits.MAX_FORMS),),
+        int,
+        tuple(flat),
+        values=system_key(TASK_DEFAULTS),
+        published=system_key(TASK_DEFAULTS_PUBLISHED),
+    )
 
 
 def task_defaults_call(job_type: str) -> Call[RetryPolicy | None]:
     """The default options of a job type, or None if no worker has published them."""
-    return Call(
-        ENGINE.load("read_task_info"),
-        (("values", system_key(TASK_DEFAULTS)),),
+    return script_call(
+        "read_task_info",
+        SYSTEM,
         (("type", job_type),),
         lambda raw: RetryPolicy().with_options(Options.decode(raw)) if raw else None,
+        values=system_key(TASK_DEFAULTS),
     )

@@ -6,7 +6,7 @@ from leaseforge.core.transitions.operator import cancel_job, requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, ResultCode
-from leaseforge.store.call import Batch, Call
+from leaseforge.store.call import Call, Pipeline
 from tests.support.live_queue import LiveQueue
 
 UNKNOWN = "00000000-0000-4000-8000-000000000000"
@@ -118,7 +118,7 @@ def test_an_action_reads_no_payload_to_find_its_job(live_queue: LiveQueue) -> No
 
     lookup = plan.send(live_queue.run(names))
 
-    assert isinstance(lookup, Batch)
+    assert isinstance(lookup, Pipeline)
     assert [dict(call.args)["content"] for call in lookup.calls] == [0]
 
 

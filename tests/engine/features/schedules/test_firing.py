@@ -19,7 +19,7 @@ from leaseforge.model.errors import JournalFull
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.model.schedule import Missed, Overlap
 from leaseforge.model.validation import new_job
-from leaseforge.store.call import Batch, Call, Plan
+from leaseforge.store.call import Call, Pipeline, Plan
 from tests.engine.features.journal.test_changes import fill_stream
 from tests.support.live_queue import LiveQueue
 
@@ -39,7 +39,7 @@ class Timeline:
         self.job = new_job("work", queue=live_queue.name)
 
     def send(self, step: object) -> Any:
-        if isinstance(step, Batch):
+        if isinstance(step, Pipeline):
             return [self.send(call) for call in step.calls]
         assert isinstance(step, Call)
         text = step.script.text.replace("redis.call('TIME')", "{ table.remove(ARGV), 0 }")

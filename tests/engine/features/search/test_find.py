@@ -16,7 +16,7 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.model.ranges import format_time
 from leaseforge.model.validation import new_job
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 from tests.support.live_queue import LiveQueue
 
 
@@ -311,7 +311,7 @@ def test_jobs_that_leave_while_a_page_is_read_take_no_others_along(live_queue: L
         step = next(plan)
         while True:
             answer = yield step
-            if isinstance(step, Batch) and step.calls[0].script.name == "read_set_sizes":
+            if isinstance(step, Pipeline) and step.calls[0].script.name == "read_set_sizes":
                 met += 1
                 for job_id in ids[:leaving]:
                     yield from delete_job(job_id)
@@ -343,7 +343,7 @@ def test_a_job_that_stops_matching_before_its_record_is_read_is_left_out(live_qu
 
     def interrupted() -> Plan[None]:
         nonlocal step
-        while not (isinstance(step, Batch) and step.calls[0].script.name == "read_matches"):
+        while not (isinstance(step, Pipeline) and step.calls[0].script.name == "read_matches"):
             step = plan.send((yield step))
         yield from cancel_job(first, action_id="a")
         reply = yield step

@@ -1,6 +1,6 @@
 -- convert_error_groups: turns up to 100 groups of dead jobs into error groups
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- returns the number of groups; 0 when none is left
 -- flags allow-oom
 -- uses records

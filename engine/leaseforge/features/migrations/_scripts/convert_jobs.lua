@@ -1,6 +1,6 @@
 -- convert_jobs: marks jobs with a unique key, and turns a fixed backoff into equal delays
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] place  text a state, or outbox
 -- ARGV[2] cursor int  0 for the first call
 -- returns the next cursor or 0 at the end, the number of jobs read

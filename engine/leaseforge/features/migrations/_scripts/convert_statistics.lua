@@ -3,7 +3,7 @@
 -- Old and new classes look alike, so `stats:migrated` records how far each size is converted. It outlives all buckets
 -- of layout 1.
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] step int length of a bucket in seconds
 -- ARGV[2] kept int number of buckets that can exist
 -- returns 1 if buckets are left, the number of converted buckets

@@ -1,6 +1,6 @@
 -- move_auth_keys: renames the keys of accounts, sessions, tokens and the audit trail among the next keys of the server
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] cursor text 0 for the first call
 -- ARGV[2] prefix text the new start of their names
 -- returns the next cursor, the number of renamed keys, a new name that is taken or nothing

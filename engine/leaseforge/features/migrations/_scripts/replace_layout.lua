@@ -1,6 +1,6 @@
 -- replace_layout: changes the layout version, unless another process has changed it
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1] expected text the stored version
 -- ARGV[2] version  text the new one
 -- returns the version that is stored now

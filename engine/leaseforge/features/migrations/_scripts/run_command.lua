@@ -1,6 +1,6 @@
 -- run_command: runs one command on the server that has a queue
 --
--- KEYS[1] guard none never exists, see lib/queue.lua
+-- keys guard
 -- ARGV[1...] word bytes
 -- returns the reply of the command
 -- flags allow-oom

@@ -162,13 +162,23 @@ def test_a_composed_script_declares_every_key_of_its_parts(subtests: pytest.Subt
                     assert set(header(library, part).keys) <= set(declared.keys)
 
 
-def test_a_script_that_counts_without_the_key_counts_is_refused(tmp_path: Path) -> None:
-    (tmp_path / "tally.lua").write_text(
-        "-- tally: x\n-- keys guard\n-- uses queue\nlocal function tally(K, A)\n  count('x')\nend"
+def test_a_script_ends_with_the_flushes_of_the_functions_it_reaches_in_their_order(tmp_path: Path) -> None:
+    (tmp_path / "main.lua").write_text(
+        "-- flush 10 after a: last()\n-- flush 2 after b, a: first()\n-- flush 3 after b: never()\n"
+        "local function a()\nend\nlocal function b()\nend\nlocal function main(K, A)\n  a()\nend"
     )
 
-    with pytest.raises(ValueError, match="tally counts, so its header must name the key counts"):
-        ScriptLibrary(tmp_path, base=SCRIPTS).load("tally")
+    text = ScriptLibrary(tmp_path, base=SCRIPTS).load("main").text
+
+    assert text.endswith("main(K, ARGV)\nfirst()\nlast()\nreturn reply\n")
+
+
+def test_every_flush_follows_functions_that_exist() -> None:
+    sources = [SCRIPTS.source(part) for part in SCRIPTS.parts()]
+    flushes = [flush for source in sources for flush in parse_header(source).flushes]
+
+    assert len({flush.order for flush in flushes}) == "".join(sources).count("\n-- flush ")
+    assert {name for flush in flushes for name in flush.collectors} <= functions("".join(sources)).keys()
 
 
 def test_a_script_contains_only_the_functions_it_reaches(tmp_path: Path) -> None:

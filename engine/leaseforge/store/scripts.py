@@ -4,6 +4,9 @@ A file `verb.lua` defines `local function verb(K, A)`. `K` holds the keys by nam
 header comment lists them, and tests compare it with the code. The loader puts the prelude and the files named by
 `uses` in front of the function and calls it at the end. A script can therefore call the functions of other scripts.
 
+Some shared parts collect changes and write them once. Their header says `flush 2 after count, count_type: flush(K)`:
+a script that can call one of these functions ends with that code. The numbers give the order.
+
 Redis creates every function and variable of a script again at each call. So the loader leaves out those that the
 script does not use. A header can also name functions that few calls need, after `defers`: they are created on demand.
 A function named after `tries` is a fast path. It runs before the others are created, and its reply, if any, is final.
@@ -17,6 +20,7 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from importlib.resources import files
 from importlib.resources.abc import Traversable
+from typing import NamedTuple
 
 from leaseforge.store.script_keys import FIXED_KEYS, PASSED_KEYS
 
@@ -26,18 +30,18 @@ _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
 _DEFERS = re.compile(r"^-- defers (.+)$", re.MULTILINE)
 _TRIES = re.compile(r"^-- tries (\w+)$", re.MULTILINE)
+_FLUSH = re.compile(r"^-- flush (\d+) after ([\w, ]+): (.+)$", re.MULTILINE)
 _STATEMENT_START = re.compile(r"\n(?=local |do\n)")
 _DEFINED_NAME = re.compile(r"local (?:function )?(\w+)(?:\(| =|$)")
 _SEPARATORS = str.maketrans(dict.fromkeys(set(string.punctuation) - set("_'."), " "))
 
-_FLUSHES = {
-    "if batch_changes then flush_batches() end": ("count_member",),
-    "flush(K)": ("count", "count_type"),
-    "flush_type_counts()": ("count_state",),
-    "if next(index_changes) then flush_index() end": ("index_add",),
-    "if changes[1] and read_meta().journal then flush_changes() end": ("changed", "count_member"),
-}
-"""The calls that end a queue's script, each with the functions whose collected changes it writes."""
+
+class Flush(NamedTuple):
+    """Lua code that ends a script and writes the changes that the functions in `collectors` have collected."""
+
+    order: int
+    collectors: tuple[str, ...]
+    code: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +57,7 @@ class Header:
     uses: tuple[str, ...]
     flags: str
     defers: tuple[str, ...]
+    flushes: tuple[Flush, ...]
     tries: str
 
 
@@ -67,6 +72,7 @@ class Script:
     key_types: tuple[str, ...]
 
 
+@lru_cache(1024)
 def parse_header(text: str) -> Header:
     """Reads the header comment of a script. Raises ValueError if the numbering has a gap."""
     text, _, _ = text.partition("\nlocal ")
@@ -84,6 +90,7 @@ def parse_header(text: str) -> Header:
         uses=_listed(_USES, text),
         flags=flags[1].strip() if flags else "",
         defers=_listed(_DEFERS, text),
+        flushes=tuple(Flush(int(order), tuple(names.split(", ")), code) for order, names, code in _FLUSH.findall(text)),
         tries=tries[1] if tries else "",
     )
 
@@ -161,12 +168,10 @@ class ScriptLibrary:
             f"local K = {{ {table} }}",
         ]
         ending = [f"local reply = {name}(K, ARGV)"]
-        if "index" in names:
+        if flushes := sorted(flush for file in names for flush in parse_header(self.source(file)).flushes):
             used, _ = _split_by_use(statements, ending)
             defined = set(map(_defined_name, used))
-            ending += [flush for flush, collectors in _FLUSHES.items() if defined.intersection(collectors)]
-        if "flush(K)" in ending and "counts" not in header.keys:
-            raise ValueError(f"{name} counts, so its header must name the key counts")
+            ending += [flush.code for flush in flushes if defined.intersection(flush.collectors)]
         ending.append("return reply\n")
         fast_path: list[str] = []
         if header.tries:

@@ -1,5 +1,6 @@
 -- Counts transitions and durations for the queue's totals and statistics.
 -- uses records
+-- flush 2 after count, count_type: flush(K)
 
 -- Counts are collected here, and `flush` writes them once at the end of the script: `totals` to the queue's totals and
 -- to the current 10 s bucket, `by_type` to the bucket only.

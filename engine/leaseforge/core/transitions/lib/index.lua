@@ -4,6 +4,8 @@
 -- Changes are collected here and written once at the end of the script. A damaged key never stops a transition;
 -- `leaseforge reindex` repairs it.
 -- uses records
+-- flush 3 after count_state: flush_type_counts()
+-- flush 4 after index_add: if next(index_changes) then flush_index() end
 
 -- job type -> state -> change of the number
 local state_changes = {}

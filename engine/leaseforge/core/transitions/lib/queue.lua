@@ -3,6 +3,7 @@
 -- KEYS[1] of these scripts is `guard`, a key that never exists. While Redis Cluster moves the slot to another server, a
 -- missing key makes the old server answer TRYAGAIN. Without it a script could see half of the queue's keys.
 -- uses records, index, fairness, notify, batch, counters, holds, error_groups
+-- flush 5 after changed, count_member: if changes[1] and read_meta().journal then flush_changes() end
 
 -- Raises if one of the queue's sets has the wrong type. Called before the first write, because Redis does not undo
 -- writes.

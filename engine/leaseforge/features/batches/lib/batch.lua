@@ -3,6 +3,7 @@
 -- Each queue counts its members in `batch:<name>`. Other queues report their counts to the home queue, which adds them
 -- to its own. See docs/architecture.md.
 -- uses records, notify
+-- flush 1 after count_member: if batch_changes then flush_batches() end
 
 -- Longer than an idempotency key and a deleted job are kept.
 local KEEP_BATCH_MS = 172800000

@@ -117,7 +117,7 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
     """Reads the state of one server. Raises StoreUnavailable if it does not answer."""
     refused: list[str] = []
 
-    async def send(*command: str | int) -> Any:
+    async def try_send(*command: str | int) -> Any:
         try:
             return await send(*command)
         except _REFUSALS as error:
@@ -130,14 +130,14 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
             raise to_store_error(error) from error
 
     before, started = time.time(), time.perf_counter()
-    clock = await send("TIME")
+    clock = await try_send("TIME")
     took = time.perf_counter() - started
-    info = _info(await send("INFO"))
-    fsync = _setting(await send("CONFIG", "GET", "appendfsync"), "appendfsync")
+    info = _info(await try_send("INFO"))
+    fsync = _setting(await try_send("CONFIG", "GET", "appendfsync"), "appendfsync")
     in_sync = info.get("min_slaves_good_slaves")
     # If CONFIG is refused, we only know that at least one replica is required.
-    required = _setting(await send("CONFIG", "GET", _MIN_REPLICAS), _MIN_REPLICAS) if in_sync and fsync else None
-    slow = await send("SLOWLOG", "GET", MAX_SLOW_CALLS)
+    required = _setting(await try_send("CONFIG", "GET", _MIN_REPLICAS), _MIN_REPLICAS) if in_sync and fsync else None
+    slow = await try_send("SLOWLOG", "GET", MAX_SLOW_CALLS)
     return ServerReport(
         address=address,
         software=software_name(info),
@@ -165,7 +165,7 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
 async def read_replication(send: SendCommand) -> Replication | None:
     """Returns None unless the server is a primary that has replicas, or had some recently. Raises StoreError."""
     try:
-        info = _info(await send("INFO", "replication", "stats"))
+        info = _info(await try_send("INFO", "replication", "stats"))
     except CLIENT_ERRORS as error:
         raise to_store_error(error) from error
     if info.get("role") != "master" or not info.get("repl_backlog_active"):

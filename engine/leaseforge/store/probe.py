@@ -10,8 +10,8 @@ import redis.exceptions as faults
 
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.keys import queue_key
-from leaseforge.store.call import fixed_keys
 from leaseforge.store.retry import is_retryable, to_store_error
+from leaseforge.store.script_keys import STORED_NAMES
 from leaseforge.store.scripts import SCRIPTS, Script
 from leaseforge.store.server_check import Finding
 from leaseforge.store.server_report import SendCommand
@@ -100,7 +100,7 @@ async def probe_job(send: SendCommand, queue: str, steps: tuple[str, ...]) -> Fi
         script, (arguments, state) = SCRIPTS.load(name), _STEPS[name]
         _, _, code = script.text.partition("\n")
         lines.append(f"step('{name}', {{ {arguments} }}, '{state}', function(KEYS, ARGV, redis)\n{code}end)")
-        keys[name] = [key for _, key in fixed_keys(script, queue)]
+        keys[name] = [queue_key(queue, STORED_NAMES.get(key, key)) for key in script.header.keys]
     try:
         await send("EVAL", _SCRATCH_JOB % "\n".join(lines), 1, queue_key(queue, "guard"), json.dumps(keys))
     except faults.ResponseError as error:

@@ -165,7 +165,7 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
 async def read_replication(send: SendCommand) -> Replication | None:
     """Returns None unless the server is a primary that has replicas, or had some recently. Raises StoreError."""
     try:
-        info = _info(await try_send("INFO", "replication", "stats"))
+        info = _info(await send("INFO", "replication", "stats"))
     except CLIENT_ERRORS as error:
         raise to_store_error(error) from error
     if info.get("role") != "master" or not info.get("repl_backlog_active"):

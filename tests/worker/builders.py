@@ -8,8 +8,15 @@ from typing import Any
 from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import ExchangeResult
 from leaseforge.model.jobs import JobState, Options, ResultCode
+from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.store.call import Call
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge.tasks.registry import Registry
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.attempt import Attempts
+from leaseforge_worker.running.slots import Slots
 
 _serial = itertools.count(1)
 
@@ -80,6 +87,25 @@ def exchanged(
         wait_ms=wait_ms,
         more=more,
     )
+
+
+class ManualAttempts(Attempts):
+    """Takes jobs from the slots like a worker, but calls `on_run` instead of their handlers."""
+
+    def __init__(self, slots: Slots, on_run: Callable[[ClaimedJob], None]) -> None:
+        super().__init__(
+            Registry([]),
+            RetryPolicy(),
+            slots=slots,
+            settlements=SettlementQueues(ClaimedJobs()),
+            slots_exhausted=lambda: None,
+            monitor=Monitor(),
+            stop_timeout_s=30,
+        )
+        self.on_run = on_run
+
+    def run(self, job: ClaimedJob) -> None:
+        self.on_run(job)
 
 
 class ScriptedStore:

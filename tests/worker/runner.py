@@ -7,11 +7,26 @@ from leaseforge.model.jobs import Options
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.metrics import WorkerMetrics
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.running.slots import Slots
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock, claimed, held
+
+
+class RecordedSettlements(SettlementQueues):
+    """Lists every ended attempt, also one without a settlement."""
+
+    def __init__(self) -> None:
+        super().__init__(ClaimedJobs())
+        self.jobs: list[ClaimedJob] = []
+
+    def add(self, job: ClaimedJob) -> None:
+        self.jobs.append(job)
 
 
 class Runner:
@@ -26,18 +41,19 @@ class Runner:
         stop_timeout_s: float = 30.0,
     ) -> None:
         self.clock = Clock()
-        self.ended: list[ClaimedJob] = []
+        settlements = RecordedSettlements()
+        self.ended = settlements.jobs
         self.slots_exhausted = 0
-        self.meters = WorkerMetrics(types=frozenset(one.name for one in tasks))
+        monitor = Monitor(self.clock, types=frozenset(one.name for one in tasks))
+        self.metrics = monitor.metrics
         self.attempts = Attempts(
             registry or Registry(tasks),
             defaults or RetryPolicy(),
-            slots=slots,
+            slots=Slots(count=slots, batch_size=1, selection=QueueSelection(("default",)), claimed_jobs=ClaimedJobs()),
             stop_timeout_s=stop_timeout_s,
-            ended=self.ended.append,
+            settlements=settlements,
             slots_exhausted=self._count_exhausted,
-            meters=self.meters,
-            clock=self.clock,
+            monitor=monitor,
         )
 
     def _count_exhausted(self) -> None:
@@ -45,7 +61,7 @@ class Runner:
 
     def start(self, type: str, payload: bytes = b"null", options: Options | None = None, **facts: Any) -> ClaimedJob:
         job = held(self.clock, claimed(type, payload=payload, options=options, **facts))
-        self.attempts.start(job)
+        self.attempts.run(job)
         return job
 
     async def expire(self, job: ClaimedJob) -> None:

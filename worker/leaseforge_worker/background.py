@@ -4,7 +4,7 @@ import threading
 from abc import ABC, abstractmethod
 from typing import Self
 
-from leaseforge_worker.event_loop import WorkerEventLoop
+from leaseforge_worker.runtime.event_loop import WorkerEventLoop
 
 _POLL_S = 0.005
 

@@ -16,38 +16,18 @@ from leaseforge.model.errors import LeaseforgeError, LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker import forks
-from leaseforge_worker.event_loop import WorkerEventLoop
+from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.loops.registration import new_run_id
 from leaseforge_worker.processes.parent_link import ParentChannel
-from leaseforge_worker.running.interrupts import interruptible_main_thread
-from leaseforge_worker.running.job import ClaimedJob, Clock
+from leaseforge_worker.processes.signals import SIGNALS, StopSignals
+from leaseforge_worker.runtime import forks
+from leaseforge_worker.runtime.event_loop import WorkerEventLoop
+from leaseforge_worker.runtime.interrupts import interruptible_main_thread
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import SLOTS_EXHAUSTED, BaseWorker
 
-ECHO_S = 0.5
-"""Programs such as make, uv or an init pass on a signal that the whole process group already got."""
-
-
-class StopSignals:
-    """Recognises a second stop signal. Safe in signal handlers, which may interrupt each other."""
-
-    def __init__(self, clock: Clock = time.monotonic) -> None:
-        self._clock = clock
-        self._arrived: dict[str, tuple[int, float]] = {}
-
-    def is_second(self, number: int) -> bool:
-        """Returns whether to exit at once: for a second signal, but not for a copy of the first within 0.5 s."""
-        arrival = (number, self._clock())
-        first = self._arrived.setdefault("first", arrival)  # atomic
-        if first is arrival:
-            return False
-        return number != first[0] or arrival[1] - first[1] > ECHO_S
-
-
 log = structlog.get_logger()
 
-SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _TIDY_S = 1.0
 
 
@@ -69,7 +49,7 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
         beat = parent.beat if parent else lambda _is_working: None
         traces = None
         if recording is not None:
-            from leaseforge_worker.tracing import JobTraces  # needs OpenTelemetry
+            from leaseforge_worker.jobs.tracing import JobTraces  # needs OpenTelemetry
 
             traces = JobTraces(recording, run_id)
         worker = BaseWorker(settings, tasks, run_id=run_id, began=began, beat=beat, frozen=_exit_frozen, traces=traces)
@@ -114,12 +94,12 @@ def _exit_frozen(suspects: list[ClaimedJob]) -> None:
 
 
 @contextmanager
-def _stopping_signals(stop: Callable[[], None], is_led: Callable[[], bool]) -> Iterator[None]:
+def _stopping_signals(stop: Callable[[], None], has_parent: Callable[[], bool]) -> Iterator[None]:
     """Installs signal handlers that also run while a job blocks the event loop."""
     signals = StopSignals()
 
     def handle(number: int, _frame: FrameType | None) -> None:
-        if not is_led() and signals.is_second(number):
+        if not has_parent() and signals.is_second(number):
             os._exit(128 + number)
         stop()
 
@@ -131,7 +111,7 @@ def _stopping_signals(stop: Callable[[], None], is_led: Callable[[], bool]) -> I
             yield
         finally:
             # A parent may repeat its request to stop, which must not kill a worker that is already exiting.
-            for number in SIGNALS if is_led() else ():
+            for number in SIGNALS if has_parent() else ():
                 signal.signal(number, signal.SIG_IGN)
 
 

@@ -4,11 +4,9 @@ from collections.abc import Sequence
 
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.observability.health_server import Health
-from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WAIT_S
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.slots import Slots
 
 _SILENCE_S = WAIT_S + 8.0
 """A worker with a free slot that got no answer for this long is not ready. It calls Redis every WAIT_S, and a call may
@@ -22,19 +20,17 @@ class Readiness:
     or no slot is free. Empty and paused queues do not matter. A worker whose event loop is blocked is not ready.
     """
 
-    def __init__(
-        self, *, redis_status: RedisStatus, meters: WorkerMetrics, heartbeats: LoopHeartbeats, lease_s: float
-    ) -> None:
-        self._redis_status = redis_status
-        self._meters = meters
-        self._heartbeats = heartbeats
+    def __init__(self, monitor: Monitor, *, lease_s: float) -> None:
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._heartbeats = monitor.heartbeats
         self._lease_s = lease_s
         self._found_none = False
 
     @property
     def is_claiming(self) -> bool:
         """True if Redis has answered a first claim, or if no queue exists yet."""
-        return self._found_none or "claim" in self._meters.calls
+        return self._found_none or "claim" in self._metrics.calls
 
     def found(self, queues: Sequence[str]) -> None:
         """Notes the queues that exist. Without any queue the worker is ready, too."""

@@ -17,7 +17,6 @@ from leaseforge.features.workers.model import WorkerState
 from leaseforge.model.errors import WorkerStuck
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
-from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.logging import level_of
 from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.store.async_store import Store, connect
@@ -28,29 +27,29 @@ from leaseforge.tasks.registry import Registry
 from leaseforge_worker import compat
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.claiming.loop import LANES
-from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter
-from leaseforge_worker.event_loop import in_event_loop
-from leaseforge_worker.lifespan import run_lifespan
-from leaseforge_worker.loops.drain import drain, wait_for_jobs_with_timeout
+from leaseforge_worker.drain import drain, wait_for_jobs_with_timeout
+from leaseforge_worker.job_runner import JobRunner
+from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.loops.queue_discovery import QueueDiscovery
 from leaseforge_worker.loops.registration import WorkerRegistration, new_run_id
 from leaseforge_worker.loops.scheduler import Scheduler
 from leaseforge_worker.loops.stack_reporter import StackReporter
-from leaseforge_worker.loops.supervisor import end_tasks
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.loops.watchdog import Watchdog
-from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
+from leaseforge_worker.monitoring.metrics import Exposition, Gauges
+from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.readiness import Readiness
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob
-from leaseforge_worker.running.job_runner import JobRunner
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.runtime.event_loop import in_event_loop
+from leaseforge_worker.runtime.lifespan import run_lifespan
+from leaseforge_worker.runtime.periodic import end_tasks
 from leaseforge_worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
-    from leaseforge_worker.tracing import JobTraces
+    from leaseforge_worker.jobs.tracing import JobTraces
 else:
     __getattr__ = compat.find_worker_class
 
@@ -87,18 +86,17 @@ class BaseWorker(BackgroundRunner):
         super().__init__(settings.concurrency)
         tasks.task_references()
         self.run_id = run_id or new_run_id()
-        self.meters = WorkerMetrics(types=frozenset(tasks.names()))
-        self.redis_status = RedisStatus()
-        self.heartbeats = LoopHeartbeats()
+        self._monitor = Monitor(types=frozenset(tasks.names()))
+        self.meters = self._monitor.metrics  # `metrics` is the method that formats them
+        self.redis_status = self._monitor.redis_status
+        self.heartbeats = self._monitor.heartbeats
         self._settings = replace(settings, queues=settings.queues.with_default(task.queue for task in tasks))
         self._tasks = tasks
         self._began = began
         self._beat = beat
         self._frozen = frozen
         self._traces = traces
-        self._readiness = Readiness(
-            redis_status=self.redis_status, meters=self.meters, heartbeats=self.heartbeats, lease_s=settings.lease_s
-        )
+        self._readiness = Readiness(self._monitor, lease_s=settings.lease_s)
         self._exposition = Exposition(self.meters, self.heartbeats, self._gauges)
         self._health: HealthServer | None = None
         self._jobs: JobRunner | None = None
@@ -199,10 +197,8 @@ class BaseWorker(BackgroundRunner):
 
     async def _work(self, store: Store, sync_store: SyncStore, state: object) -> None:
         """Starts the loops of the worker, waits for `ask_to_stop`, and drains."""
-        heartbeats, redis_status, meters = self.heartbeats, self.redis_status, self.meters
-        forwarder = FollowUpForwarder(
-            store=store, redis_status=redis_status, meters=meters, beat=partial(heartbeats.beat, "forward")
-        )
+        monitor, heartbeats = self._monitor, self.heartbeats
+        forwarder = FollowUpForwarder(store=store, monitor=monitor)
         jobs = self._jobs = JobRunner(
             self._settings,
             self._tasks,
@@ -213,9 +209,7 @@ class BaseWorker(BackgroundRunner):
             renew_soon=lambda: renewer.refresh(),
             slots_exhausted=self._stop_stuck,
             recycle=self._recycle,
-            redis_status=redis_status,
-            meters=meters,
-            heartbeats=heartbeats,
+            monitor=monitor,
             verbose=level_of("worker", self._settings.log_level) <= logging.DEBUG,
             traces=self._traces,
         )
@@ -228,12 +222,10 @@ class BaseWorker(BackgroundRunner):
             stop_cancelled=in_event_loop(jobs.stop_cancelled),
             renewed=in_event_loop(jobs.leases_renewed),
             each_pass=registration.run_once,
-            redis_status=redis_status,
-            meters=meters,
-            heartbeats=heartbeats,
+            monitor=monitor,
         )
         sweeper = self._create_sweeper(store, jobs.slots, registration, forwarder)
-        waiter = WakeupWaiter(store=store, slots=jobs.slots, wake=jobs.wake, redis_status=redis_status)
+        waiter = WakeupWaiter(store=store, slots=jobs.slots, wake=jobs.wake, monitor=monitor)
         watchdog = self._watchdog = Watchdog(
             attempts=jobs.attempts,
             running=jobs.slots.running,
@@ -258,8 +250,7 @@ class BaseWorker(BackgroundRunner):
                 self._readiness.found(queues)
 
             if self._settings.queues.every:
-                beat = partial(heartbeats.beat, "discovery")
-                start("discovery", QueueDiscovery(store=store, found=serve, redis_status=redis_status, beat=beat).run)
+                start("discovery", QueueDiscovery(store=store, found=serve, monitor=monitor).run)
             else:
                 serve(self._settings.queues.names)
             renewer.start()  # in a thread. It also registers the worker with its queues, so they come first
@@ -282,7 +273,7 @@ class BaseWorker(BackgroundRunner):
                 await drain(jobs, timeout_s=drain_s, waits=waits, forwarder=forwarder)
                 await end_tasks(loops)
                 watchdog.stop()
-                await _in_own_thread(partial(renewer.stop, within_s=0.2 if redis_status.degraded else 1.0))
+                await _in_own_thread(partial(renewer.stop, within_s=0.2 if self.redis_status.degraded else 1.0))
                 await _in_own_thread(registration.leave)
                 jobs.close()
         log.info(log_events.WORKER_STOPPED, worker=self.run_id, abandoned=jobs.attempts.abandoned)
@@ -309,8 +300,7 @@ class BaseWorker(BackgroundRunner):
             answer_stacks=stacks.answer,
             state=lambda: self.state,
             command=in_event_loop(partial(self._handle_command, slots)),
-            redis_status=self.redis_status,
-            meters=self.meters,
+            monitor=self._monitor,
             payloads=self._tasks.forms(),
             defaults={task.name: self._settings.policy.with_options(task.options) for task in self._tasks},
             search_fields=self._tasks.search_fields(),
@@ -328,9 +318,8 @@ class BaseWorker(BackgroundRunner):
             lease_ms=self._settings.lease_ms,
             backoff_base_ms=policy.backoff_base_ms,
             backoff_cap_ms=policy.backoff_cap_ms,
-            redis_status=self.redis_status,
-            meters=self.meters,
-            beat=partial(self._swept, slots),
+            monitor=self._monitor,
+            after_beat=partial(self._readiness.after_sweep, slots),
             scheduler=Scheduler(store, self._tasks),
             traces=self._traces,
         )
@@ -360,10 +349,6 @@ class BaseWorker(BackgroundRunner):
             self._jobs.slots.pause()
             self._jobs.slots.give_back_waiting()
             self._stop_asked.set()
-
-    def _swept(self, slots: Slots) -> None:
-        self.heartbeats.beat("sweep")
-        self._readiness.after_sweep(slots)
 
     def _gauges(self) -> Gauges:
         settings, jobs = self._settings, self._jobs

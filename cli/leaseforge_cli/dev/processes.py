@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from leaseforge_cli.exit_codes import PERMANENT_ERRORS, CommandFailed, ExitCode
-from leaseforge_worker.main import StopSignals
-from leaseforge_worker.processes.process import ChildProcess
+from leaseforge_worker.processes.process import WorkerProcess
+from leaseforge_worker.processes.signals import StopSignals
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 SERVER_STOP_TIMEOUT_S = 15.0
@@ -18,7 +18,7 @@ WORKER_EXIT_TIMEOUT_S = 10.0
 """Time a worker needs after its drain time to release unfinished jobs and exit."""
 
 
-def child_process(arguments: Sequence[str], environment: Mapping[str, str]) -> ChildProcess:
+def child_process(arguments: Sequence[str], environment: Mapping[str, str]) -> WorkerProcess:
     """Creates the process of one `leaseforge` command.
 
     It has its own session: Ctrl-C in the terminal reaches only the parent, which stops its children in order.
@@ -27,7 +27,7 @@ def child_process(arguments: Sequence[str], environment: Mapping[str, str]) -> C
     def command(descriptor: int) -> list[str]:
         return [sys.executable, "-m", "leaseforge_cli.dev.child_main", str(descriptor), *arguments]
 
-    return ChildProcess(command, environment=environment, has_own_session=True)
+    return WorkerProcess(command, environment=environment, has_own_session=True)
 
 
 class StopRequests:
@@ -58,8 +58,8 @@ class DevProcesses:
     `drain_s` is how long the worker may finish running jobs. Each item of `file_changes` restarts the worker.
     """
 
-    worker: ChildProcess
-    server: ChildProcess
+    worker: WorkerProcess
+    server: WorkerProcess
     drain_s: float
     say: Callable[[str], None]
     file_changes: AsyncIterator[str] | None = None
@@ -106,7 +106,7 @@ class DevProcesses:
                 changed.set()
                 await self.worker.end_current_run(timeout_s=self.drain_s + WORKER_EXIT_TIMEOUT_S)
 
-    async def _keep_running(self, name: str, process: ChildProcess, *, changed: asyncio.Event) -> None:
+    async def _keep_running(self, name: str, process: WorkerProcess, *, changed: asyncio.Event) -> None:
         """Restarts the process until it is to stop. Raises CommandFailed if a restart cannot help."""
         while not process.is_stopping:
             changed.clear()

@@ -18,10 +18,14 @@ from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.event_loop import WorkerEventLoop
-from leaseforge_worker.metrics import WorkerMetrics
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.job import ClaimedJob, Stop
+from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.runtime.event_loop import WorkerEventLoop
 
 P = ParamSpec("P")
 
@@ -157,19 +161,22 @@ class _Recorder(Middleware):
 
 
 async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: object) -> None:
-    ended = asyncio.Event()
+    queue, claimed_jobs = claimed_job.claim.queue, ClaimedJobs()
+    settlements = SettlementQueues(claimed_jobs)
+    # Nothing sends progress here, so either event marks the end of the attempt.
+    ended = settlements.wakeups[queue] = settlements.progress_due
     attempts = Attempts(
         registry,
         RetryPolicy(),
         state=state,
-        slots=1,
+        slots=Slots(count=1, batch_size=1, selection=QueueSelection((queue,)), claimed_jobs=claimed_jobs),
         stop_timeout_s=_STOP_TIMEOUT_S,
-        ended=lambda _job: ended.set(),
+        settlements=settlements,
         slots_exhausted=lambda: None,
-        meters=WorkerMetrics(types=frozenset(registry.names())),
+        monitor=Monitor(types=frozenset(registry.names())),
     )
     try:
-        attempts.start(claimed_job)
+        attempts.run(claimed_job)
         await ended.wait()
     finally:
         attempts.close()

@@ -11,15 +11,15 @@ import pytest
 from leaseforge_cli.dev.processes import DevProcesses, StopRequests
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_worker.processes import process
-from leaseforge_worker.processes.process import ChildProcess
+from leaseforge_worker.processes.process import WorkerProcess
 from tests.support import eventually
 
 WAIT = "import time; time.sleep(60)"
 
 
-def child(script: str) -> ChildProcess:
+def child(script: str) -> WorkerProcess:
     """A child that runs a Python script instead of a command."""
-    return ChildProcess(lambda _descriptor: [sys.executable, "-c", script], has_own_session=True)
+    return WorkerProcess(lambda _descriptor: [sys.executable, "-c", script], has_own_session=True)
 
 
 async def load() -> None:

@@ -13,8 +13,8 @@ from leaseforge.model.errors import AttemptEnded, BadInput, PayloadTooLarge, Too
 from leaseforge.model.jobs import Options, Parent
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
-from leaseforge_worker.running import outcomes
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.job import ClaimedJob
 from tests.worker.builders import Clock, claimed, held
 
 TRACE = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"

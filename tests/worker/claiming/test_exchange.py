@@ -14,23 +14,23 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming import loop as loop_module
 from leaseforge_worker.claiming.loop import LANES, ClaimLoop
-from leaseforge_worker.claiming.queue_order import QueueSelection
 from leaseforge_worker.claiming.recorder import JobRecorder
-from leaseforge_worker.claiming.slots import Slots
-from leaseforge_worker.loops.supervisor import end_tasks
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.runtime.periodic import end_tasks
 from tests.support.waiting import eventually
-from tests.worker.builders import Clock, ScriptedStore, claimed, exchanged
+from tests.worker.builders import Clock, ManualAttempts, ScriptedStore, claimed, exchanged
 
 SWEPT = SweepResult(0, 0, 0, 0, None, False)
 COMPLETED = [JobState.COMPLETED]
-WORDS = 6
-"""What a settlement takes in a call's arguments."""
+ARGUMENTS_PER_SETTLEMENT = 6
 
 
-class Desk:
+class ClaimHarness:
     """Claim loops over scripted stores, and slots whose attempts a test ends by hand."""
 
     def __init__(
@@ -44,8 +44,7 @@ class Desk:
         self.clock = Clock()
         self.store = ScriptedStore(*answers)
         self.jobs = ClaimedJobs()
-        self.metrics = WorkerMetrics()
-        self.redis_status = RedisStatus(self.clock)
+        self.monitor = Monitor(self.clock)
         self.started: list[ClaimedJob] = []
         self.forwarded: list[str] = []
         self.slots = Slots(
@@ -53,11 +52,11 @@ class Desk:
             batch_size=200,
             selection=QueueSelection(queues, weights),
             claimed_jobs=self.jobs,
-            start=self.started.append,
-            renew_soon=lambda: None,
             give_back=self._refuse,
             clock=self.clock,
         )
+        self.attempts = ManualAttempts(self.slots, self.started.append)
+        self.settlements = SettlementQueues(self.jobs)
         self.loop = self.add_loop(queues[0], self.store, first_sweep)
 
     def add_loop(self, queue: str, store: ScriptedStore, first_sweep: Call[SweepResult] | None = None) -> ClaimLoop:
@@ -68,179 +67,189 @@ class Desk:
             store=store,
             slots=self.slots,
             claimed_jobs=self.jobs,
-            recorder=JobRecorder(self.metrics),
-            redis_status=self.redis_status,
+            attempts=self.attempts,
+            settlements=self.settlements,
+            recorder=JobRecorder(self.monitor.metrics),
+            monitor=self.monitor,
             forward=self.forwarded.append,
             first_sweep=first_sweep,
-            clock=self.clock,
         )
 
     def _refuse(self, jobs: Sequence[ClaimedJob]) -> None:
         raise AssertionError(f"{len(jobs)} jobs given back")
 
     def end(self, one: ClaimedJob, *, result: bytes = b"", follow_ups: tuple[NewJob, ...] = ()) -> None:
-        """The attempt ended well."""
+        """Completes the attempt."""
         one.ended = True
         one.settlement = Settlement(one.claim.id, one.claim.token, Outcome.COMPLETE, result, follow_ups=follow_ups)
-        self.slots.job_ended(one)
-        self.loop.settle(one)
+        self.slots.free(one)
+        self.attempts.start_waiting()
+        self.settlements.add(one)
 
     def settled_ids(self, index: int) -> list[Any]:
-        return list(self.store.calls[index].rest[::WORDS])
+        return list(self.store.calls[index].rest[::ARGUMENTS_PER_SETTLEMENT])
 
 
 @pytest.fixture
-async def desk() -> AsyncIterator[Callable[..., Desk]]:
-    desks: list[Desk] = []
+async def make_harness() -> AsyncIterator[Callable[..., ClaimHarness]]:
+    harnesses: list[ClaimHarness] = []
     tasks: list[asyncio.Task[None]] = []
 
-    def make(*answers: Any, running: bool = True, **options: Any) -> Desk:
-        desks.append(Desk(*answers, **options))
+    def make(*answers: Any, running: bool = True, **options: Any) -> ClaimHarness:
+        harnesses.append(ClaimHarness(*answers, **options))
         if running:
-            tasks.append(asyncio.create_task(desks[-1].loop.run()))
-        return desks[-1]
+            tasks.append(asyncio.create_task(harnesses[-1].loop.run()))
+        return harnesses[-1]
 
     yield make
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-    for one in desks:
+    for one in harnesses:
         one.slots.close()
 
 
-async def test_a_new_queue_is_claimed_from_at_once_for_the_free_slots(desk: Callable[..., Desk]) -> None:
+async def test_a_new_queue_is_claimed_from_at_once_for_the_free_slots(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
     job = claimed()
-    made = desk(exchanged(job))
+    harness = make_harness(exchanged(job))
 
-    await eventually(lambda: made.started)
+    await eventually(lambda: harness.started)
 
-    assert made.store.arguments(0) == {"run_id": "run", "number": 1, "lease_ms": 10_000, "want": 2}
-    assert made.started[0].claim is job
-    assert made.metrics.claimed == 1
-
-
-async def test_a_queue_is_swept_once_before_the_first_claim_from_it(desk: Callable[..., Desk]) -> None:
-    made = desk(StoreUnavailable("away"), SWEPT, exchanged(claimed()), first_sweep=sweep_call("default"))
-    await eventually(lambda: made.started)
-
-    assert [call.script.name for call in made.store.calls] == ["sweep", "sweep", "exchange"]
+    assert harness.store.arguments(0) == {"run_id": "run", "number": 1, "lease_ms": 10_000, "want": 2}
+    assert harness.started[0].claim is job
+    assert harness.monitor.metrics.claimed == 1
 
 
-async def test_a_queue_that_cannot_be_swept_is_claimed_from_all_the_same(desk: Callable[..., Desk]) -> None:
-    made = desk(ScriptFault("WRONGTYPE"), exchanged(claimed()), first_sweep=sweep_call("default"))
-    await eventually(lambda: made.started)
+async def test_a_queue_is_swept_once_before_the_first_claim_from_it(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(StoreUnavailable("away"), SWEPT, exchanged(claimed()), first_sweep=sweep_call("default"))
+    await eventually(lambda: harness.started)
 
-    assert [call.script.name for call in made.store.calls] == ["sweep", "exchange"]
-
-
-async def test_an_empty_claim_lets_the_worker_wait_and_asks_no_more(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged())
-
-    await asyncio.wait_for(made.slots.idle.wait(), 5)
-
-    assert len(made.store.calls) == 1
+    assert [call.script.name for call in harness.store.calls] == ["sweep", "sweep", "exchange"]
 
 
-async def test_a_lone_job_is_settled_at_once_and_the_same_trip_claims(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(claimed()), exchanged(states=COMPLETED))
-    await eventually(lambda: made.started)
+async def test_a_failed_first_sweep_does_not_prevent_claims(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(ScriptFault("WRONGTYPE"), exchanged(claimed()), first_sweep=sweep_call("default"))
+    await eventually(lambda: harness.started)
 
-    made.end(made.started[0])
-    await eventually(lambda: len(made.store.calls) == 2 and not len(made.jobs))
-
-    assert made.store.arguments(1)["want"] == 2
-    assert made.store.arguments(1)["number"] == 2
-    assert made.settled_ids(1) == [made.started[0].claim.id]
-    assert made.metrics.settled == {"completed": 1}
+    assert [call.script.name for call in harness.store.calls] == ["sweep", "exchange"]
 
 
-async def test_what_ends_while_an_exchange_is_under_way_goes_with_the_next(desk: Callable[..., Desk]) -> None:
-    made = desk(
+async def test_an_empty_claim_lets_the_worker_wait_and_asks_no_more(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(exchanged())
+
+    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+
+    assert len(harness.store.calls) == 1
+
+
+async def test_a_single_job_is_settled_at_once_by_a_call_that_also_claims(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
+    harness = make_harness(exchanged(claimed()), exchanged(states=COMPLETED))
+    await eventually(lambda: harness.started)
+
+    harness.end(harness.started[0])
+    await eventually(lambda: len(harness.store.calls) == 2 and not len(harness.jobs))
+
+    assert harness.store.arguments(1)["want"] == 2
+    assert harness.store.arguments(1)["number"] == 2
+    assert harness.settled_ids(1) == [harness.started[0].claim.id]
+    assert harness.monitor.metrics.settled == {"completed": 1}
+
+
+async def test_attempts_that_end_during_a_call_are_settled_by_the_next(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
+    harness = make_harness(
         exchanged(*[claimed() for _ in range(4)]), exchanged(states=COMPLETED), exchanged(states=COMPLETED * 3), slots=4
     )
-    await eventually(lambda: len(made.started) == 4)
+    await eventually(lambda: len(harness.started) == 4)
 
-    made.store.gate.clear()
-    made.end(made.started[0])
-    await eventually(lambda: len(made.store.calls) == 2)
-    for one in made.started[1:]:
-        made.end(one)
-    made.store.gate.set()
-    await eventually(lambda: not len(made.jobs))
+    harness.store.gate.clear()
+    harness.end(harness.started[0])
+    await eventually(lambda: len(harness.store.calls) == 2)
+    for one in harness.started[1:]:
+        harness.end(one)
+    harness.store.gate.set()
+    await eventually(lambda: not len(harness.jobs))
 
-    assert made.settled_ids(2) == [one.claim.id for one in made.started[1:]]
-    assert made.loop.unsettled == 0
-
-
-async def test_a_wake_token_leads_to_a_claim(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(), exchanged(claimed()))
-    await asyncio.wait_for(made.slots.idle.wait(), 5)
-
-    made.loop.wake()
-    await eventually(lambda: made.started)
-
-    assert made.store.arguments(1)["want"] == 2
+    assert harness.settled_ids(2) == [one.claim.id for one in harness.started[1:]]
+    assert harness.loop.unsettled == 0
 
 
-async def test_a_wake_token_without_a_free_slot_is_passed_on_by_claiming_nothing(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(claimed(), claimed()), exchanged(more=True))
-    await eventually(lambda: len(made.started) == 2)
+async def test_a_wake_token_leads_to_a_claim(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(exchanged(), exchanged(claimed()))
+    await asyncio.wait_for(harness.slots.idle.wait(), 5)
 
-    made.loop.wake()
-    await eventually(lambda: len(made.store.calls) == 2 and not made.loop.has_token)
+    harness.loop.wake()
+    await eventually(lambda: harness.started)
 
-    assert made.store.arguments(1)["want"] == 0
-
-
-async def test_a_paused_queue_is_not_asked_again_until_it_wakes(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(status=ResultCode.PAUSED, more=True))
-
-    await asyncio.wait_for(made.slots.idle.wait(), 5)
-
-    assert len(made.store.calls) == 1
+    assert harness.store.arguments(1)["want"] == 2
 
 
-async def test_a_rate_limited_queue_is_asked_again_after_its_wait(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(wait_ms=5, more=True), exchanged(claimed()))
+async def test_a_wake_token_without_a_free_slot_is_passed_on_by_claiming_nothing(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
+    harness = make_harness(exchanged(claimed(), claimed()), exchanged(more=True))
+    await eventually(lambda: len(harness.started) == 2)
 
-    await eventually(lambda: made.started)
+    harness.loop.wake()
+    await eventually(lambda: len(harness.store.calls) == 2 and not harness.loop.owes_wakeup)
 
-    assert len(made.store.calls) == 2
+    assert harness.store.arguments(1)["want"] == 0
 
 
-async def test_a_settlement_that_hears_of_the_rate_too_leaves_one_timer(desk: Callable[..., Desk]) -> None:
-    made = desk(exchanged(claimed(), wait_ms=60_000), exchanged(states=COMPLETED, wait_ms=5), exchanged())
-    await eventually(lambda: made.started)
+async def test_a_paused_queue_is_not_asked_again_until_it_wakes(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(exchanged(status=ResultCode.PAUSED, more=True))
 
-    made.end(made.started[0])
-    await eventually(lambda: len(made.store.calls) == 3)
-    await asyncio.wait_for(made.slots.idle.wait(), 5)
+    await asyncio.wait_for(harness.slots.idle.wait(), 5)
 
-    assert made.loop._rate_timer is None
+    assert len(harness.store.calls) == 1
+
+
+async def test_a_rate_limited_queue_is_asked_again_after_its_wait(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(exchanged(wait_ms=5, more=True), exchanged(claimed()))
+
+    await eventually(lambda: harness.started)
+
+    assert len(harness.store.calls) == 2
+
+
+async def test_a_second_rate_limit_reply_replaces_the_timer(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(exchanged(claimed(), wait_ms=60_000), exchanged(states=COMPLETED, wait_ms=5), exchanged())
+    await eventually(lambda: harness.started)
+
+    harness.end(harness.started[0])
+    await eventually(lambda: len(harness.store.calls) == 3)
+    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+
+    assert harness.loop._rate_timer is None
 
 
 async def test_an_unanswered_exchange_is_sent_again_with_its_number_and_its_claim_adopted(
-    desk: Callable[..., Desk],
+    make_harness: Callable[..., ClaimHarness],
 ) -> None:
     job = claimed()
-    made = desk(
+    harness = make_harness(
         exchanged(claimed()),
         StoreUnavailable("reply lost"),
         exchanged(job, states=COMPLETED, status=ResultCode.ALREADY_DONE),
     )
-    await eventually(lambda: made.started)
+    await eventually(lambda: harness.started)
 
-    made.end(made.started[0])
-    await eventually(lambda: len(made.started) == 2)
+    harness.end(harness.started[0])
+    await eventually(lambda: len(harness.started) == 2)
 
-    assert made.store.calls[1] is made.store.calls[2]
-    assert made.store.arguments(2)["number"] == 2
-    assert made.started[1].claim is job
-    assert not made.redis_status.degraded
+    assert harness.store.calls[1] is harness.store.calls[2]
+    assert harness.store.arguments(2)["number"] == 2
+    assert harness.started[1].claim is job
+    assert not harness.monitor.redis_status.degraded
 
 
 async def test_the_worker_is_degraded_while_nothing_is_answered_and_pauses_between_tries(
-    desk: Callable[..., Desk], monkeypatch: pytest.MonkeyPatch
+    make_harness: Callable[..., ClaimHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pauses: list[float] = []
     real_sleep = asyncio.sleep
@@ -249,54 +258,54 @@ async def test_the_worker_is_degraded_while_nothing_is_answered_and_pauses_betwe
         pauses.append(seconds)
         await real_sleep(0)
 
-    made = desk(*[StoreUnavailable("away")] * 8, exchanged(), running=False)
+    harness = make_harness(*[StoreUnavailable("away")] * 8, exchanged(), running=False)
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    task = asyncio.create_task(made.loop.run())
-    while made.store.answers:
+    task = asyncio.create_task(harness.loop.run())
+    while harness.store.answers:
         await real_sleep(0)
-        if made.slots.reserved and len(pauses) > 3:
-            assert made.redis_status.degraded
+        if harness.slots.reserved and len(pauses) > 3:
+            assert harness.monitor.redis_status.degraded
     monkeypatch.undo()
-    await eventually(lambda: not made.redis_status.degraded)
+    await eventually(lambda: not harness.monitor.redis_status.degraded)
     task.cancel()
 
     assert len(pauses) == 8
     assert 0.02 < pauses[0] < pauses[-1] <= loop_module.LONGEST_PAUSE_S
-    assert made.slots.reserved == 0
+    assert harness.slots.reserved == 0
 
 
-async def test_a_job_that_redis_returns_twice_starts_once(desk: Callable[..., Desk]) -> None:
+async def test_a_job_that_redis_returns_twice_starts_once(make_harness: Callable[..., ClaimHarness]) -> None:
     job = claimed()
-    made = desk(exchanged(job), exchanged(job, status=ResultCode.ALREADY_DONE), running=False)
+    harness = make_harness(exchanged(job), exchanged(job, status=ResultCode.ALREADY_DONE), running=False)
 
-    await made.loop.run_once()
-    made.loop.wake()
-    await made.loop.run_once()
+    await harness.loop.run_once()
+    harness.loop.wake()
+    await harness.loop.run_once()
 
-    assert [one.claim for one in made.started] == [job]
-    assert made.slots.reserved == 0
+    assert [one.claim for one in harness.started] == [job]
+    assert harness.slots.reserved == 0
 
 
-async def test_each_settlement_has_its_own_answer(desk: Callable[..., Desk]) -> None:
+async def test_each_settlement_has_its_own_answer(make_harness: Callable[..., ClaimHarness]) -> None:
     jobs = [claimed() for _ in range(3)]
     answer = exchanged(
         states=[JobState.COMPLETED, None, None],  # type: ignore[list-item] # refused ones have no state
         settled=[ResultCode.OK, ResultCode.FENCED, ResultCode.ALREADY_DONE],
     )
-    made = desk(exchanged(*jobs), answer, slots=3)
-    await eventually(lambda: len(made.started) == 3)
+    harness = make_harness(exchanged(*jobs), answer, slots=3)
+    await eventually(lambda: len(harness.started) == 3)
 
-    for one in made.started:
-        made.end(one)
-    await eventually(lambda: not len(made.jobs))
+    for one in harness.started:
+        harness.end(one)
+    await eventually(lambda: not len(harness.jobs))
 
-    assert made.metrics.settled == {"completed": 1}
-    assert made.metrics.fenced == 1
+    assert harness.monitor.metrics.settled == {"completed": 1}
+    assert harness.monitor.metrics.fenced == 1
 
 
-async def test_more_than_a_call_can_carry_is_settled_in_several(desk: Callable[..., Desk]) -> None:
+async def test_more_than_a_call_can_carry_is_settled_in_several(make_harness: Callable[..., ClaimHarness]) -> None:
     jobs = [claimed() for _ in range(450)]
-    made = desk(
+    harness = make_harness(
         exchanged(*jobs[:200], more=True),
         exchanged(*jobs[200:400], more=True),
         exchanged(*jobs[400:]),
@@ -305,96 +314,102 @@ async def test_more_than_a_call_can_carry_is_settled_in_several(desk: Callable[.
         exchanged(states=COMPLETED * 50),
         slots=450,
     )
-    await eventually(lambda: len(made.started) == 450)
+    await eventually(lambda: len(harness.started) == 450)
 
-    for one in list(made.started):
-        made.end(one)
-    await eventually(lambda: made.loop.unsettled == 0)
+    for one in list(harness.started):
+        harness.end(one)
+    await eventually(lambda: harness.loop.unsettled == 0)
 
-    assert [len(call.rest) // WORDS for call in made.store.calls[3:]] == [200, 200, 50]
+    assert [len(call.rest) // ARGUMENTS_PER_SETTLEMENT for call in harness.store.calls[3:]] == [200, 200, 50]
 
 
-async def test_large_results_are_spread_over_several_exchanges(desk: Callable[..., Desk]) -> None:
-    made = desk(
+async def test_large_results_are_spread_over_several_exchanges(make_harness: Callable[..., ClaimHarness]) -> None:
+    harness = make_harness(
         exchanged(*[claimed() for _ in range(40)]),
-        *[lambda call: exchanged(states=COMPLETED * (len(call.rest) // WORDS))] * 3,
+        *[lambda call: exchanged(states=COMPLETED * (len(call.rest) // ARGUMENTS_PER_SETTLEMENT))] * 3,
         slots=40,
     )
-    await eventually(lambda: len(made.started) == 40)
+    await eventually(lambda: len(harness.started) == 40)
 
-    made.store.gate.clear()
-    for one in list(made.started):
-        made.end(one, result=b"x" * 256 * 1024)
-    made.store.gate.set()
-    await eventually(lambda: not len(made.jobs))
+    harness.store.gate.clear()
+    for one in list(harness.started):
+        harness.end(one, result=b"x" * 256 * 1024)
+    harness.store.gate.set()
+    await eventually(lambda: not len(harness.jobs))
 
-    assert [len(call.rest) // WORDS for call in made.store.calls[1:]] == [16, 16, 8]
+    assert [len(call.rest) // ARGUMENTS_PER_SETTLEMENT for call in harness.store.calls[1:]] == [16, 16, 8]
 
 
 @pytest.mark.parametrize(("count", "size"), [(80, 1), (5, 1024 * 256)])
-async def test_follow_ups_are_spread_over_several_exchanges(desk: Callable[..., Desk], count: int, size: int) -> None:
-    made = desk(
+async def test_follow_ups_are_spread_over_several_exchanges(
+    make_harness: Callable[..., ClaimHarness], count: int, size: int
+) -> None:
+    harness = make_harness(
         exchanged(*[claimed() for _ in range(6)]),
-        *[lambda call: exchanged(states=COMPLETED * (len(call.rest) // WORDS))] * 4,
+        *[lambda call: exchanged(states=COMPLETED * (len(call.rest) // ARGUMENTS_PER_SETTLEMENT))] * 4,
         slots=6,
     )
-    await eventually(lambda: len(made.started) == 6)
+    await eventually(lambda: len(harness.started) == 6)
 
-    made.store.gate.clear()
-    for one in list(made.started):
-        made.end(one, follow_ups=tuple(new_job("next", b"x" * size) for _ in range(count)))
-    made.store.gate.set()
-    await eventually(lambda: not len(made.jobs))
+    harness.store.gate.clear()
+    for one in list(harness.started):
+        harness.end(one, follow_ups=tuple(new_job("next", b"x" * size) for _ in range(count)))
+    harness.store.gate.set()
+    await eventually(lambda: not len(harness.jobs))
 
-    carried = [len(call.rest) // WORDS for call in made.store.calls[1:]]
+    carried = [len(call.rest) // ARGUMENTS_PER_SETTLEMENT for call in harness.store.calls[1:]]
     assert sum(carried) == 6
     assert max(carried) * count <= 200
     assert max(carried) * count * size <= 4 * 1024 * 1024
     assert len(carried) <= 3
-    assert made.forwarded == []
+    assert harness.forwarded == []
 
 
 @pytest.mark.parametrize("answer", [ResultCode.OK, ResultCode.ALREADY_DONE, ResultCode.FENCED])
 async def test_follow_ups_for_another_queue_are_forwarded_once_their_parent_is_settled(
-    desk: Callable[..., Desk], answer: ResultCode
+    make_harness: Callable[..., ClaimHarness], answer: ResultCode
 ) -> None:
     state = JobState.COMPLETED if answer is ResultCode.OK else None
-    made = desk(exchanged(claimed()), exchanged(states=[state], settled=[answer]))  # type: ignore[list-item]
-    await eventually(lambda: made.started)
+    harness = make_harness(exchanged(claimed()), exchanged(states=[state], settled=[answer]))  # type: ignore[list-item]
+    await eventually(lambda: harness.started)
 
-    made.end(made.started[0], follow_ups=(new_job("next"), new_job("next", queue="other")))
-    await eventually(lambda: not len(made.jobs))
+    harness.end(harness.started[0], follow_ups=(new_job("next"), new_job("next", queue="other")))
+    await eventually(lambda: not len(harness.jobs))
 
-    assert made.forwarded == ([] if answer is ResultCode.FENCED else ["default"])
+    assert harness.forwarded == ([] if answer is ResultCode.FENCED else ["default"])
 
 
 async def test_a_settlement_that_breaks_the_script_is_found_and_dropped_and_the_others_settle(
-    desk: Callable[..., Desk], monkeypatch: pytest.MonkeyPatch
+    make_harness: Callable[..., ClaimHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loop_module, "LONGEST_PAUSE_S", 0.001)
     jobs = [claimed() for _ in range(3)]
 
     def answer(call: Any) -> Any:
-        ids = call.rest[::WORDS]
+        ids = call.rest[::ARGUMENTS_PER_SETTLEMENT]
         if jobs[1].id in ids:
             raise ScriptFault("settle failed")
         return exchanged(states=COMPLETED * len(ids))
 
-    made = desk(exchanged(*jobs), *[answer] * 40, slots=3)
-    made.loop._delays._longest_s = 0.001
-    await eventually(lambda: len(made.started) == 3)
+    harness = make_harness(exchanged(*jobs), *[answer] * 40, slots=3)
+    harness.loop._delays._longest_s = 0.001
+    await eventually(lambda: len(harness.started) == 3)
 
-    for one in list(made.started):
-        made.end(one)
-    await eventually(lambda: not len(made.jobs))
+    for one in list(harness.started):
+        harness.end(one)
+    await eventually(lambda: not len(harness.jobs))
 
-    assert made.metrics.settled == {"completed": 2}
-    assert made.loop.unsettled == 0
-    assert made.slots.reserved == 0
+    assert harness.monitor.metrics.settled == {"completed": 2}
+    assert harness.loop.unsettled == 0
+    assert harness.slots.reserved == 0
 
 
-async def test_a_queue_that_gets_no_answer_does_not_hold_up_the_others(desk: Callable[..., Desk]) -> None:
-    first = desk(StoreUnavailable("shard away"), exchanged(claimed(queue="a")), running=False, queues=("a", "b"))
+async def test_a_queue_that_gets_no_answer_does_not_hold_up_the_others(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
+    first = make_harness(
+        StoreUnavailable("shard away"), exchanged(claimed(queue="a")), running=False, queues=("a", "b")
+    )
     second = first.add_loop("b", ScriptedStore(exchanged(claimed(queue="b"))))
 
     with pytest.raises(StoreUnavailable):
@@ -408,9 +423,9 @@ async def test_a_queue_that_gets_no_answer_does_not_hold_up_the_others(desk: Cal
 
 
 async def test_strict_order_claims_from_a_later_queue_only_when_the_earlier_is_known_empty(
-    desk: Callable[..., Desk],
+    make_harness: Callable[..., ClaimHarness],
 ) -> None:
-    first = desk(exchanged(), running=False, queues=("a", "b"))
+    first = make_harness(exchanged(), running=False, queues=("a", "b"))
     second_store = ScriptedStore(exchanged(claimed(queue="b")))
     second = first.add_loop("b", second_store)
     task = asyncio.create_task(second.run())
@@ -425,17 +440,17 @@ async def test_strict_order_claims_from_a_later_queue_only_when_the_earlier_is_k
     task.cancel()
 
 
-async def start_with_full_claim(made: Desk) -> None:
+async def start_with_full_claim(harness: ClaimHarness) -> None:
     """Answers the first claim. Later calls stay under way until the store's gate opens."""
-    made.slots.batch_size = 1
-    await made.loop.run_once()
-    made.store.gate.clear()
-    made.end(made.started[0])
+    harness.slots.batch_size = 1
+    await harness.loop.run_once()
+    harness.store.gate.clear()
+    harness.end(harness.started[0])
 
 
 @asynccontextmanager
-async def both_lanes(made: Desk) -> AsyncIterator[None]:
-    lanes = [asyncio.create_task(made.loop.run(lane)) for lane in LANES]
+async def both_lanes(harness: ClaimHarness) -> AsyncIterator[None]:
+    lanes = [asyncio.create_task(harness.loop.run(lane)) for lane in LANES]
     try:
         for _ in range(10):
             await asyncio.sleep(0)
@@ -450,51 +465,55 @@ async def both_lanes(made: Desk) -> AsyncIterator[None]:
     ids=["backlog", "no backlog", "one slot", "another queue waits for its share"],
 )
 async def test_a_second_claim_joins_the_first_only_for_a_backlog(
-    desk: Callable[..., Desk], slots: int, more: bool, weights: dict[str, int] | None, under_way: int
+    make_harness: Callable[..., ClaimHarness], slots: int, more: bool, weights: dict[str, int] | None, under_way: int
 ) -> None:
-    made = desk(exchanged(claimed(), more=more), slots=slots, weights=weights, running=False)
+    harness = make_harness(exchanged(claimed(), more=more), slots=slots, weights=weights, running=False)
     if weights:
-        made.add_loop("other", ScriptedStore())
-    await start_with_full_claim(made)
-    made.loop.wake()
+        harness.add_loop("other", ScriptedStore())
+    await start_with_full_claim(harness)
+    harness.loop.wake()
 
-    async with both_lanes(made):
-        claim_keys = [dict(call.keys)["claim"] for call in made.store.calls[1:]]
+    async with both_lanes(harness):
+        claim_keys = [dict(call.keys)["claim"] for call in harness.store.calls[1:]]
 
     assert len(claim_keys) == len(set(claim_keys)) == under_way
 
 
 @pytest.mark.parametrize("lost", LANES)
-async def test_each_lane_repeats_its_own_lost_call(desk: Callable[..., Desk], lost: int) -> None:
+async def test_each_lane_repeats_its_own_lost_call(make_harness: Callable[..., ClaimHarness], lost: int) -> None:
     replies: list[Any] = [exchanged(claimed(), states=COMPLETED), exchanged(claimed())]
     replies.append(replies[lost])
     replies[lost] = StoreUnavailable("reply lost")
-    made = desk(exchanged(claimed(), more=True), *replies, exchanged(states=COMPLETED), slots=4, running=False)
-    await start_with_full_claim(made)
+    harness = make_harness(
+        exchanged(claimed(), more=True), *replies, exchanged(states=COMPLETED), slots=4, running=False
+    )
+    await start_with_full_claim(harness)
 
-    async with both_lanes(made):
-        made.store.gate.set()
-        while len(made.started) < 2:  # this job must end before the call is repeated
+    async with both_lanes(harness):
+        harness.store.gate.set()
+        while len(harness.started) < 2:  # this job must end before the call is repeated
             await asyncio.sleep(0)
-        made.end(made.started[1])
-        await eventually(lambda: made.metrics.settled == {"completed": 2})
+        harness.end(harness.started[1])
+        await eventually(lambda: harness.monitor.metrics.settled == {"completed": 2})
 
-    assert made.store.calls[3] is made.store.calls[1 + lost]
-    assert (len(made.started), made.slots.reserved, made.loop.unsettled) == (3, 0, 0)
+    assert harness.store.calls[3] is harness.store.calls[1 + lost]
+    assert (len(harness.started), harness.slots.reserved, harness.loop.unsettled) == (3, 0, 0)
 
 
-async def test_jobs_start_in_the_order_claimed_if_the_later_reply_comes_first(desk: Callable[..., Desk]) -> None:
+async def test_jobs_start_in_the_order_claimed_if_the_later_reply_comes_first(
+    make_harness: Callable[..., ClaimHarness],
+) -> None:
     earlier, later = claimed(), claimed()
-    made = desk(exchanged(later), exchanged(earlier), running=False)
-    made.slots.batch_size = 1
+    harness = make_harness(exchanged(later), exchanged(earlier), running=False)
+    harness.slots.batch_size = 1
     gates = [asyncio.Event() for _ in LANES]
 
     async with asyncio.TaskGroup() as calls:
         for lane in LANES:
-            made.store.gate = gates[lane]
-            calls.create_task(made.loop.run_once(lane))
+            harness.store.gate = gates[lane]
+            calls.create_task(harness.loop.run_once(lane))
             await asyncio.sleep(0)
         for gate in reversed(gates):
             gate.set()
 
-    assert [job.claim for job in made.started] == [earlier, later]
+    assert [job.claim for job in harness.started] == [earlier, later]

@@ -8,18 +8,17 @@ import pytest
 
 from leaseforge.core.transitions.worker import SweepResult
 from leaseforge.features.workers.model import Registered, WorkerState
-from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge_worker.claiming.queue_order import QueueSelection
-from leaseforge_worker.claiming.slots import Slots
 from leaseforge_worker.claiming.wait import WakeupWaiter
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.loops.progress_reporter import ProgressReporter
 from leaseforge_worker.loops.registration import WorkerRegistration
 from leaseforge_worker.loops.sweeper import QueueSweeper
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJobs
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.running.slots import Slots
 from tests.worker.builders import Clock
 
 MINUTES_10 = 600.0
@@ -71,7 +70,7 @@ class IdleWorker:
     def __init__(self, *, workers: int = 1) -> None:
         self.clock = Clock()
         self.redis = EmptyRedis(self.clock, workers)
-        self._redis_status, self._meters = RedisStatus(self.clock), WorkerMetrics()
+        self.monitor = Monitor(self.clock)
         self._registration = WorkerRegistration(
             store=Blocking(self.redis),
             run_id="w1",
@@ -83,15 +82,14 @@ class IdleWorker:
             running=lambda: [],
             state=lambda: WorkerState.RUNNING,
             command=lambda command: None,
-            redis_status=self._redis_status,
-            meters=self._meters,
+            monitor=self.monitor,
             payloads={},
             search_fields={},
         )
 
     async def pass_ten_minutes(self) -> dict[str, int]:
         """What was asked of Redis in them, by name."""
-        for loop in (self._renew, self._sweep(), self._wait(), self._forward(), self._speak()):
+        for loop in (self._renew, self._sweep(), self._wait(), self._forward(), self._report_progress()):
             end = self.clock.now + MINUTES_10
             while self.clock.now < end:
                 pause = await loop()
@@ -107,10 +105,7 @@ class IdleWorker:
             stop_cancelled=lambda job: None,
             renewed=lambda: None,
             each_pass=self._registration.run_once,
-            redis_status=self._redis_status,
-            meters=self._meters,
-            heartbeats=LoopHeartbeats(self.clock),
-            clock=self.clock,
+            monitor=self.monitor,
         )
         renewal.run_once()
         self._registration.run_once()
@@ -125,10 +120,8 @@ class IdleWorker:
             lease_ms=LEASE_MS,
             backoff_base_ms=1_000,
             backoff_cap_ms=60_000,
-            redis_status=self._redis_status,
-            meters=self._meters,
-            beat=lambda: None,
-            clock=self.clock,
+            after_beat=lambda: None,
+            monitor=self.monitor,
         ).run_once
 
     def _wait(self) -> Callable[[], Awaitable[float]]:
@@ -137,15 +130,13 @@ class IdleWorker:
             batch_size=200,
             selection=QueueSelection(("default",)),
             claimed_jobs=ClaimedJobs(),
-            start=lambda job: None,
-            renew_soon=lambda: None,
-            give_back=lambda jobs: None,
         )
         claim_due = asyncio.Event()
         slots.add_queue("default", claim_due)
         slots.admit("default", [], reserved=slots.reserve("default"), has_more=False)
+        slots.plan_next_claim()
         claim_due.clear()
-        waiter = WakeupWaiter(store=self.redis, slots=slots, wake=lambda queue: None, redis_status=self._redis_status)
+        waiter = WakeupWaiter(store=self.redis, slots=slots, wake=lambda queue: None, monitor=self.monitor)
 
         async def turn() -> float:
             await waiter.run_once()
@@ -155,31 +146,26 @@ class IdleWorker:
         return turn
 
     def _forward(self) -> Callable[[], Awaitable[float]]:
-        forwarding = FollowUpForwarder(
-            store=self.redis, redis_status=self._redis_status, meters=self._meters, beat=lambda: None, clock=self.clock
-        )
+        forwarder = FollowUpForwarder(store=self.redis, monitor=self.monitor)
 
         async def turn() -> float:
-            await forwarding.run_once()
+            await forwarder.run_once()
             return 1.0
 
         return turn
 
-    def _speak(self) -> Callable[[], Awaitable[float]]:
-        messenger = ProgressReporter(
+    def _report_progress(self) -> Callable[[], Awaitable[float]]:
+        reporter = ProgressReporter(
             store=self.redis,
             running=lambda: [],
-            settle=lambda job: None,
+            settlements=SettlementQueues(ClaimedJobs()),
             stop_cancelled=lambda job: None,
             stop_fenced=lambda job: None,
-            redis_status=self._redis_status,
-            meters=self._meters,
-            beat=lambda: None,
-            clock=self.clock,
+            monitor=self.monitor,
         )
 
         async def turn() -> float:
-            await messenger.run_once()
+            await reporter.run_once()
             return 1.0
 
         return turn

@@ -19,7 +19,7 @@ from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.tasks.definition import AnyTask, TaskError, task
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation import pool, process
-from leaseforge_worker.running.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from tests.support.waiting import eventually
 from tests.worker import isolated_tasks as tasks
 from tests.worker.builders import claimed
@@ -389,7 +389,7 @@ async def test_a_lease_that_may_be_over_is_seen_and_one_that_is_renewed_is_not(r
             await asyncio.sleep(0.05)
 
     renewal = asyncio.create_task(renew())  # from the start: a busy machine takes seconds to start the child
-    runner.attempts.start(job)
+    runner.attempts.run(job)
     await noted(tmp_path / "began")
     began = time.monotonic()
     await eventually(lambda: time.monotonic() > began + job.lease_s + 1.0)

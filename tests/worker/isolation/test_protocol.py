@@ -19,7 +19,7 @@ from leaseforge_worker.isolation.protocol import (
     decode_to_child,
     encode_frame,
 )
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs.outcomes import Failure
 from tests.worker.builders import claimed
 
 SAID: list[FromChild] = [

@@ -10,15 +10,14 @@ from leaseforge.core.transitions.follow_ups import ForwardResult, _Waiting, forw
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.store.call import Plan
 from leaseforge_worker.loops.follow_up_forwarder import EVERY_S, FollowUpForwarder
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock
 
 NOTHING = ForwardResult(0, 0, 0)
 
 
-class Office:
+class ForwarderHarness:
     """A forwarding loop over a store that answers each queue's rounds from a list, then with nothing left.
 
     The last sweeps found follow-ups in a and in b.
@@ -28,23 +27,21 @@ class Office:
         self.clock = Clock()
         self.answers = answers
         self.rounds: list[str] = []
-        self.redis_status = RedisStatus(self.clock)
+        self.monitor = Monitor(self.clock)
         self.beats = 0
-        self.forwarding = FollowUpForwarder(
+        self.monitor.heartbeats.beat = self._beat
+        self.forwarder = FollowUpForwarder(
             store=self,
-            redis_status=self.redis_status,
-            meters=WorkerMetrics(),
-            beat=self._beat,
-            clock=self.clock,
+            monitor=self.monitor,
             draw=lambda: 0.0,
         )
         self.sweeps_find_follow_ups()
 
     def sweeps_find_follow_ups(self) -> None:
         for queue in ("a", "b"):
-            self.forwarding.forward_later(queue)
+            self.forwarder.forward_later(queue)
 
-    def _beat(self) -> None:
+    def _beat(self, loop: str) -> None:
         self.beats += 1
 
     async def run(self, plan: Plan[ForwardResult], /) -> ForwardResult:
@@ -60,88 +57,88 @@ class Office:
 
 
 async def test_an_outbox_in_which_a_sweep_found_follow_ups_is_emptied_every_five_seconds() -> None:
-    office = Office()
+    harness = ForwarderHarness()
 
     for _ in range(2):
-        await office.forwarding.run_once()
-    office.sweeps_find_follow_ups()
-    await office.forwarding.run_once()
-    assert office.rounds == ["a", "b"]
-    office.clock.now += EVERY_S
-    await office.forwarding.run_once()
+        await harness.forwarder.run_once()
+    harness.sweeps_find_follow_ups()
+    await harness.forwarder.run_once()
+    assert harness.rounds == ["a", "b"]
+    harness.clock.now += EVERY_S
+    await harness.forwarder.run_once()
 
-    assert office.rounds == ["a", "b"] * 2
+    assert harness.rounds == ["a", "b"] * 2
 
 
 async def test_without_follow_ups_nothing_is_asked_of_redis() -> None:
-    office = Office()
-    await office.forwarding.run_once()
+    harness = ForwarderHarness()
+    await harness.forwarder.run_once()
 
     for _ in range(100):
-        office.clock.now += EVERY_S
-        await office.forwarding.run_once()
+        harness.clock.now += EVERY_S
+        await harness.forwarder.run_once()
 
-    assert office.rounds == ["a", "b"]
+    assert harness.rounds == ["a", "b"]
 
 
 async def test_a_queue_that_was_asked_for_is_emptied_at_once() -> None:
-    office = Office(b=[NOTHING, ForwardResult(16, 0, 9), ForwardResult(8, 1, 0)])
-    task = asyncio.create_task(office.forwarding.run())
-    await eventually(lambda: office.rounds == ["a", "b"])
+    harness = ForwarderHarness(b=[NOTHING, ForwardResult(16, 0, 9), ForwardResult(8, 1, 0)])
+    task = asyncio.create_task(harness.forwarder.run())
+    await eventually(lambda: harness.rounds == ["a", "b"])
 
     with capture_logs() as logs:
-        office.forwarding.forward_soon("b")
-        assert office.forwarding.is_busy
-        await eventually(lambda: not office.forwarding.is_busy)
+        harness.forwarder.forward_soon("b")
+        assert harness.forwarder.is_busy
+        await eventually(lambda: not harness.forwarder.is_busy)
 
-    assert office.rounds == ["a", "b", "b", "b"]
+    assert harness.rounds == ["a", "b", "b", "b"]
     assert [(entry["event"], entry["jobs"]) for entry in logs] == [("follow_ups_refused", 1)]
-    assert office.beats >= 3
+    assert harness.beats >= 3
     task.cancel()
 
 
-async def test_follow_ups_whose_queue_cannot_take_them_wait_for_the_next_round_and_are_told_once() -> None:
-    office = Office(a=[ForwardResult(1, 0, 3), ForwardResult(0, 0, 3), ForwardResult(0, 0, 3)])
+async def test_blocked_follow_ups_wait_for_the_next_round_and_are_logged_once() -> None:
+    harness = ForwarderHarness(a=[ForwardResult(1, 0, 3), ForwardResult(0, 0, 3), ForwardResult(0, 0, 3)])
 
     with capture_logs() as logs:
-        await office.forwarding.run_once()
-        office.sweeps_find_follow_ups()
-        office.clock.now += EVERY_S
-        await office.forwarding.run_once()
+        await harness.forwarder.run_once()
+        harness.sweeps_find_follow_ups()
+        harness.clock.now += EVERY_S
+        await harness.forwarder.run_once()
 
-    assert office.rounds == ["a", "a", "b", "a", "b"]
+    assert harness.rounds == ["a", "a", "b", "a", "b"]
     assert [(entry["event"], entry["queue"], entry["jobs"]) for entry in logs] == [("follow_ups_stuck", "a", 3)]
 
 
 async def test_an_endless_outbox_lets_the_other_queues_have_their_turn() -> None:
-    office = Office(a=[ForwardResult(16, 0, 1000)] * 60)
+    harness = ForwarderHarness(a=[ForwardResult(16, 0, 1000)] * 60)
 
-    await office.forwarding.run_once()
+    await harness.forwarder.run_once()
 
-    assert office.rounds == [*["a"] * 50, "b"]
-    assert office.forwarding.is_busy
+    assert harness.rounds == [*["a"] * 50, "b"]
+    assert harness.forwarder.is_busy
 
 
 async def test_a_queue_that_is_away_is_asked_again_and_does_not_hold_up_the_others() -> None:
-    office = Office(a=[StoreUnavailable("away")])
+    harness = ForwarderHarness(a=[StoreUnavailable("away")])
 
     with pytest.raises(StoreUnavailable):
-        await office.forwarding.run_once()
-    assert office.rounds == ["a", "b"]
-    assert office.redis_status.degraded
-    await office.forwarding.run_once()
+        await harness.forwarder.run_once()
+    assert harness.rounds == ["a", "b"]
+    assert harness.monitor.redis_status.degraded
+    await harness.forwarder.run_once()
 
-    assert office.rounds == ["a", "b", "a"]
-    assert not office.redis_status.degraded
+    assert harness.rounds == ["a", "b", "a"]
+    assert not harness.monitor.redis_status.degraded
 
 
 async def test_a_script_that_fails_in_one_queue_is_logged_and_the_others_go_on() -> None:
-    office = Office(a=[ScriptFault("wrong type")])
+    harness = ForwarderHarness(a=[ScriptFault("wrong type")])
 
     with capture_logs() as logs:
-        await office.forwarding.run_once()
+        await harness.forwarder.run_once()
 
-    assert office.rounds == ["a", "b"]
+    assert harness.rounds == ["a", "b"]
     assert [(entry["event"], entry["queue"]) for entry in logs] == [("forwarding_failed", "a")]
 
 

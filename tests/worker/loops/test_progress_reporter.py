@@ -6,13 +6,16 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Call
+from leaseforge_worker.jobs.buffers import ProgressBuffer, ProgressUpdate
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.progress_reporter import EVERY_S, ProgressReporter
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, ProgressBuffer, ProgressUpdate, Stop
+from leaseforge_worker.monitoring.monitor import Monitor
 from tests.worker.builders import Clock, held
 
 
@@ -54,7 +57,7 @@ def test_too_many_lines_lose_the_oldest_and_say_how_many() -> None:
     assert said.lines[1:] == tuple(str(number) for number in range(51, 250))
 
 
-def test_after_the_end_nothing_is_taken() -> None:
+def test_a_closed_buffer_ignores_reports() -> None:
     buffer = ProgressBuffer()
     buffer.close()
     buffer.add_log_line("late")
@@ -63,29 +66,30 @@ def test_after_the_end_nothing_is_taken() -> None:
     assert not buffer.has_unsent
 
 
-class Line:
-    """A messenger over a scripted store."""
+class ReporterHarness:
+    """A progress reporter over a scripted store."""
 
     def __init__(self, *answers: Any) -> None:
         self.clock = Clock()
         self.answers = list(answers)
         self.calls: list[Sequence[Call[Any]]] = []
         self.running: list[ClaimedJob] = []
-        self.settled: list[ClaimedJob] = []
+        self.settlements = SettlementQueues(ClaimedJobs())
         self.cancelled: list[ClaimedJob] = []
         self.lost: list[ClaimedJob] = []
-        self.redis_status = RedisStatus(self.clock)
-        self.messenger = ProgressReporter(
+        self.monitor = Monitor(self.clock)
+        self.reporter = ProgressReporter(
             store=self,
             running=lambda: self.running,
-            settle=self.settled.append,
+            settlements=self.settlements,
             stop_cancelled=self.cancelled.append,
             stop_fenced=self.lost.append,
-            redis_status=self.redis_status,
-            meters=WorkerMetrics(),
-            beat=lambda: None,
-            clock=self.clock,
+            monitor=self.monitor,
         )
+
+    @property
+    def settled(self) -> list[ClaimedJob]:
+        return list(self.settlements.ended["default"])
 
     async def run_many(self, calls: Sequence[Call[Any]], /) -> list[Any]:
         self.calls.append(calls)
@@ -94,7 +98,7 @@ class Line:
             raise answer
         return [answer] * len(calls)
 
-    def speaker(self, *lines: str) -> ClaimedJob:
+    def start_job(self, *lines: str) -> ClaimedJob:
         job = held(self.clock)
         self.running.append(job)
         for line in lines:
@@ -104,100 +108,104 @@ class Line:
     def end(self, job: ClaimedJob) -> None:
         job.ended = True
         self.running.remove(job)
-        self.messenger.finish(job)
+        job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.COMPLETE)
+        self.settlements.add(job)
 
 
-async def test_what_is_said_is_told_at_most_once_a_second() -> None:
-    line = Line()
-    job = line.speaker("a")
-    line.speaker()
-    await line.messenger.run_once()
+async def test_progress_is_sent_at_most_once_a_second() -> None:
+    harness = ReporterHarness()
+    job = harness.start_job("a")
+    harness.start_job()
+    await harness.reporter.run_once()
     job.add_log_line("b")
-    await line.messenger.run_once()
-    assert [list(calls[0].rest) for calls in line.calls] == [["a"]]
+    await harness.reporter.run_once()
+    assert [list(calls[0].rest) for calls in harness.calls] == [["a"]]
 
-    line.clock.now += EVERY_S
-    await line.messenger.run_once()
+    harness.clock.now += EVERY_S
+    await harness.reporter.run_once()
 
-    assert [list(calls[0].rest) for calls in line.calls] == [["a"], ["b"]]
+    assert [list(calls[0].rest) for calls in harness.calls] == [["a"], ["b"]]
 
 
-async def test_attempts_that_say_nothing_cost_no_call() -> None:
-    line = Line()
-    job = line.speaker()
+async def test_no_call_is_sent_without_progress() -> None:
+    harness = ReporterHarness()
+    job = harness.start_job()
 
-    await line.messenger.run_once()
+    await harness.reporter.run_once()
 
-    assert line.calls == []
+    assert harness.calls == []
     assert job.progress is None
 
 
-async def test_last_words_are_told_at_once_and_then_the_attempt_is_settled() -> None:
-    line = Line(StoreUnavailable("away"))
-    await line.messenger.run_once()
-    job = line.speaker("last")
+async def test_the_last_progress_is_sent_at_once_and_before_the_settlement() -> None:
+    harness = ReporterHarness(StoreUnavailable("away"))
+    await harness.reporter.run_once()
+    job = harness.start_job("last")
     job.report_progress(100, "")
-    line.end(job)
+    harness.end(job)
 
     with pytest.raises(StoreUnavailable):
-        await line.messenger.run_once()
-    assert line.settled == []
-    assert line.messenger.unsettled == 1
-    assert line.redis_status.degraded
-    await line.messenger.run_once()
+        await harness.reporter.run_once()
+    assert harness.settled == []
+    assert len(harness.settlements.awaiting_progress) == 1
+    assert harness.monitor.redis_status.degraded
+    await harness.reporter.run_once()
 
-    assert line.settled == [job]
-    assert line.messenger.unsettled == 0
-    assert [[list(call.rest) for call in calls] for calls in line.calls] == [[["last"], []]] * 2
-    assert not line.redis_status.degraded
+    assert harness.settled == [job]
+    assert len(harness.settlements.awaiting_progress) == 0
+    assert [[list(call.rest) for call in calls] for calls in harness.calls] == [[["last"], []]] * 2
+    assert not harness.monitor.redis_status.degraded
 
 
-async def test_what_was_said_after_an_unanswered_message_is_told_before_the_end_too() -> None:
-    line = Line(StoreUnavailable("away"))
-    job = line.speaker("a")
+async def test_progress_after_a_failed_call_is_also_sent_before_the_settlement() -> None:
+    harness = ReporterHarness(StoreUnavailable("away"))
+    job = harness.start_job("a")
     with pytest.raises(StoreUnavailable):
-        await line.messenger.run_once()
+        await harness.reporter.run_once()
     job.add_log_line("b")
-    line.end(job)
+    harness.end(job)
 
-    await line.messenger.run_once()
-    assert line.settled == []
-    await line.messenger.run_once()
+    await harness.reporter.run_once()
+    assert harness.settled == []
+    await harness.reporter.run_once()
 
-    assert line.settled == [job]
-    assert [(dict(calls[0].args)["first"], list(calls[0].rest)) for calls in line.calls] == [
+    assert harness.settled == [job]
+    assert [(dict(calls[0].args)["first"], list(calls[0].rest)) for calls in harness.calls] == [
         (1, ["a"]),
         (1, ["a"]),
         (2, ["b"]),
     ]
 
 
-async def test_the_answers_end_attempts_as_those_of_renewals_do() -> None:
-    line = Line(ResultCode.CANCELLED, ResultCode.FENCED)
-    job = line.speaker("a")
-    await line.messenger.run_once()
-    assert (line.cancelled, line.lost) == ([job], [])
+async def test_a_cancelled_or_fenced_reply_stops_the_attempt() -> None:
+    harness = ReporterHarness(ResultCode.CANCELLED, ResultCode.FENCED)
+    job = harness.start_job("a")
+    await harness.reporter.run_once()
+    assert (harness.cancelled, harness.lost) == ([job], [])
 
     job.add_log_line("b")
-    line.clock.now += EVERY_S
-    await line.messenger.run_once()
-    assert line.lost == [job]
+    harness.clock.now += EVERY_S
+    await harness.reporter.run_once()
+    assert harness.lost == [job]
 
     job.stop = Stop.FENCED
     job.add_log_line("c")
-    line.clock.now += EVERY_S
-    await line.messenger.run_once()
-    assert len(line.calls) == 2
+    harness.clock.now += EVERY_S
+    await harness.reporter.run_once()
+    assert len(harness.calls) == 2
 
 
-async def test_words_that_break_the_script_are_dropped_and_the_others_told() -> None:
-    line = Line(ScriptFault("log failed"), ScriptFault("log failed"))
-    bad, good = line.speaker("bad"), line.speaker("good")
-    line.end(bad)
-    line.end(good)
+async def test_progress_that_breaks_the_script_is_dropped_and_the_rest_is_sent() -> None:
+    harness = ReporterHarness(ScriptFault("log failed"), ScriptFault("log failed"))
+    bad, good = harness.start_job("bad"), harness.start_job("good")
+    harness.end(bad)
+    harness.end(good)
 
     with capture_logs() as logs:
-        await line.messenger.run_once()
+        await harness.reporter.run_once()
 
-    assert line.settled == [bad, good]
-    assert [(entry["event"], entry["job_id"]) for entry in logs] == [("progress_refused", bad.claim.id)]
+    assert harness.settled == [bad, good]
+    assert [(entry["event"], entry["job_id"]) for entry in logs] == [
+        ("progress_refused", bad.claim.id),
+        ("words_refused", bad.claim.id),
+    ]

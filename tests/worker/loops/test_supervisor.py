@@ -40,7 +40,7 @@ async def test_cancelling_a_supervised_loop_ends_it() -> None:
         await task
 
 
-def test_the_age_of_a_loops_last_sign_of_life_is_known() -> None:
+def test_heartbeats_report_their_age() -> None:
     clock = Clock()
     heartbeats = LoopHeartbeats(clock)
 

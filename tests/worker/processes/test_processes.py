@@ -294,7 +294,7 @@ def test_a_process_an_operator_stops_stays_away_and_the_others_go_on(
         ),
     ],
 )
-def test_a_mistake_is_told_once_with_its_own_exit_code(
+def test_a_startup_error_is_printed_once_and_keeps_its_exit_code(
     command: Start, arguments: list[str], env: dict[str, str], code: ExitCode, said: str
 ) -> None:
     failed = command(*arguments, LEASEFORGE_WORKER_PROCESSES="4", **env)
@@ -310,7 +310,7 @@ def test_more_processes_than_there_may_be_are_refused(command: Start) -> None:
     assert "'--processes': must be a whole number from 1 to 64" in failed.output()
 
 
-def test_a_taken_probe_address_is_told_before_anything_starts(command: Start) -> None:
+def test_a_probe_address_in_use_is_reported_before_any_process_starts(command: Start) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         failed = command("mytasks", "--processes", "2", "--metrics-addr", f"127.0.0.1:{port}")
@@ -328,7 +328,7 @@ def test_a_port_without_room_for_the_processes_is_refused(command: Start) -> Non
     assert "LEASEFORGE_METRICS_ADDR: the port must be at most 65533" in failed.output()
 
 
-def test_nobody_else_can_play_the_parent(command: Start) -> None:
+def test_an_invalid_parent_fd_is_refused(command: Start) -> None:
     failed = command("mytasks", "--parent-fd", "0")
 
     assert failed.wait() == ExitCode.USAGE

@@ -14,7 +14,7 @@ async def test_a_child_that_ends_while_it_is_signalled_keeps_its_status() -> Non
         assert child.returncode == 7
 
 
-async def test_one_that_has_ended_is_left_alone() -> None:
+async def test_an_ended_child_is_not_signalled() -> None:
     child = await asyncio.create_subprocess_exec(sys.executable, "-S", "-c", "")
     await child.wait()
 

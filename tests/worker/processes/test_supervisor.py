@@ -97,7 +97,7 @@ async def test_the_others_start_when_the_first_takes_up_work(parent: Callable[..
     assert await running == 0
 
 
-async def test_a_first_process_that_says_why_it_cannot_start_ends_all(
+async def test_a_startup_error_in_the_first_process_stops_the_supervisor(
     parent: Callable[..., ProcessSupervisor],
 ) -> None:
     with pytest.raises(ProcessesFailed, match="cannot start: see the error above") as failed:
@@ -106,7 +106,7 @@ async def test_a_first_process_that_says_why_it_cannot_start_ends_all(
     assert (failed.value.status, lives()) == (7, 1)
 
 
-async def test_starts_that_come_to_nothing_end_all_after_five(
+async def test_five_failed_starts_stop_the_supervisor(
     parent: Callable[..., ProcessSupervisor], logs: list[dict[str, object]]
 ) -> None:
     with pytest.raises(ProcessesFailed, match=r"after 5 failed starts .* process 1, was ended by SIGSEGV") as failed:
@@ -129,7 +129,7 @@ async def test_a_process_that_dies_at_work_is_always_started_again(
     assert {line["how"] for line in of(logs, "process_ended")} == {"ended with exit code 1"}
 
 
-async def test_one_that_cannot_start_again_does_not_take_those_that_work_along(
+async def test_a_failed_restart_does_not_stop_running_processes(
     parent: Callable[..., ProcessSupervisor], logs: list[dict[str, object]]
 ) -> None:
     workers = parent("serve(0) if life == 1 else sys.exit(7)", count=2)
@@ -166,7 +166,7 @@ async def test_the_status_is_the_worst_of_all(parent: Callable[..., ProcessSuper
     assert await running == 9
 
 
-async def test_one_that_is_told_to_stop_before_it_works_ended_as_asked(
+async def test_a_process_stopped_during_startup_counts_as_a_clean_exit(
     parent: Callable[..., ProcessSupervisor],
 ) -> None:
     workers = parent("signal.pause()")
@@ -190,7 +190,7 @@ async def test_a_request_to_stop_reaches_one_that_is_just_being_started(
     assert await running == 0
 
 
-async def test_one_that_does_not_leave_is_killed(
+async def test_a_process_that_does_not_exit_is_killed(
     parent: Callable[..., ProcessSupervisor], logs: list[dict[str, object]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor, "EXIT_TIMEOUT_S", 0.1)

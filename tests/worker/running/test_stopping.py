@@ -13,8 +13,8 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Options
 from leaseforge.tasks.context import Context, Interrupted
 from leaseforge.tasks.definition import task
+from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.running import attempt
-from leaseforge_worker.running.job import Stop
 from tests.support.waiting import eventually
 from tests.worker.runner import Runner
 

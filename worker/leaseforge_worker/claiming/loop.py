@@ -5,9 +5,9 @@ What happens to a job from claim to settlement:
 1. `Slots` says how many jobs the queue may claim: one for each free slot, and a few ahead while handlers are fast.
 2. The loop sends one call. Redis settles the ended attempts, makes due jobs ready and claims new ones.
 3. Each claimed job comes with a lease and a token. The renewal thread renews the lease until the job is settled.
-4. `Slots` starts the jobs in the order claimed. A job without a free slot waits in the worker.
-5. `Attempts` runs the handler. When it ends, the next waiting job takes the slot.
-6. The ended attempt waits for the next call. `ProgressReporter` sends its last progress and log lines first.
+4. `Attempts.start_waiting` starts the jobs in the order claimed. A job without a free slot waits in the worker.
+5. `Attempts.run` calls the handler. When it ends, the next waiting job takes the slot.
+6. The ended attempt waits in `SettlementQueues` for the next call. `ProgressReporter` sends its last progress first.
 7. The call leaves at once if no claimed job waits for a slot. Otherwise it waits while more attempts end.
 8. Attempts that end during a call go with the next one. So batches grow with the load.
 9. Redis answers each settlement: accepted, or refused because another worker has claimed the job since.
@@ -22,7 +22,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
 
 import msgspec
 import structlog
@@ -35,14 +34,17 @@ from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.store.call import Call
 from leaseforge_worker.claiming.recorder import JobRecorder
-from leaseforge_worker.claiming.slots import Slots
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running import outcomes
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.attempt import Attempts
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.stores import LoopStore
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 LONGEST_PAUSE_S = 2.0
 MAX_BYTES = 4 * 1024 * 1024
@@ -51,14 +53,6 @@ LANES = (0, 1)
 """Each lane has at most one call under way. Redis remembers the last claim of each."""
 _FAULTS_BEFORE_ISOLATION = 3
 _QUIET_TURNS = 3
-
-
-class Runs(Protocol):
-    """A store that runs single calls."""
-
-    async def run(self, call: Call[T], /) -> T:
-        """Sends a call. Raises StoreError."""
-        ...
 
 
 class Exchange(msgspec.Struct):
@@ -91,14 +85,15 @@ class ClaimLoop:
         *,
         run_id: str,
         lease_ms: int,
-        store: Runs,
+        store: LoopStore,
         slots: Slots,
+        attempts: Attempts,
+        settlements: SettlementQueues,
         claimed_jobs: ClaimedJobs,
         recorder: JobRecorder,
-        redis_status: RedisStatus,
+        monitor: Monitor,
         forward: Callable[[str], None],
         first_sweep: Call[SweepResult] | None = None,
-        clock: Clock = time.monotonic,
     ) -> None:
         self.queue = queue
         self._name = f"claim:{queue}"
@@ -106,13 +101,14 @@ class ClaimLoop:
         self._lease_ms = lease_ms
         self._store = store
         self._slots = slots
+        self._attempts = attempts
         self._claimed_jobs = claimed_jobs
         self._recorder = recorder
-        self._redis_status = redis_status
+        self._redis_status = monitor.redis_status
         self._forward = forward
         self._first_sweep = first_sweep
-        self._clock = clock
-        self._ended: deque[ClaimedJob] = deque()
+        self._clock = monitor.clock
+        self._ended = settlements.ended[queue]
         self._unanswered: dict[int, Exchange] = {}
         """The call under way in each lane."""
         self._call_ended = asyncio.Event()
@@ -124,7 +120,7 @@ class ClaimLoop:
         self._number = 0
         self._settle_singly = 0
         """This many of the next settlements are sent one by one, to find the one that breaks the script."""
-        self._wakeup = asyncio.Event()
+        self._wakeup = settlements.wakeups[queue]
         self._rate_timer: asyncio.TimerHandle | None = None
         # An unanswered claim must be sent again before its leases end.
         self._delays = RetryDelays(first_s=0.05, longest_s=min(LONGEST_PAUSE_S, lease_ms / 4000))
@@ -141,14 +137,9 @@ class ClaimLoop:
         return [*self._ended, *(job for exchange in self._unanswered.values() for job in exchange.ended)]
 
     @property
-    def has_token(self) -> bool:
+    def owes_wakeup(self) -> bool:
         """True if a wake token was taken and Redis has not answered the call that follows it."""
         return self._must_send or any(exchange.is_sending for exchange in self._unanswered.values())
-
-    def settle(self, job: ClaimedJob) -> None:
-        """Settles an ended attempt with the next call."""
-        self._ended.append(job)
-        self._wakeup.set()
 
     def wake(self) -> None:
         """The queue's wake token was taken. The next call claims jobs, or puts the token back if no slot is free."""
@@ -190,25 +181,25 @@ class ClaimLoop:
                 self._wakeup.set()  # the first lane may have waited for this one
                 await self._backlog.wait()
             if not self._unanswered:
-                await self._wait_for_reason()
+                await self._wait_until_due()
             if not self._unanswered or self._can_overlap():
                 return
             self._wakeup.clear()
             await self._wakeup.wait()
 
     def _can_overlap(self) -> bool:
-        """Only a full claim may join another claim. A call that has failed reserves nothing, so none joins it."""
+        """Allows a second call only during a backlog, and only if the first has not failed."""
         [other] = self._unanswered.values()
         return self._backlog.is_set() and other.reserved > 0 and self._slots.has_room_for_second_claim(self.queue)
 
-    async def _wait_for_reason(self) -> None:
+    async def _wait_until_due(self) -> None:
         """Waits until a call is due.
 
         While claimed jobs wait for a slot, settlements are not urgent: more attempts end with each turn of the event
         loop, and one call settles them all. It leaves when no more attempts end.
         """
         quiet_turns = 0
-        while not self._has_reason() and quiet_turns < _QUIET_TURNS:
+        while not self._is_call_due() and quiet_turns < _QUIET_TURNS:
             if self._ended:
                 count = len(self._ended)
                 await asyncio.sleep(0)
@@ -217,7 +208,7 @@ class ClaimLoop:
                 self._wakeup.clear()
                 await self._wakeup.wait()
 
-    def _has_reason(self) -> bool:
+    def _is_call_due(self) -> bool:
         if self._ended and (not self._slots.buffered or len(self._ended) >= CHUNK or self._settle_singly):
             return True
         return self._must_send or self._slots.should_claim(self.queue)
@@ -234,7 +225,7 @@ class ClaimLoop:
         except ScriptFault:
             pass  # QueueSweeper sweeps from now on, and logs the error
         except StoreError:
-            self._slots.release(self.queue, 0)
+            self._slots.cancel_reservation(self.queue, 0)
             raise
         self._first_sweep = None
 
@@ -271,7 +262,7 @@ class ClaimLoop:
             answer = await self._store.run(exchange.call)
         except StoreError as error:
             reserved, exchange.reserved = exchange.reserved, 0
-            self._slots.release(self.queue, reserved)
+            self._slots.cancel_reservation(self.queue, reserved)
             if isinstance(error, ScriptFault):
                 self._handle_script_fault(exchange)
             raise
@@ -303,6 +294,8 @@ class ClaimLoop:
         self._recorder.claimed(jobs, since_ns=exchange.sent_ns)
         reserved, exchange.reserved = exchange.reserved, 0
         self._slots.admit(self.queue, jobs, reserved=reserved, has_more=self._has_more(exchange, answer))
+        self._attempts.start_waiting()
+        self._slots.plan_next_claim()
         if answer.more and len(jobs) == self._slots.batch_size:
             self._backlog.set()
         elif not answer.more:
@@ -347,7 +340,7 @@ class ClaimLoop:
         del self._unanswered[exchange.lane]
         if len(exchange.ended) == 1 and not exchange.claim_limit:
             [job] = exchange.ended
-            log.error(log_events.SETTLEMENT_REFUSED, **job.facts)
+            log.error(log_events.SETTLEMENT_REFUSED, **job.log_fields)
             self._claimed_jobs.discard(job)
             self._settle_singly = max(0, self._settle_singly - 1)
         else:

@@ -11,11 +11,11 @@ from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.monitoring.metrics import WorkerMetrics
 
 if TYPE_CHECKING:
-    from leaseforge_worker.tracing import JobTraces
+    from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
 
@@ -30,7 +30,7 @@ _DEBUG_EVENTS = {
 class JobRecorder:
     """Writes the metrics, log lines and traces of claimed and settled jobs.
 
-    `verbose`: whether debug lines are logged. Their facts are not even collected otherwise.
+    `verbose`: whether debug lines are logged. Their fields are not even collected otherwise.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class JobRecorder:
             self._traces.claimed(jobs, since_ns=since_ns)
         if self._verbose:
             for job in jobs:
-                log.debug(log_events.JOB_CLAIMED, attempt=job.claim.attempt, **job.facts)
+                log.debug(log_events.JOB_CLAIMED, attempt=job.claim.attempt, **job.log_fields)
 
     def settled(self, jobs: Sequence[ClaimedJob], settlements: Sequence[Settlement], answer: ExchangeResult) -> None:
         """Redis answered the settlements of a call."""
@@ -73,30 +73,30 @@ class JobRecorder:
                     _log_end(job, settlement, state)
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
-                log.warning(log_events.JOB_FENCED, at="settle", **job.facts)
+                log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
 
     def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.
-        facts = {
-            **job.facts,
+        log_fields = {
+            **job.log_fields,
             "attempt": job.claim.attempt,
             "error_kind": settlement.error_kind,
             "error": redact_and_cut(settlement.error_message, MAX_MESSAGE_BYTES),
         }
         if self._log_tracebacks and settlement.traceback:
-            facts["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
+            log_fields["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
-            log.error(log_events.JOB_DEAD, **facts)
+            log.error(log_events.JOB_DEAD, **log_fields)
         elif settlement.is_spared:  # Redis decides the delay
-            log.warning(log_events.JOB_FAILED, **facts)
+            log.warning(log_events.JOB_FAILED, **log_fields)
         elif state is not JobState.CANCELLED:
-            log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **facts)
+            log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **log_fields)
 
 
 def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
-    facts: dict[str, Any] = {**job.facts}
+    log_fields: dict[str, Any] = {**job.log_fields}
     if settlement.error_kind:
-        facts["error_kind"] = settlement.error_kind
+        log_fields["error_kind"] = settlement.error_kind
     if state is JobState.RETRYING:
-        facts["delay_ms"] = settlement.delay_ms
-    log.debug(_DEBUG_EVENTS[state], attempt=job.claim.attempt, **facts)
+        log_fields["delay_ms"] = settlement.delay_ms
+    log.debug(_DEBUG_EVENTS[state], attempt=job.claim.attempt, **log_fields)

@@ -1,30 +1,17 @@
 """Waits for wake tokens while the worker has nothing to do."""
 
 import asyncio
-from collections.abc import Callable, Sequence
-from typing import Protocol
+from collections.abc import Callable
 
 from leaseforge.model.errors import StoreError
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.claiming.loop import LONGEST_PAUSE_S
-from leaseforge_worker.claiming.slots import Slots
-from leaseforge_worker.loops.supervisor import end_tasks
-from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.runtime.periodic import end_tasks
+from leaseforge_worker.stores import LoopStore
 
 WAIT_S = 2.0
-
-
-class Waits(Protocol):
-    """A store that can wait for wake tokens."""
-
-    @property
-    def concurrent_waits(self) -> int:
-        """Returns the number of `wait` calls that share the queues."""
-        ...
-
-    async def wait(self, queues: Sequence[str], *, timeout_s: float) -> str | None:
-        """Takes the first wake token of any of the queues. Returns the queue's name, or None after the timeout."""
-        ...
 
 
 class WakeupWaiter:
@@ -34,11 +21,11 @@ class WakeupWaiter:
     wherever claimable jobs have none.
     """
 
-    def __init__(self, *, store: Waits, slots: Slots, wake: Callable[[str], None], redis_status: RedisStatus) -> None:
+    def __init__(self, *, store: LoopStore, slots: Slots, wake: Callable[[str], None], monitor: Monitor) -> None:
         self._store = store
         self._slots = slots
         self._wake = wake
-        self._redis_status = redis_status
+        self._redis_status = monitor.redis_status
 
     async def run(self) -> None:
         """Waits until cancelled, with as many concurrent waits as the store needs."""

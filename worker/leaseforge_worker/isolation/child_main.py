@@ -32,8 +32,6 @@ from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, BadPayload, Task, TaskError
 from leaseforge.tasks.isolation import TaskReference, import_object
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker import forks
-from leaseforge_worker.event_loop import run_to_end
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth
 from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameWriter
 from leaseforge_worker.isolation.process import DUMP_SIGNAL
@@ -56,10 +54,12 @@ from leaseforge_worker.isolation.protocol import (
     ToChild,
     decode_to_child,
 )
-from leaseforge_worker.lifespan import run_lifespan
-from leaseforge_worker.running import outcomes
-from leaseforge_worker.running.interrupts import interruptible_main_thread
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.outcomes import Failure
+from leaseforge_worker.runtime import forks
+from leaseforge_worker.runtime.event_loop import run_to_end
+from leaseforge_worker.runtime.interrupts import interruptible_main_thread
+from leaseforge_worker.runtime.lifespan import run_lifespan
 
 _PR_SET_PDEATHSIG = 1
 _M_ARENA_MAX = -8
@@ -118,7 +118,7 @@ class Child:
             if begin.log_level:
                 configure_logging(begin.log_level, format=begin.log_format, keep_existing=True)
             self._tasks = {task.name: task for task in self._registry}
-            if begin.records:
+            if begin.is_tracing:
                 # Sends spans often, because a child process is killed without a chance to send the last ones.
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS

@@ -8,11 +8,11 @@ import time
 
 from leaseforge.model.errors import AttemptEnded
 from leaseforge.model.jobs import NewJob
-from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, encode_frame
-from leaseforge_worker.running import stacks
-from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
-from leaseforge_worker.running.job import FollowUps, ProgressBuffer, Stop
+from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
+from leaseforge_worker.jobs.job import Stop
+from leaseforge_worker.runtime import forks, stacks
+from leaseforge_worker.runtime.interrupts import deliver_pending, interrupt_thread
 
 SEND_EVERY_S = 0.1
 """Shortest time between two progress messages, so that a handler that reports often does not keep its worker busy."""

@@ -12,8 +12,7 @@ from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.event_loop import in_event_loop
-from leaseforge_worker.isolation.process import NOT_STARTED, ChildProcess, Crashed, End, NotStarted, what_killed
+from leaseforge_worker.isolation.process import NOT_STARTED, Crashed, End, NotStarted, TaskProcess, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,
     Exit,
@@ -32,9 +31,10 @@ from leaseforge_worker.isolation.protocol import (
     TaskUnavailable,
     ToChild,
 )
-from leaseforge_worker.lifespan import SHUTDOWN_S
-from leaseforge_worker.running.job import ClaimedJob, Stop
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.outcomes import Failure
+from leaseforge_worker.runtime.event_loop import in_event_loop
+from leaseforge_worker.runtime.lifespan import SHUTDOWN_S
 
 log = structlog.get_logger()
 
@@ -54,12 +54,12 @@ class _Child:
     """A child process and the job it runs."""
 
     def __init__(self) -> None:
-        self.process: ChildProcess | None = None
+        self.process: TaskProcess | None = None
         self.job: ClaimedJob | None = None
         self.isolation = Isolation()
         self.ready = False
         self.lease_until = 0.0
-        self.unfit = ""
+        self.start_error = ""
         self.stacks: SimpleQueue[str] = SimpleQueue()
         self.timer: asyncio.TimerHandle | None = None
 
@@ -91,10 +91,10 @@ class ChildPool:
         loop: asyncio.AbstractEventLoop,
         started: Callable[[ClaimedJob], None],
         ended: Callable[[ClaimedJob, End], None],
-        records: bool = False,
+        is_tracing: bool = False,
     ) -> None:
-        """`records`: child processes record traces. Raises TaskError for a task that they cannot import."""
-        self._begin = Begin(tasks.task_references(), *configured_logging(), records)
+        """`is_tracing`: child processes record traces. Raises TaskError for a task that they cannot import."""
+        self._begin = Begin(tasks.task_references(), *configured_logging(), is_tracing)
         self._exit_s = _END_S if tasks.app.lifespan is None else SHUTDOWN_S
         self._send_soon = in_event_loop(_Child.send)
         self._loop = loop
@@ -181,7 +181,7 @@ class ChildPool:
 
     def _start_one(self) -> None:
         child = _Child()
-        child.process = ChildProcess(
+        child.process = TaskProcess(
             self._begin,
             loop=self._loop,
             on_message=lambda message: self._handle_message(child, message),
@@ -192,7 +192,7 @@ class ChildPool:
 
     def _give_up(self, child: _Child, why: str) -> None:
         """Kills a child process that cannot start. `_handle_exit` then reports it."""
-        child.unfit = why
+        child.start_error = why
         child.kill(why)
 
     def _fail_one(self, message: str) -> None:
@@ -213,7 +213,7 @@ class ChildPool:
         job = self._detach(child)
         failure = what_killed(child.process, child.isolation)
         if not child.ready:
-            self._fail_one(child.unfit or f"it ended before it was ready: {failure.message}")
+            self._fail_one(child.start_error or f"it ended before it was ready: {failure.message}")
         elif job is not None:
             self._ended(job, Crashed(failure))
             self._start_some()
@@ -267,7 +267,7 @@ class ChildPool:
         match message:
             case _ if child in self._dying:
                 pass
-            case Ready() if not child.unfit:
+            case Ready() if not child.start_error:
                 child.ready = True
                 self._starting.discard(child)
                 self._occupy(child)

@@ -18,7 +18,6 @@ from typing import Final, cast
 import msgspec
 
 from leaseforge.tasks.isolation import Isolation
-from leaseforge_worker import forks
 from leaseforge_worker.isolation.protocol import (
     BadFrame,
     Begin,
@@ -30,7 +29,8 @@ from leaseforge_worker.isolation.protocol import (
     decode_from_child,
     encode_frame,
 )
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs.outcomes import Failure
+from leaseforge_worker.runtime import forks
 
 _PROGRAM: Final = """\
 import sys
@@ -48,7 +48,7 @@ _DUMP_S = 0.2
 _MAX_DUMP_BYTES = 256 * 1024
 
 
-class ChildProcess(asyncio.Protocol):
+class TaskProcess(asyncio.Protocol):
     """A new Python interpreter, started by exec, so it shares no threads, locks or connections with the worker.
 
     It has its own session: Ctrl-C does not reach it, and one signal kills it with the programs it started.
@@ -236,7 +236,7 @@ class NotStarted:
 End = Returned | Raised | Crashed | NotStarted
 
 
-def what_killed(process: ChildProcess | None, isolation: Isolation) -> Failure:
+def what_killed(process: TaskProcess | None, isolation: Isolation) -> Failure:
     """Describes how the process died. `kind` is the signal or the exit status."""
     code = process.returncode if process is not None else None
     why = process.killed_for if process is not None else ""

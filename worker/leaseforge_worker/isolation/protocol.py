@@ -8,8 +8,8 @@ import msgspec
 from leaseforge.core.transitions.claim import Claim
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.isolation import Isolation, TaskReference
-from leaseforge_worker.running.job import Stop
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs.job import Stop
+from leaseforge_worker.jobs.outcomes import Failure
 
 MAX_FRAME_BYTES = 32 * 1024 * 1024
 """Well above the largest message: the follow-up jobs of one attempt have payloads of at most 4 MiB."""
@@ -24,14 +24,14 @@ class BadFrame(Exception):
 class Begin(msgspec.Struct, tag=True):
     """To a child: the tasks to import. This is the first message.
 
-    `log_level` and `log_format` are those of the worker, or '' if the worker has not configured logging. `records` is
-    true if the worker records traces.
+    `log_level` and `log_format` are those of the worker, or '' if the worker has not configured logging.
+    `is_tracing` is true if the worker records traces.
     """
 
     tasks: tuple[TaskReference, ...]
     log_level: str
     log_format: str
-    records: bool = False
+    is_tracing: bool = False
 
 
 class Run(msgspec.Struct, tag=True):

@@ -1,1 +1,1 @@
-"""Loops of a worker that run beside its jobs. Each file holds one loop."""
+"""Background work of a worker: lease renewal, sweeps, progress, follow-ups and registration."""

@@ -1,20 +1,16 @@
 """Moves follow-up jobs from the outbox of their parent's queue to their own queue, and reports batch counts."""
 
 import random
-import time
 from collections.abc import Callable
-from typing import Protocol
 
 import structlog
 
-from leaseforge.core.transitions.follow_ups import ForwardResult, forward_follow_ups
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.model.errors import ScriptFault, StoreError
 from leaseforge.observability import log_events
-from leaseforge.store.call import Plan
-from leaseforge_worker.loops.supervisor import PeriodicLoop
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.runtime.periodic import PeriodicLoop
+from leaseforge_worker.stores import LoopStore
 
 log = structlog.get_logger()
 
@@ -24,14 +20,6 @@ _BATCH_SIZE = 16
 """Follow-ups in one call. Each has a payload of up to 1 MiB."""
 _MAX_BATCHES = 50
 """Batches of one queue in a row. Then the other queues get their turn."""
-
-
-class Forwards(Protocol):
-    """A store that forwards follow-ups."""
-
-    async def run(self, plan: Plan[ForwardResult], /) -> ForwardResult:
-        """Carries out a plan. Raises StoreError."""
-        ...
 
 
 class FollowUpForwarder:
@@ -44,24 +32,21 @@ class FollowUpForwarder:
     def __init__(
         self,
         *,
-        store: Forwards,
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
-        beat: Callable[[], None],
-        clock: Clock = time.monotonic,
+        store: LoopStore,
+        monitor: Monitor,
         draw: Callable[[], float] = random.random,
     ) -> None:
         self._store = store
-        self._redis_status = redis_status
-        self._meters = meters
-        self._beat = beat
-        self._clock = clock
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._heartbeats = monitor.heartbeats
+        self._clock = monitor.clock
         self._draw = draw
         self._requested: dict[str, None] = {}
         self._found: dict[str, None] = {}
         self._busy = False
         self._blocked: set[str] = set()
-        self._loop = PeriodicLoop(beat=beat, clock=clock, first_s=0.1, longest_s=EVERY_S)
+        self._loop = PeriodicLoop("forward", monitor, first_s=0.1, longest_s=EVERY_S)
 
     @property
     def is_busy(self) -> bool:
@@ -96,7 +81,7 @@ class FollowUpForwarder:
         self._busy = True
         try:
             for queue in queues:
-                self._beat()
+                self._heartbeats.beat("forward")
                 try:
                     await self._forward(queue)
                 except ScriptFault as error:
@@ -116,7 +101,7 @@ class FollowUpForwarder:
         for _ in range(_MAX_BATCHES):
             started = self._clock()
             result = await self._store.run(forward_follow_ups(queue, limit=_BATCH_SIZE))
-            self._meters.called("forward", self._clock() - started)
+            self._metrics.called("forward", self._clock() - started)
             self._redis_status.worked(f"forward:{queue}")
             if result.refused:
                 log.warning(log_events.FOLLOW_UPS_REFUSED, queue=queue, jobs=result.refused)

@@ -2,9 +2,7 @@
 
 import resource
 import threading
-import time
 from collections.abc import Callable
-from typing import Protocol, TypeVar
 
 import structlog
 
@@ -14,30 +12,20 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
-from leaseforge.observability.heartbeats import LoopHeartbeats
-from leaseforge.store.call import Call
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock, Stop
-from leaseforge_worker.running.outcomes import Failure
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.outcomes import Failure
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.stores import ThreadStore
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 _NAMED = 10
 """Jobs named in a warning; there may be hundreds."""
 _NAMED_TYPES = 3
 _WAITS_FOR_GIL = 10
 """A thread that cannot get the GIL tries again every 5 ms. One that waits for time or for Redis waits a few times."""
-
-
-class RunsSync(Protocol):
-    """A store that can run one call."""
-
-    def run(self, call: Call[T], /) -> T:
-        """Runs a call. Raises StoreError."""
-        ...
 
 
 class LeaseRenewer:
@@ -52,17 +40,14 @@ class LeaseRenewer:
     def __init__(
         self,
         *,
-        store: RunsSync,
+        store: ThreadStore,
         claimed_jobs: ClaimedJobs,
         lease_ms: int,
         stop_fenced: Callable[[ClaimedJob], None],
         stop_cancelled: Callable[[ClaimedJob], None],
         renewed: Callable[[], None],
         each_pass: Callable[[], None],
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
-        heartbeats: LoopHeartbeats,
-        clock: Clock = time.monotonic,
+        monitor: Monitor,
     ) -> None:
         self._store = store
         self._claimed_jobs = claimed_jobs
@@ -72,16 +57,16 @@ class LeaseRenewer:
         self._stop_cancelled = stop_cancelled
         self._renewed = renewed
         self._each_pass = each_pass
-        self._redis_status = redis_status
-        self._meters = meters
-        self._heartbeats = heartbeats
-        self._clock = clock
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._heartbeats = monitor.heartbeats
+        self._clock = monitor.clock
         self._wake = threading.Event()
         self._stopped = False
         self._early = False
         self._delay: Failure | None = None
         """Why this thread could not renew in time, until the jobs that lost their leases have it in their history."""
-        self._looked = clock(), 0
+        self._last_check = monitor.clock(), 0
         self._failed: set[str] = set()
         self._thread: threading.Thread | None = None
         # After an outage, recovery waits for about 3 s at most, also for long leases.
@@ -107,16 +92,16 @@ class LeaseRenewer:
     def run(self) -> None:
         """Renews leases until stopped. Goes on after a crash, because without this thread every lease expires."""
         due = self._clock()
-        self._looked = due, _waits()
+        self._last_check = due, _waits()
         while not self._stopped:
             self._heartbeats.beat("renewal")
-            self._notice_stall()
+            self._detect_stall()
             if self._delay is None:
                 self._claimed_jobs.refused = ()
             if not self._early:
                 wait_s = max(0.0, due - self._clock())
                 self._wake.wait(wait_s)
-                self._notice_stall(wait_s=wait_s)
+                self._detect_stall(wait_s=wait_s)
             if self._stopped:
                 return
             self._wake.clear()
@@ -140,13 +125,13 @@ class LeaseRenewer:
                     self._delay = None
                 due = started + self._period_s
 
-    def _notice_stall(self, *, wait_s: float | None = None) -> None:
-        """Notices if this thread could not run since the last look, beyond `wait_s` of waiting. None: it used Redis."""
-        (began, waits), self._looked = self._looked, (self._clock(), _waits())
-        due, now = began + (wait_s or 0.0), self._looked[0]
+    def _detect_stall(self, *, wait_s: float | None = None) -> None:
+        """Detects that this thread was blocked. `wait_s` is the planned sleep, or None after a Redis call."""
+        (began, waits), self._last_check = self._last_check, (self._clock(), _waits())
+        due, now = began + (wait_s or 0.0), self._last_check[0]
         if now - due < self._period_s:
             return
-        if self._looked[1] - waits >= _WAITS_FOR_GIL:
+        if self._last_check[1] - waits >= _WAITS_FOR_GIL:
             self._delay = Failure(HELD_GIL, self._who_held_gil(due, now))
         elif wait_s is not None and self._delay is None:
             self._delay = Failure(LEASE_LOST, f"the worker process stood still for {now - due:.1f} s")
@@ -197,8 +182,8 @@ class LeaseRenewer:
         call = renew_call(queue, lease_ms=self._lease_ms, leases=[job.key for job in chunk])
         sent_at = self._clock()
         answers = self._store.run(call)
-        self._notice_stall()
-        self._meters.called("heartbeat", self._clock() - sent_at)
+        self._detect_stall()
+        self._metrics.called("heartbeat", self._clock() - sent_at)
         self._redis_status.worked("renewal")
         self._watch_gap(chunk, sent_at)
         for job, answer in zip(chunk, answers, strict=True):
@@ -220,8 +205,8 @@ class LeaseRenewer:
     def _watch_gap(self, chunk: list[ClaimedJob], now: float) -> None:
         """Warns of leases that were not confirmed for two thirds of their time."""
         gap = max(now - job.confirmed_at for job in chunk)
-        if gap > self._meters.longest_gap_s:
-            self._meters.longest_gap_s = gap
+        if gap > self._metrics.longest_gap_s:
+            self._metrics.longest_gap_s = gap
         if gap > self._lease_ms / 1500:
             late = [job.claim.id for job in chunk if now - job.confirmed_at > self._lease_ms / 1500]
             log.warning(log_events.RENEWAL_LATE, gap_s=round(gap, 3), jobs=len(late), job_ids=late[:_NAMED])

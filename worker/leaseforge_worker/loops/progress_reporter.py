@@ -1,9 +1,7 @@
 """Sends progress and log lines of running jobs to Redis."""
 
 import asyncio
-import time
-from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol, TypeVar
+from collections.abc import Callable, Iterable
 
 import structlog
 
@@ -13,75 +11,49 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.call import Call
 from leaseforge_worker.compat import log_error_with_old_name
-from leaseforge_worker.loops.supervisor import PeriodicLoop
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, Clock, Stop
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.runtime.periodic import PeriodicLoop
+from leaseforge_worker.stores import LoopStore
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 EVERY_S = 1.0
 _BATCH_SIZE = 20
 """Jobs whose progress is sent in one request. Each has up to 200 lines of 1 KiB."""
 
 
-class RunsMany(Protocol):
-    """A store that can send several calls at once."""
-
-    async def run_many(self, calls: Sequence[Call[T]], /) -> list[T]:
-        """Runs several calls in one request. Raises StoreError."""
-        ...
-
-
 class ProgressReporter:
     """Sends new progress and log lines to Redis once a second.
 
-    When an attempt ends, its last progress is sent before `settle` is called, because Redis refuses it afterwards.
+    When an attempt ends, its last progress is sent before its settlement, because Redis refuses it afterwards.
     If Redis replies that the job is cancelled or has another owner, `stop_cancelled` or `stop_fenced` is called.
     """
 
     def __init__(
         self,
         *,
-        store: RunsMany,
+        store: LoopStore,
         running: Callable[[], Iterable[ClaimedJob]],
-        settle: Callable[[ClaimedJob], None],
+        settlements: SettlementQueues,
         stop_cancelled: Callable[[ClaimedJob], None],
         stop_fenced: Callable[[ClaimedJob], None],
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
-        beat: Callable[[], None],
-        clock: Clock = time.monotonic,
+        monitor: Monitor,
     ) -> None:
         self._store = store
         self._running = running
-        self._settle = settle
+        self._settlements = settlements
         self._stop_cancelled = stop_cancelled
         self._stop_fenced = stop_fenced
-        self._redis_status = redis_status
-        self._meters = meters
-        self._clock = clock
-        self._ended: dict[ClaimedJob, None] = {}
-        self._loop = PeriodicLoop(beat=beat, clock=clock, first_s=0.05, longest_s=EVERY_S)
-
-    @property
-    def unsettled(self) -> int:
-        """Ended attempts whose last progress is not sent yet."""
-        return len(self._ended)
-
-    @property
-    def unsettled_jobs(self) -> list[ClaimedJob]:
-        """The attempts that `unsettled` counts."""
-        return list(self._ended)
-
-    def finish(self, job: ClaimedJob) -> None:
-        """Sends the last progress of an ended attempt, then settles its job."""
-        if job.progress is not None:
-            job.progress.close()
-        self._ended[job] = None
-        self._loop.request_round()
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._clock = monitor.clock
+        self._ended = settlements.awaiting_progress
+        self._loop = PeriodicLoop(
+            "progress", monitor, first_s=0.05, longest_s=EVERY_S, requested=settlements.progress_due
+        )
 
     async def run(self) -> None:
         """Runs until it is cancelled. Tries again while Redis is not available."""
@@ -136,7 +108,7 @@ class ProgressReporter:
             replies = [ResultCode.OK] * len(calls)
         else:
             if calls:
-                self._meters.called("progress", self._clock() - sent_at)
+                self._metrics.called("progress", self._clock() - sent_at)
                 self._redis_status.worked(f"progress:{queue}")
         refused = {job: reply for job, reply in zip(senders, replies, strict=True) if reply is not ResultCode.OK}
         for job in reporting:
@@ -155,7 +127,7 @@ class ProgressReporter:
                 self._loop.request_round()  # more was reported after the last request
             else:
                 del self._ended[job]
-                self._settle(job)
+                self._settlements.settle(job)
 
 
 def _calls(job: ClaimedJob) -> list[Call[ResultCode]]:

@@ -2,22 +2,13 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Protocol
 
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model.errors import StoreError
-from leaseforge.store.call import Plan
-from leaseforge_worker.redis_status import RedisStatus
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.stores import LoopStore
 
 EVERY_S = 2.0
-
-
-class Plans(Protocol):
-    """A store that lists queues."""
-
-    async def run(self, plan: Plan[list[str]], /) -> list[str]:
-        """Carries out a plan. Raises StoreError."""
-        ...
 
 
 class QueueDiscovery:
@@ -26,20 +17,19 @@ class QueueDiscovery:
     def __init__(
         self,
         *,
-        store: Plans,
+        store: LoopStore,
         found: Callable[[Sequence[str]], None],
-        redis_status: RedisStatus,
-        beat: Callable[[], None],
+        monitor: Monitor,
     ) -> None:
         self._store = store
         self._found = found
-        self._redis_status = redis_status
-        self._beat = beat
+        self._redis_status = monitor.redis_status
+        self._heartbeats = monitor.heartbeats
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
         while True:
-            self._beat()
+            self._heartbeats.beat("discovery")
             try:
                 await self.run_once()
             except StoreError as error:

@@ -2,15 +2,12 @@
 
 import os
 import re
-import resource
 import secrets
 import socket
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 
 import structlog
 
@@ -21,10 +18,10 @@ from leaseforge.features.workers.task_info import publish_payload_schemas, publi
 from leaseforge.model.errors import StoreError
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
-from leaseforge_worker.loops.lease_renewal import RunsSync
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import ClaimedJob, Clock
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.recycling import rss_bytes
+from leaseforge_worker.stores import ThreadStore
 
 log = structlog.get_logger()
 
@@ -51,7 +48,7 @@ class WorkerRegistration:
     def __init__(
         self,
         *,
-        store: RunsSync,
+        store: ThreadStore,
         run_id: str,
         version: str,
         types: Sequence[str],
@@ -61,15 +58,13 @@ class WorkerRegistration:
         running: Callable[[], Iterable[ClaimedJob]],
         state: Callable[[], WorkerState],
         command: Callable[[str], None],
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
+        monitor: Monitor,
         payloads: Mapping[str, bytes],
         defaults: Mapping[str, RetryPolicy] | None = None,
         release: str = "",
         search_fields: FieldsByType,
         abandoned: Callable[[], Iterable[ClaimedJob]] = tuple,
         answer_stacks: Callable[[Sequence[str]], None] = lambda _job_ids: None,
-        clock: Clock = time.monotonic,
     ) -> None:
         self.consumers: dict[str, int] = {}
         """Number of live workers of each queue, with this one, at the last report."""
@@ -86,9 +81,9 @@ class WorkerRegistration:
         self._answer_stacks = answer_stacks
         self._state = state
         self._command = command
-        self._redis_status = redis_status
-        self._meters = meters
-        self._clock = clock
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._clock = monitor.clock
         self._publications = [publish_search_fields(search_fields)] if search_fields else []
         if payloads:
             self._publications.append(publish_payload_schemas(payloads))
@@ -148,7 +143,7 @@ class WorkerRegistration:
             rss_bytes=rss_bytes(),
             started_ms=self._started_ms,
             ttl_ms=self._ttl_ms,
-            longest_renewal_gap_ms=round(self._meters.longest_gap_s * 1000),
+            longest_renewal_gap_ms=round(self._metrics.longest_gap_s * 1000),
             running_count=len(running),
             running=self._describe(running),
             running_by_queue=Counter(job.claim.queue for job in running),
@@ -170,13 +165,3 @@ class WorkerRegistration:
             )
             for job in jobs[:_MAX_REPORTED_JOBS]
         )
-
-
-def rss_bytes() -> int:
-    """Resident memory of this process in bytes. On systems that report only the peak, the peak."""
-    try:
-        pages = int(Path("/proc/self/statm").read_text("ascii").split()[1])
-        return pages * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, ValueError, IndexError):
-        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return peak if sys.platform == "darwin" else peak * 1024

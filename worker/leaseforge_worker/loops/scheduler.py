@@ -13,7 +13,7 @@ from leaseforge.model.errors import BadInput, JournalFull, ScriptFault, StoreErr
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.definition import AnyTask
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.monitoring.clock import Clock
 
 log = structlog.get_logger()
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import compress
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
@@ -15,16 +15,13 @@ from leaseforge.core.transitions.worker import SweepResult, check_idle_call, swe
 from leaseforge.model.errors import ScriptFault, StoreError
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
-from leaseforge.store.call import Call
-from leaseforge_worker.claiming.loop import Runs
-from leaseforge_worker.event_loop import TIMER_TOLERANCE_S
 from leaseforge_worker.loops.scheduler import Scheduler
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.runtime.event_loop import TIMER_TOLERANCE_S
+from leaseforge_worker.stores import LoopStore
 
 if TYPE_CHECKING:
-    from leaseforge_worker.tracing import JobTraces
+    from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
 
@@ -39,14 +36,6 @@ _MAX_CALLS = 100
 _MANY_QUEUES = 10
 _CHECKS_AT_ONCE = 25
 """Idle checks in one round trip. More would delay claims, and in a cluster each takes a connection."""
-
-
-class RunsMany(Runs, Protocol):
-    """A store that also runs several calls together."""
-
-    async def run_many(self, calls: Sequence[Call[bool]], /) -> list[bool]:
-        """Sends the calls. Raises StoreError."""
-        ...
 
 
 class Due(NamedTuple):
@@ -81,17 +70,15 @@ class QueueSweeper:
     def __init__(
         self,
         *,
-        store: RunsMany,
+        store: LoopStore,
         queues: Callable[[], Sequence[str]],
         consumers: Callable[[], Mapping[str, int]],
         forward: Callable[[str], None],
         lease_ms: int,
         backoff_base_ms: int,
         backoff_cap_ms: int,
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
-        beat: Callable[[], None],
-        clock: Clock = time.monotonic,
+        monitor: Monitor,
+        after_beat: Callable[[], None],
         draw: Callable[[], float] = random.random,
         traces: "JobTraces | None" = None,
         scheduler: Scheduler | None = None,
@@ -103,10 +90,11 @@ class QueueSweeper:
         self._lease_s = lease_ms / 1000
         self._backoff_base_ms = backoff_base_ms
         self._backoff_cap_ms = backoff_cap_ms
-        self._redis_status = redis_status
-        self._meters = meters
-        self._beat = beat
-        self._clock = clock
+        self._redis_status = monitor.redis_status
+        self._metrics = monitor.metrics
+        self._heartbeats = monitor.heartbeats
+        self._after_beat = after_beat
+        self._clock = monitor.clock
         self._draw = draw
         self._traces = traces
         self._scheduler = scheduler
@@ -162,9 +150,13 @@ class QueueSweeper:
         self._beat()
         self._idle_check = next_check
 
+    def _beat(self) -> None:
+        self._heartbeats.beat("sweep")
+        self._after_beat()
+
     def _work(self) -> int:
         """Counts the claims and settlements of this worker. After each, a retry may be due soon."""
-        return self._meters.claimed + sum(self._meters.settled.values())
+        return self._metrics.claimed + sum(self._metrics.settled.values())
 
     async def _sweep_or_wait(self, queue: str) -> Due:
         """Sweeps a queue and returns its next time. If it fails, the other queues are still swept."""
@@ -192,7 +184,7 @@ class QueueSweeper:
             swept = await self._store.run(call)
             if self._traces is not None:
                 self._traces.moved(swept.moves, since_ns=sent_ns)
-            self._meters.called("sweep", self._clock() - started)
+            self._metrics.called("sweep", self._clock() - started)
             self._redis_status.worked("sweep")
             if not swept.full:
                 break

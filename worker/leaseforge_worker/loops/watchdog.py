@@ -4,9 +4,9 @@ import asyncio
 import threading
 from collections.abc import Callable, Collection
 
-from leaseforge_worker.event_loop import in_event_loop
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.running import attempt
-from leaseforge_worker.running.job import ClaimedJob, Stop
+from leaseforge_worker.runtime.event_loop import in_event_loop
 
 TICK_S = 1.0
 BLOCKED_S = 10.0

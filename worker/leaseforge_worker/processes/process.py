@@ -65,7 +65,7 @@ def restart_delays() -> RetryDelays:
     return RetryDelays(first_s=FIRST_RESTART_DELAY_S, longest_s=MAX_RESTART_DELAY_S)
 
 
-class ChildProcess:
+class WorkerProcess:
     """Starts one child process, as often as needed, and sends it signals.
 
     `command` returns the command line for the descriptor of the child's socket (see ParentChannel). The child writes to

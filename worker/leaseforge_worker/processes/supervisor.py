@@ -20,8 +20,8 @@ from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import process_metrics, render_metrics
 from leaseforge.store.async_store import connect
 from leaseforge_worker.loops.watchdog import BLOCKED_S, TICK_S
-from leaseforge_worker.main import SIGNALS, StopSignals
-from leaseforge_worker.processes.process import ChildProcess, ProcessExit, ProcessState
+from leaseforge_worker.processes.process import ProcessExit, ProcessState, WorkerProcess
+from leaseforge_worker.processes.signals import SIGNALS, StopSignals
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import OK, RECYCLED, SLOTS_EXHAUSTED
 
@@ -82,7 +82,7 @@ class ProcessSupervisor:
         self._signals = StopSignals()
         self._killed_status = OK
         self._processes = [
-            ChildProcess(partial(command, number), number=number, on_started=self._process_started)
+            WorkerProcess(partial(command, number), number=number, on_started=self._process_started)
             for number in range(1, settings.processes + 1)
         ]
 
@@ -160,7 +160,7 @@ class ProcessSupervisor:
             log.info(log_events.PROCESSES_STOPPING, signal=signal.Signals(number).name)
             self.ask_to_stop()
 
-    async def _keep_running(self, process: ChildProcess) -> None:
+    async def _keep_running(self, process: WorkerProcess) -> None:
         """Starts a process, and restarts it until it is to stop."""
         if process is not self._processes[0]:
             await self._wait_for(self._any_started)
@@ -199,7 +199,7 @@ class ProcessSupervisor:
             async with connect(self._settings.redis_url, retry_s=0.0) as store, asyncio.timeout(_RECORD_TIMEOUT_S):
                 await store.run(record_crash(socket.gethostname(), end.pid, end.status, end.last_log))
 
-    async def _run_once(self, process: ChildProcess) -> ProcessExit:
+    async def _run_once(self, process: WorkerProcess) -> ProcessExit:
         try:
             end = await process.run_once()
         except OSError as error:
@@ -217,7 +217,7 @@ class ProcessSupervisor:
         if self._stop.is_set():
             self.ask_to_stop()
 
-    def _check_failed_start(self, process: ChildProcess, end: ProcessExit) -> ProcessesFailed | None:
+    def _check_failed_start(self, process: WorkerProcess, end: ProcessExit) -> ProcessesFailed | None:
         """Counts a failed start. Returns an error if another start would fail too."""
         self._failed_starts += 1
         if any(other.state is ProcessState.RUNNING for other in self._processes):

@@ -1,1 +1,1 @@
-"""Runs claimed jobs and decides what happens when an attempt ends."""
+"""Gives claimed jobs a slot, runs their attempts and stops them."""

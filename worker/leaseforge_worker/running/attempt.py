@@ -1,4 +1,4 @@
-"""Runs the attempts of claimed jobs: finds the task, decodes the payload, calls the handler."""
+"""Runs the attempts of claimed jobs, from a free slot to the settlement. Start reading at `Attempts.run`."""
 
 import asyncio
 import threading
@@ -17,21 +17,24 @@ from leaseforge.observability.logging import current_job
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, BadPayload
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker import forks
-from leaseforge_worker.event_loop import in_event_loop
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
 from leaseforge_worker.isolation.protocol import Returned
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.running import outcomes, stacks
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.deadlines import Deadlines
-from leaseforge_worker.running.interrupts import interrupt_thread
-from leaseforge_worker.running.job import ClaimedJob, Clock, Stop
+from leaseforge_worker.running.recycling import RecyclingLimits
+from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
-from leaseforge_worker.running.to_thread import running_job, spare_threads
+from leaseforge_worker.runtime import forks, stacks
+from leaseforge_worker.runtime.event_loop import in_event_loop
+from leaseforge_worker.runtime.interrupts import interrupt_thread
+from leaseforge_worker.runtime.to_thread import running_job, spare_threads
 
 if TYPE_CHECKING:
-    from leaseforge_worker.tracing import JobTraces
+    from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
 
@@ -44,9 +47,8 @@ _with_options = lru_cache(256)(RetryPolicy.with_options)
 
 
 class Attempts:
-    """Runs claimed jobs. `ended` is called once for each, on the event loop, with `job.settlement` set.
+    """Runs the jobs that `slots` has admitted, and adds each ended attempt to `settlements` exactly once.
 
-    The settlement is None if another worker has claimed the job. Then nothing is sent to Redis.
     `slots_exhausted` is called when as many abandoned attempts still run as there are slots.
     `is_published` tells whether another worker has the task for a job type.
     """
@@ -56,14 +58,14 @@ class Attempts:
         tasks: Registry,
         defaults: RetryPolicy,
         *,
-        slots: int,
-        ended: Callable[[ClaimedJob], None],
+        slots: Slots,
+        settlements: SettlementQueues,
         slots_exhausted: Callable[[], None],
-        meters: WorkerMetrics,
+        monitor: Monitor,
         stop_timeout_s: float,
         is_published: Callable[[str], Awaitable[bool]] | None = None,
         state: object = NO_STATE,
-        clock: Clock = time.monotonic,
+        limits: RecyclingLimits | None = None,
         release: str = "",
         verbose: bool = False,
         traces: "JobTraces | None" = None,
@@ -75,12 +77,14 @@ class Attempts:
         self._defaults = defaults
         self._policies = {task.name: defaults.with_options(task.options) for task in tasks}
         self._slots = slots
-        self._ended = ended
+        self._settlements = settlements
+        self._limits = limits
+        self._is_starting = False
         self._slots_exhausted = slots_exhausted
-        self._meters = meters
+        self._metrics = monitor.metrics
         self._stop_timeout_s = stop_timeout_s
         self._is_published = is_published
-        self._clock = clock
+        self._clock = monitor.clock
         self._release = release
         self._verbose = verbose
         self._traces = traces
@@ -88,10 +92,10 @@ class Attempts:
         self._loop_thread_id = threading.get_ident()
         self._fork_depth = forks.depth
         self._context = copy_context()
-        self._threads = HandlerThreads(size=slots, loop=loop, deliver=self._from_thread)
+        self._threads = HandlerThreads(size=slots.count, loop=loop, deliver=self._from_thread)
         self._deadlines = Deadlines(loop=loop, expired=self._expired)
         self._children = ChildPool(
-            tasks, loop=loop, started=self._in_child, ended=self._from_child, records=traces is not None
+            tasks, loop=loop, started=self._in_child, ended=self._from_child, is_tracing=traces is not None
         )
         self._end_soon = in_event_loop(self._end)
         self._wait_soon = in_event_loop(self._wait_for_end)
@@ -109,8 +113,24 @@ class Attempts:
         """Number of child processes for isolated tasks, at most one for each slot."""
         return len(self._children)
 
-    def start(self, job: ClaimedJob) -> None:
-        """Starts the attempt. It may end before this returns, for example if its payload is invalid."""
+    # From a free slot to the settlement, in the order of the calls
+
+    def start_waiting(self) -> None:
+        """Runs waiting jobs until no slot is free."""
+        if self._is_starting:
+            return  # an attempt ended inside `run`, and the loop below goes on
+        self._is_starting = True
+        try:
+            while (job := self._slots.take_next()) is not None:
+                self.run(job)
+        finally:
+            self._is_starting = False
+
+    def run(self, job: ClaimedJob) -> None:
+        """Runs one attempt: finds the task, decodes the payload and calls the handler. Every path ends in `_finish`.
+
+        It does not await the handler, because a thread or a child process would then need an asyncio task for each job.
+        """
         task = self._tasks.get(job.claim.type)
         if task is None:
             job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
@@ -119,7 +139,7 @@ class Attempts:
             if self._traces is not None:
                 self._traces.started(job)
             if task.isolation is not None:
-                self._children.submit(job, task.isolation)
+                self._children.submit(job, task.isolation)  # goes on in `_from_child`
                 return
             payload = task.decode(job.claim.payload)
             self._begin(job)
@@ -132,113 +152,13 @@ class Attempts:
                 job.task = self._loop.create_task(self._call_coroutine(job, task, context, payload), context=around)
             else:
                 call = partial(self._tasks.handler(task.name), context, payload)
-                self._threads.submit(job, call if self._traces is None else partial(self._traces.call, job, call))
+                if self._traces is not None:
+                    call = partial(self._traces.call, job, call)
+                self._threads.submit(job, call)  # goes on in `_from_thread`
         except BadPayload as error:
             self._end(job, outcomes.bad_payload(error))
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
             self._end(job, outcomes.failure_from(error))
-
-    def stop(self, job: ClaimedJob, reason: Stop) -> None:
-        """Stops a running attempt. The first reason counts, but FENCED replaces every other one.
-
-        The handler sees `ctx.cancelled`, and a coroutine is cancelled. If it goes on, it is interrupted, and later
-        abandoned: see `_stop_times`. The attempt keeps its slot and its lease until then.
-        """
-        if job.ended or ((job.stop is not None or job.thread_done) and reason is not Stop.FENCED):
-            return
-        is_stopping = job.stop is not None
-        job.stop = reason
-        if is_stopping:
-            return
-        has_started = True
-        if job.isolated:
-            has_started = self._children.stop(job)
-        elif job.task is not None:
-            job.task.cancel()
-            has_started = job.entered
-        interrupt_s, abandon_s = self._stop_times(job)
-        if not has_started:  # it never starts, so nothing else would report its end
-            self._end(job, outcomes.STOPPED)
-        elif abandon_s:
-            self._wait_for_end(job, abandon_s if interrupt_s is None else interrupt_s)
-        else:
-            self.abandon(job)
-
-    def abandon(self, job: ClaimedJob) -> None:
-        """Abandons an attempt that does not stop: settles the job, frees the slot and ignores the result."""
-        if job.ended:
-            return
-        if job.isolated:
-            self._children.kill(job)
-            log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.facts)
-            self._finish(job, outcomes.STOPPED)
-            return
-        if self._may_interrupt(job) and not job.interrupted:
-            self._interrupt(job)
-        if job.entered:
-            job.abandoned = True
-            if job.task is not None:
-                job.task.cancel()
-        elif not self._threads.abandon(job):
-            return
-        self.abandoned_jobs.add(job)
-        log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.facts)
-        self._finish(job, outcomes.STOPPED)
-        if len(self.abandoned_jobs) >= self._slots:
-            self._slots_exhausted()
-
-    def check(self, running: Iterable[ClaimedJob]) -> None:
-        """Looks for losses that no event reports. Call it every few seconds."""
-        for job in list(running):
-            if job.task is not None and job.task.done():
-                self._end(job, outcomes.Failure("CancelledError", "other code cancelled the task before it started"))
-        self._with_thread_calls = {job for job in self._with_thread_calls if job.thread_calls}
-        long_ago = self._clock() - self._stop_timeout_s
-        stuck = [job for job in self._with_thread_calls if job.abandoned or job.ended_at <= long_ago]
-        if sum(call.running() for job in stuck for call in list(job.thread_calls or ())) > spare_threads(self._slots):
-            self._slots_exhausted()
-
-    def reason_to_interrupt(self, job: ClaimedJob) -> Stop | None:
-        """Returns why an attempt must stop, even if the event loop has not noticed it. Callable from any thread."""
-        if not self._may_interrupt(job):
-            return None
-        return job.stop or job.pending_stop or (Stop.TIMEOUT if 0 < job.deadline <= self._clock() else None)
-
-    def interrupt_event_loop(self, job: ClaimedJob, reason: Stop) -> None:
-        """Raises Interrupted in a coroutine handler that blocks the event loop. Call it from another thread."""
-        if self._may_interrupt(job) and not job.interrupted and asyncio.current_task(self._loop) is job.task:
-            job.stop, job.interrupted, job.deadline = reason, True, self._clock() + self._stop_timeout_s
-            interrupt_thread(self._loop_thread_id, reason)
-            self._wait_soon(job, self._stop_timeout_s)
-
-    def format_stack(self, job: ClaimedJob) -> str:
-        """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""
-        return self._children.format_stack(job) if job.isolated else stacks.format_job(job, self._loop_thread_id)
-
-    def close(self) -> None:
-        """Ends the timer, the idle threads and the child processes."""
-        self._deadlines.close()
-        self._children.close()
-        self._threads.close()
-
-    def _policy(self, job: ClaimedJob) -> RetryPolicy:
-        """The retry policy of a job: its own options first, then those of its task, then the defaults."""
-        if job.policy is None:
-            policy = self._policies.get(job.claim.type, self._defaults)
-            options = job.claim.options
-            job.policy = policy if options is NO_OPTIONS else _with_options(policy, options)
-        return job.policy
-
-    def _begin(self, job: ClaimedJob) -> None:
-        """Records the start time and watches the deadline."""
-        job.started_at = self._clock()
-        self._meters.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
-        timeout_ms = self._policy(job).timeout_ms
-        if timeout_ms is not None:
-            job.deadline = job.started_at + timeout_ms / 1000
-            self._deadlines.watch(job)
-        if self._verbose:
-            log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.facts)
 
     async def _fail_unknown_type(self, job: ClaimedJob) -> None:
         is_published = self._is_published is not None and await self._is_published(job.claim.type)
@@ -283,7 +203,7 @@ class Attempts:
             return
         has_crashed = isinstance(end, Crashed)
         if has_crashed and job.stop is None:
-            log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.facts)
+            log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)
         self._finish(job, end.failure, has_crashed=has_crashed)
 
     def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
@@ -296,7 +216,7 @@ class Attempts:
             self._finish(job, end)
 
     def _finish(self, job: ClaimedJob, end: bytes | outcomes.Failure, *, has_crashed: bool = False) -> None:
-        """Decides the settlement and reports the end of the attempt."""
+        """Ends the attempt: decides its settlement, gives its slot to the next job and queues the settlement."""
         job.ended = True
         try:
             job.settlement = outcomes.settlement_for(
@@ -317,8 +237,118 @@ class Attempts:
             self._with_thread_calls.add(job)
         if job.started_at:
             job.ended_at = self._clock()
-            self._meters.ran(job.claim.type, job.ended_at - job.started_at)
-        self._ended(job)
+            self._metrics.ran(job.claim.type, job.ended_at - job.started_at)
+        if self._limits is not None:
+            self._limits.count_job()
+        self._slots.free(job)
+        self.start_waiting()
+        self._settlements.add(job)
+
+    def _policy(self, job: ClaimedJob) -> RetryPolicy:
+        """The retry policy of a job: its own options first, then those of its task, then the defaults."""
+        if job.policy is None:
+            policy = self._policies.get(job.claim.type, self._defaults)
+            options = job.claim.options
+            job.policy = policy if options is NO_OPTIONS else _with_options(policy, options)
+        return job.policy
+
+    def _begin(self, job: ClaimedJob) -> None:
+        """Records the start time and watches the deadline."""
+        job.started_at = self._clock()
+        self._metrics.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
+        timeout_ms = self._policy(job).timeout_ms
+        if timeout_ms is not None:
+            job.deadline = job.started_at + timeout_ms / 1000
+            self._deadlines.watch(job)
+        if self._verbose:
+            log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
+
+    # Stopping an attempt
+
+    def stop(self, job: ClaimedJob, reason: Stop) -> None:
+        """Stops a running attempt. The first reason counts, but FENCED replaces every other one.
+
+        The handler sees `ctx.cancelled`, and a coroutine is cancelled. If it goes on, it is interrupted, and later
+        abandoned: see `_stop_times`. The attempt keeps its slot and its lease until then.
+        """
+        if job.ended or ((job.stop is not None or job.thread_done) and reason is not Stop.FENCED):
+            return
+        is_stopping = job.stop is not None
+        job.stop = reason
+        if is_stopping:
+            return
+        has_started = True
+        if job.isolated:
+            has_started = self._children.stop(job)
+        elif job.task is not None:
+            job.task.cancel()
+            has_started = job.entered
+        interrupt_s, abandon_s = self._stop_times(job)
+        if not has_started:  # it never starts, so nothing else would report its end
+            self._end(job, outcomes.STOPPED)
+        elif abandon_s:
+            self._wait_for_end(job, abandon_s if interrupt_s is None else interrupt_s)
+        else:
+            self.abandon(job)
+
+    def abandon(self, job: ClaimedJob) -> None:
+        """Abandons an attempt that does not stop: settles the job, frees the slot and ignores the result."""
+        if job.ended:
+            return
+        if job.isolated:
+            self._children.kill(job)
+            log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.log_fields)
+            self._finish(job, outcomes.STOPPED)
+            return
+        if self._may_interrupt(job) and not job.interrupted:
+            self._interrupt(job)
+        if job.entered:
+            job.abandoned = True
+            if job.task is not None:
+                job.task.cancel()
+        elif not self._threads.abandon(job):
+            return
+        self.abandoned_jobs.add(job)
+        log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.log_fields)
+        self._finish(job, outcomes.STOPPED)
+        if len(self.abandoned_jobs) >= self._slots.count:
+            self._slots_exhausted()
+
+    def check(self, running: Iterable[ClaimedJob]) -> None:
+        """Looks for losses that no event reports. Call it every few seconds."""
+        for job in list(running):
+            if job.task is not None and job.task.done():
+                self._end(job, outcomes.Failure("CancelledError", "other code cancelled the task before it started"))
+        self._with_thread_calls = {job for job in self._with_thread_calls if job.thread_calls}
+        long_ago = self._clock() - self._stop_timeout_s
+        stuck = [job for job in self._with_thread_calls if job.abandoned or job.ended_at <= long_ago]
+        if sum(call.running() for job in stuck for call in list(job.thread_calls or ())) > spare_threads(
+            self._slots.count
+        ):
+            self._slots_exhausted()
+
+    def reason_to_interrupt(self, job: ClaimedJob) -> Stop | None:
+        """Returns why an attempt must stop, even if the event loop has not noticed it. Callable from any thread."""
+        if not self._may_interrupt(job):
+            return None
+        return job.stop or job.pending_stop or (Stop.TIMEOUT if 0 < job.deadline <= self._clock() else None)
+
+    def interrupt_event_loop(self, job: ClaimedJob, reason: Stop) -> None:
+        """Raises Interrupted in a coroutine handler that blocks the event loop. Call it from another thread."""
+        if self._may_interrupt(job) and not job.interrupted and asyncio.current_task(self._loop) is job.task:
+            job.stop, job.interrupted, job.deadline = reason, True, self._clock() + self._stop_timeout_s
+            interrupt_thread(self._loop_thread_id, reason)
+            self._wait_soon(job, self._stop_timeout_s)
+
+    def format_stack(self, job: ClaimedJob) -> str:
+        """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""
+        return self._children.format_stack(job) if job.isolated else stacks.format_job(job, self._loop_thread_id)
+
+    def close(self) -> None:
+        """Ends the timer, the idle threads and the child processes."""
+        self._deadlines.close()
+        self._children.close()
+        self._threads.close()
 
     def _may_interrupt(self, job: ClaimedJob) -> bool:
         task = self._tasks.get(job.claim.type)

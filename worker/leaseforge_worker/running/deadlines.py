@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.jobs.job import ClaimedJob
 
 
 class Deadlines:

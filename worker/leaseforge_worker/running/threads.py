@@ -10,10 +10,10 @@ from typing import Any
 
 from leaseforge.observability.logging import current_job
 from leaseforge.tasks.context import Interrupted
-from leaseforge_worker import forks
-from leaseforge_worker.running.interrupts import deliver_pending, interrupt_thread
-from leaseforge_worker.running.job import ClaimedJob, Stop
-from leaseforge_worker.running.outcomes import STOPPED, Failure, encode_result
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.outcomes import STOPPED, Failure, encode_result
+from leaseforge_worker.runtime import forks
+from leaseforge_worker.runtime.interrupts import deliver_pending, interrupt_thread
 
 ThreadEnd = bytes | Failure | BaseException
 """The encoded result, why it cannot be encoded, or the error that the handler raised."""

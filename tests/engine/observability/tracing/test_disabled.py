@@ -58,7 +58,7 @@ async def main():
         await store.run(enqueue_job(new_job("work", True, max_attempts=2, backoff_base_ms=1, backoff_cap_ms=1)))
         traces = None
         if recording:
-            from leaseforge_worker.tracing import JobTraces
+            from leaseforge_worker.jobs.tracing import JobTraces
             traces = JobTraces(recording, "test")
         worker = BaseWorker(settings, Registry([work]), traces=traces)
         running = asyncio.create_task(worker.run())

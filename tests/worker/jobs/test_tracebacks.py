@@ -4,7 +4,7 @@ import traceback
 
 import pytest
 
-from leaseforge_worker.running.tracebacks import format_traceback
+from leaseforge_worker.jobs.tracebacks import format_traceback
 
 CATCH = "try: 1 / 0\nexcept Exception as first: "
 

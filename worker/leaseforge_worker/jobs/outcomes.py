@@ -16,8 +16,8 @@ from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.retry_policy import Retry, RetryPolicy
 from leaseforge.model.validation import truncate
 from leaseforge.tasks.definition import AnyTask, BadPayload, PermanentFailure
-from leaseforge_worker.running.job import ClaimedJob, Stop
-from leaseforge_worker.running.tracebacks import format_traceback
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.tracebacks import format_traceback
 
 UNKNOWN_TYPE = "unknown_type"
 BAD_PAYLOAD = "bad_payload"
@@ -115,7 +115,7 @@ def unstorable(job: ClaimedJob, error: Exception) -> Settlement:
 
 
 def released(job: ClaimedJob) -> Settlement:
-    """Returns the job to the front of its queue. This does not count as an attempt."""
+    """Returns the job to the front of its queue. This does not count as a failure."""
     return Settlement(job.claim.id, job.claim.token, Outcome.RELEASE, abandoned=job.abandoned)
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge import PermanentFailure, Retry, task
-from leaseforge_worker.running.outcomes import failure_from
+from leaseforge_worker.jobs.outcomes import failure_from
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.jobs.job import ClaimedJob
 
 T = TypeVar("T")
 

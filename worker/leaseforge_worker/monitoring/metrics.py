@@ -91,8 +91,8 @@ class Gauges:
 class Exposition:
     """Writes the metrics of a worker in the Prometheus text format."""
 
-    def __init__(self, meters: WorkerMetrics, heartbeats: LoopHeartbeats, gauges: Callable[[], Gauges]) -> None:
-        self._meters = meters
+    def __init__(self, metrics: WorkerMetrics, heartbeats: LoopHeartbeats, gauges: Callable[[], Gauges]) -> None:
+        self._metrics = metrics
         self._heartbeats = heartbeats
         self._gauges = gauges
 
@@ -104,7 +104,7 @@ class Exposition:
         """All metric families, read now."""
         yield from process_metrics(self._heartbeats)
         yield from _now(self._gauges())
-        yield from _since_start(self._meters)
+        yield from _since_start(self._metrics)
 
 
 def _now(now: Gauges) -> Iterator[Metric]:
@@ -122,30 +122,35 @@ def _now(now: Gauges) -> Iterator[Metric]:
     yield served
 
 
-def _since_start(meters: WorkerMetrics) -> Iterator[Metric]:
-    yield counter("leaseforge_worker_claimed_jobs", "Jobs claimed by this process", meters.claimed)
+def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
+    yield counter("leaseforge_worker_claimed_jobs", "Jobs claimed by this process", metrics.claimed)
     yield counter(
-        "leaseforge_worker_fenced_writes", "Writes that Redis refused because another worker has the job", meters.fenced
+        "leaseforge_worker_fenced_writes",
+        "Writes that Redis refused because another worker has the job",
+        metrics.fenced,
     )
-    yield counter("leaseforge_worker_given_back_jobs", "Jobs claimed ahead and given back", meters.given_back)
+    yield counter("leaseforge_worker_given_back_jobs", "Jobs claimed ahead and given back", metrics.given_back)
     gap = "Longest time between two renewals of a lease since the start of this process"
-    yield gauge("leaseforge_worker_longest_renewal_gap_seconds", gap, meters.longest_gap_s)
+    yield gauge("leaseforge_worker_longest_renewal_gap_seconds", gap, metrics.longest_gap_s)
     settled = CounterMetricFamily(
         "leaseforge_worker_settled_jobs",
         "Accepted settlements of this process by the new state of the job",
         labels=["state"],
     )
-    for state, count in list(meters.settled.items()):
+    for state, count in list(metrics.settled.items()):
         settled.add_metric([state], count)
     yield settled
     yield histogram(
-        "leaseforge_task_duration_seconds", "Run time of handlers", ["type"], _by_one_label(meters.handlers)
+        "leaseforge_task_duration_seconds", "Run time of handlers", ["type"], _by_one_label(metrics.handlers)
     )
     yield histogram(
-        "leaseforge_task_wait_seconds", "From ready to the start of the handler", ["queue"], _by_one_label(meters.waits)
+        "leaseforge_task_wait_seconds",
+        "From ready to the start of the handler",
+        ["queue"],
+        _by_one_label(metrics.waits),
     )
     for name, text in CALLS.items():
-        taken: dict[tuple[str, ...], Histogram] = {(): meters.calls.get(name) or Histogram(CALL_BOUNDS_S)}
+        taken: dict[tuple[str, ...], Histogram] = {(): metrics.calls.get(name) or Histogram(CALL_BOUNDS_S)}
         yield histogram(f"leaseforge_redis_{name}_seconds", text, [], taken)
         if name in OLD_CALLS:
             yield histogram(f"leaseforge_redis_{OLD_CALLS[name]}_seconds", text, [], taken)

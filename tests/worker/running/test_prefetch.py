@@ -1,6 +1,6 @@
 """How far ahead a worker claims."""
 
-from leaseforge_worker.claiming.slots import PREFETCH_S, PrefetchEstimate
+from leaseforge_worker.running.slots import PREFETCH_S, PrefetchEstimate
 
 
 def after(*seconds: float) -> PrefetchEstimate:
@@ -14,11 +14,11 @@ def test_nothing_is_claimed_ahead_before_a_handler_has_ended() -> None:
     assert PrefetchEstimate().depth(16) == 0
 
 
-def test_fast_handlers_are_claimed_ahead_of() -> None:
+def test_fast_handlers_allow_prefetching() -> None:
     assert after(*[0.0001] * 20).depth(4) > 100
 
 
-def test_slow_handlers_are_never_claimed_ahead_of() -> None:
+def test_slow_handlers_prevent_prefetching() -> None:
     assert after(*[PREFETCH_S * 20] * 3).depth(4) == 0
 
 

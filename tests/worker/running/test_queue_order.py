@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from leaseforge_worker.claiming.queue_order import QueueSelection, parse_queues
-from leaseforge_worker.claiming.slots import Slots
-from leaseforge_worker.running.job import ClaimedJobs
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.running.queue_order import QueueSelection, parse_queues
+from leaseforge_worker.running.slots import Slots
 
 
 def test_names_alone_mean_strict_order() -> None:
@@ -57,9 +57,6 @@ class ClaimOrder:
             batch_size=1,
             selection=selection,
             claimed_jobs=ClaimedJobs(),
-            start=lambda job: None,
-            renew_soon=lambda: None,
-            give_back=lambda jobs: None,
         )
         self.queues = queues
         for queue in queues:
@@ -70,6 +67,7 @@ class ClaimOrder:
 
     def claim(self, queue: str, *, has_more: bool = True) -> None:
         self.slots.admit(queue, [], reserved=self.slots.reserve(queue), has_more=has_more)
+        self.slots.plan_next_claim()
 
 
 def test_strict_order_lets_a_queue_claim_only_while_those_before_it_have_nothing() -> None:

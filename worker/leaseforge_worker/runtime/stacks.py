@@ -7,7 +7,7 @@ from traceback import StackSummary, walk_stack
 from types import FrameType
 from typing import Any
 
-from leaseforge_worker.running.job import ClaimedJob
+from leaseforge_worker.jobs.job import ClaimedJob
 
 _MAX_FRAMES = 100
 _MAX_THREADS = 5

@@ -1,7 +1,6 @@
-"""Runs claimed jobs, and decides what happens when a job ends, is cancelled or loses its lease."""
+"""Connects the parts that run jobs, and decides what happens when a job is cancelled or loses its lease."""
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -10,30 +9,30 @@ from leaseforge.core.transitions.worker import Outcome, Settlement, sweep_call
 from leaseforge.features.workers.task_info import task_defaults_call
 from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events
-from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
-from leaseforge_worker.claiming.slots import Slots
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.progress_reporter import ProgressReporter
-from leaseforge_worker.metrics import WorkerMetrics
-from leaseforge_worker.recycling import RecyclingLimits
-from leaseforge_worker.redis_status import RedisStatus
-from leaseforge_worker.running import outcomes
+from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Stop
+from leaseforge_worker.running.recycling import RecyclingLimits
+from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
-    from leaseforge_worker.tracing import JobTraces
+    from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
 
 
 class JobRunner:
-    """Runs the jobs of one worker, from the claim to the settlement. All methods belong to the event loop.
+    """The slots, attempts and claim loops of one worker. All methods belong to the event loop.
 
     `renew_soon` asks for an early renewal of leases. `slots_exhausted` is called when abandoned handlers hold all
     slots, `recycle` with the reason when the process has reached a limit.
@@ -52,63 +51,62 @@ class JobRunner:
         renew_soon: Callable[[], None],
         slots_exhausted: Callable[[], None],
         recycle: Callable[[str], None],
-        redis_status: RedisStatus,
-        meters: WorkerMetrics,
-        heartbeats: LoopHeartbeats,
+        monitor: Monitor,
         verbose: bool,
         traces: "JobTraces | None",
     ) -> None:
         self.claimed_jobs = ClaimedJobs()
-        self.attempts = Attempts(
-            tasks,
-            settings.policy,
-            state=state,
-            slots=settings.concurrency,
-            release=settings.release,
-            ended=self._attempt_ended,
-            slots_exhausted=slots_exhausted,
-            meters=meters,
-            stop_timeout_s=settings.stop_timeout_s,
-            is_published=self._is_published,
-            verbose=verbose,
-            traces=traces,
-        )
+        self._settlements = SettlementQueues(self.claimed_jobs)
         self.slots = Slots(
             count=settings.concurrency,
             batch_size=settings.batch_size,
             selection=settings.queues,
             claimed_jobs=self.claimed_jobs,
-            start=self.attempts.start,
             renew_soon=renew_soon,
             give_back=self._give_back,
+        )
+        limits = None
+        if settings.is_recycled:
+            limits = RecyclingLimits(max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb, recycle=recycle)
+        self.attempts = Attempts(
+            tasks,
+            settings.policy,
+            state=state,
+            slots=self.slots,
+            settlements=self._settlements,
+            release=settings.release,
+            limits=limits,
+            slots_exhausted=slots_exhausted,
+            monitor=monitor,
+            stop_timeout_s=settings.stop_timeout_s,
+            is_published=self._is_published,
+            verbose=verbose,
+            traces=traces,
         )
         self.progress = ProgressReporter(
             store=store,
             running=lambda: self.slots.running,
-            settle=self._settle,
+            settlements=self._settlements,
             stop_cancelled=self.stop_cancelled,
             stop_fenced=self.stop_fenced,
-            redis_status=redis_status,
-            meters=meters,
-            beat=partial(heartbeats.beat, "progress"),
+            monitor=monitor,
         )
         self.claim_loops: dict[str, ClaimLoop] = {}
         self._settings = settings
-        self._recycle = recycle
-        self._limits = None
-        if settings.is_recycled:
-            self._limits = RecyclingLimits(max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb)
         self._run_id = run_id
         self._store = store
         self._forwarder = forwarder
-        self._redis_status = redis_status
-        self._meters = meters
-        self._recorder = JobRecorder(meters, verbose=verbose, log_tracebacks=settings.log_tracebacks, traces=traces)
+        self._monitor = monitor
+        self._metrics = monitor.metrics
+        self._recorder = JobRecorder(
+            monitor.metrics, verbose=verbose, log_tracebacks=settings.log_tracebacks, traces=traces
+        )
 
     @property
     def unsettled(self) -> int:
         """Ended attempts whose settlement Redis has not answered."""
-        return self.progress.unsettled + sum(claim_loop.unsettled for claim_loop in self.claim_loops.values())
+        in_claim_loops = sum(claim_loop.unsettled for claim_loop in self.claim_loops.values())
+        return len(self._settlements.awaiting_progress) + in_claim_loops
 
     def add_queue(self, queue: str) -> ClaimLoop:
         """Creates the claim loop of one more queue. The caller runs it."""
@@ -120,8 +118,10 @@ class JobRunner:
             store=self._store,
             slots=self.slots,
             claimed_jobs=self.claimed_jobs,
+            attempts=self.attempts,
+            settlements=self._settlements,
             recorder=self._recorder,
-            redis_status=self._redis_status,
+            monitor=self._monitor,
             forward=self._forwarder.forward_soon,
             first_sweep=sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms),
         )
@@ -144,8 +144,8 @@ class JobRunner:
         """Stops a job that another worker has claimed. Its result here does not count."""
         if job.ended or job.stop is Stop.FENCED:
             return  # Redis also refuses the settlement of an ended attempt
-        self._meters.fenced += 1
-        log.warning(log_events.JOB_FENCED, at="renew", **job.facts)
+        self._metrics.fenced += 1
+        log.warning(log_events.JOB_FENCED, at="renew", **job.log_fields)
         self.claimed_jobs.discard(job)
         if self.slots.remove(job):
             job.ended = True
@@ -158,18 +158,21 @@ class JobRunner:
         Only an error in the worker itself leaves such a job. It is recovered when its lease ends.
         """
         self.slots.leases_renewed()
+        self.attempts.start_waiting()
+        self.slots.plan_next_claim()
         self.attempts.check(self.slots.running)
         for job in [job for job in self.slots.running if job.ended]:
-            self.slots.job_ended(job)
+            self.slots.free(job)
+            self.attempts.start_waiting()
         orphans = set(self.claimed_jobs).difference(
             self.slots.running,
             self.slots.buffered_jobs,
-            self.progress.unsettled_jobs,
+            self._settlements.awaiting_progress,
             *(claim_loop.unsettled_jobs for claim_loop in self.claim_loops.values()),
         )
         for job in orphans:
             self.claimed_jobs.discard(job)
-            log.error(log_events.JOB_ORPHANED, **job.facts)
+            log.error(log_events.JOB_ORPHANED, **job.log_fields)
 
     def close(self) -> None:
         """Ends timers, idle threads and child processes."""
@@ -182,28 +185,13 @@ class JobRunner:
         except StoreError:
             return True  # in doubt, the job keeps its attempts
 
-    def _attempt_ended(self, job: ClaimedJob) -> None:
-        """Starts the next job in the slot, and settles this one."""
-        if self._limits is not None and (reason := self._limits.count_job()):
-            self._recycle(reason)
-        self.slots.job_ended(job)
-        if job.settlement is None:  # another worker has claimed the job
-            self.claimed_jobs.discard(job)
-        elif job.has_unsent_progress:
-            self.progress.finish(job)  # sends it, then calls `_settle`
-        else:
-            self._settle(job)
-
-    def _settle(self, job: ClaimedJob) -> None:
-        self.claim_loops[job.claim.queue].settle(job)
-
     def _settle_unstarted(self, job: ClaimedJob, settlement: Settlement) -> None:
         job.ended = True
         job.settlement = settlement
-        self._settle(job)
+        self._settlements.settle(job)
 
     def _give_back(self, jobs: Sequence[ClaimedJob]) -> None:
-        """Returns jobs that never started to the front of their queues. This does not count as an attempt."""
-        self._meters.given_back += len(jobs)
+        """Returns jobs that never started to the front of their queues. This does not count as a failure."""
+        self._metrics.given_back += len(jobs)
         for job in jobs:
             self._settle_unstarted(job, outcomes.released(job))

@@ -3,7 +3,7 @@
 from structlog.testing import capture_logs
 
 from leaseforge.model.errors import StoreUnavailable
-from leaseforge_worker.redis_status import RETRY_S, RedisStatus
+from leaseforge_worker.monitoring.redis_status import RETRY_S, RedisStatus
 from tests.worker.builders import Clock
 
 

@@ -1,4 +1,4 @@
-"""Decides which queue may claim how many jobs, and starts claimed jobs in free slots."""
+"""Decides which queue may claim how many jobs, and assigns claimed jobs to free slots."""
 
 import asyncio
 import random
@@ -9,9 +9,11 @@ from collections.abc import Callable, Sequence
 import structlog
 
 from leaseforge.observability import log_events
-from leaseforge_worker.claiming.queue_order import QueueSelection
-from leaseforge_worker.event_loop import TIMER_TOLERANCE_S
-from leaseforge_worker.running.job import ClaimedJob, ClaimedJobs, Clock
+from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.monitoring.clock import Clock
+from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.runtime.event_loop import TIMER_TOLERANCE_S
 
 log = structlog.get_logger()
 
@@ -59,15 +61,15 @@ class PrefetchEstimate:
 
 
 class Slots:
-    """Answers how many jobs a queue may claim now, and runs claimed jobs in the order claimed.
+    """Answers how many jobs a queue may claim now, and assigns slots in the order claimed.
 
     A queue may have work when it is new, when its wake token came, and as long as its claims find more jobs than
     they may take. Among these queues, the order or the weights of `selection` decide which one claims next. Its loop
     is woken through the event given to `add_queue`. `idle` is set while a slot is free and no queue may have work:
     then the worker waits for wake tokens.
 
-    `start` runs a job; the job may end before `start` returns. `renew_soon` asks for an early renewal of leases.
-    `give_back` releases jobs that never started. All methods belong to the event loop.
+    `renew_soon` asks for an early renewal of leases. `give_back` releases jobs that never started.
+    All methods belong to the event loop.
     """
 
     def __init__(
@@ -77,9 +79,8 @@ class Slots:
         batch_size: int,
         selection: QueueSelection,
         claimed_jobs: ClaimedJobs,
-        start: Callable[[ClaimedJob], None],
-        renew_soon: Callable[[], None],
-        give_back: Callable[[Sequence[ClaimedJob]], None],
+        renew_soon: Callable[[], None] = lambda: None,
+        give_back: Callable[[Sequence[ClaimedJob]], None] = lambda _jobs: None,
         clock: Clock = time.monotonic,
     ) -> None:
         self.running: set[ClaimedJob] = set()
@@ -87,13 +88,12 @@ class Slots:
         """Jobs that claims under way may bring."""
         self.idle = asyncio.Event()
         self.is_accepting = True
-        self._count = count
+        self.count = count
         self.batch_size = batch_size
         self._is_strict = not selection.every and selection.weights is None
         self._weights = selection.weights or {}
         self._ranks = {name: rank for rank, name in enumerate(selection.names)}
         self._claimed_jobs = claimed_jobs
-        self._start = start
         self._renew_soon = renew_soon
         self._give_back = give_back
         self._clock = clock
@@ -105,7 +105,6 @@ class Slots:
         """Whether the last claim had a job with a key limit. Claimed ahead, such jobs would block their keys."""
         self._waiting: deque[ClaimedJob] = deque()
         self._to_renew: dict[ClaimedJob, None] = {}
-        self._is_starting = False
         self._stall_timer: asyncio.TimerHandle | None = None
 
     # Which queue may claim, and how many jobs
@@ -139,26 +138,26 @@ class Slots:
 
         Never with one slot, where jobs must run strictly in order, or while other queues wait for their weighted share.
         """
-        if self._count == 1 or self._room(self._depth()) < self.batch_size or self._next_queue() != queue:
+        if self.count == 1 or self._room(self._depth()) < self.batch_size or self._next_queue() != queue:
             return False
         return self._is_strict or len(self._with_work) == 1
 
     def reserve(self, queue: str) -> int:
-        """Returns how many jobs this queue may claim now. Reserves room for them until `admit` or `release`."""
+        """Returns how many jobs this queue may claim now. Reserves room until `admit` or `cancel_reservation`."""
         if self._next_queue() not in (None, queue):
             return 0
         count = min(self._room(self._depth()), self.batch_size)
         self.reserved += count
         return count
 
-    def release(self, queue: str, reserved: int) -> None:
+    def cancel_reservation(self, queue: str, reserved: int) -> None:
         """Redis did not answer a claim. Other queues may claim meanwhile."""
         self.reserved -= reserved
         self._with_work.pop(queue, None)
         self._wake_next()
 
     def admit(self, queue: str, jobs: Sequence[ClaimedJob], *, reserved: int, has_more: bool | None) -> None:
-        """Takes in claimed jobs and starts those that fit.
+        """Takes in claimed jobs. Start those that fit, then call `plan_next_claim`.
 
         `has_more`: whether the queue has more work; None if the call did not ask for jobs.
         """
@@ -176,7 +175,9 @@ class Slots:
                 job.waiting_since = now
                 self._has_key_limits |= job.claim.has_key_limit
             self._waiting.extend(jobs)
-        self._start_jobs()
+
+    def plan_next_claim(self) -> None:
+        """Wakes the queue that claims next, and watches the jobs that found no free slot."""
         if self._waiting and self._stall_timer is None:
             self._watch_for_stall()
         self._wake_next()
@@ -207,24 +208,31 @@ class Slots:
         """The jobs that `buffered` counts, in the order claimed."""
         return [*self._to_renew, *self._waiting]
 
-    def job_ended(self, job: ClaimedJob) -> None:
-        """Frees the slot of a job and starts the next one."""
+    def take_next(self) -> ClaimedJob | None:
+        """Gives a free slot to the next job and returns it. A job whose lease is too old waits for its renewal."""
+        while self._waiting and len(self.running) < self.count:
+            job = self._waiting.popleft()
+            if not job.needs_renewal_first:
+                self.running.add(job)
+                return job
+            self._to_renew[job] = None
+            self._renew_soon()
+        return None
+
+    def free(self, job: ClaimedJob) -> None:
+        """Frees the slot of an ended attempt."""
         self.running.discard(job)
         if job.started_at:
             self._prefetch.observe(self._clock() - job.started_at)
-        if self._waiting:
-            self._start_jobs()
-        if len(self.running) < self._count and self.has_free_slot():
+        if len(self.running) + len(self._waiting) < self.count and self.has_free_slot():
             self._wake_next()
 
     def leases_renewed(self) -> None:
-        """Starts jobs that waited for the renewal of their lease, in the order claimed."""
+        """Puts jobs that waited for the renewal of their lease first in line, in the order claimed."""
         renewed = [job for job in self._to_renew if not job.needs_renewal_first]
         for job in renewed:
             del self._to_renew[job]
         self._waiting.extendleft(reversed(renewed))
-        self._start_jobs()
-        self._wake_next()
 
     def remove(self, job: ClaimedJob) -> bool:
         """Removes a job that has not started. False if it has."""
@@ -251,18 +259,18 @@ class Slots:
 
     def _free_slots(self) -> int:
         """Slots that no claimed or requested job will fill. Negative while jobs are claimed ahead."""
-        return self._count - len(self.running) - self.buffered - self.reserved
+        return self.count - len(self.running) - self.buffered - self.reserved
 
     def _depth(self) -> int:
         """Number of jobs that may be claimed ahead."""
-        return 0 if self._has_key_limits else min(self._prefetch.depth(self._count), 2 * self.batch_size)
+        return 0 if self._has_key_limits else min(self._prefetch.depth(self.count), 2 * self.batch_size)
 
     def _room(self, depth: int) -> int:
         """Number of jobs that the worker may still claim. Unsettled jobs count, so slow settling slows claiming."""
         if not self.is_accepting:
             return 0
         to_start = self._free_slots() + depth
-        to_settle = self._count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
+        to_settle = self.count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
         return max(0, min(to_start, to_settle))
 
     def _has_room_for_claim(self) -> bool:
@@ -291,30 +299,13 @@ class Slots:
         if self._with_work and self._has_room_for_claim() and (queue := self._next_queue()) is not None:
             self._wakeups[queue].set()
 
-    def _start_jobs(self) -> None:
-        """Fills free slots. A job whose lease was confirmed too long ago waits for its renewal."""
-        if self._is_starting:
-            return  # a job that ended inside `start` calls this again
-        self._is_starting = True
-        try:
-            while self._waiting and len(self.running) < self._count:
-                job = self._waiting.popleft()
-                if job.needs_renewal_first:
-                    self._to_renew[job] = None
-                    self._renew_soon()
-                    continue
-                self.running.add(job)
-                self._start(job)
-        finally:
-            self._is_starting = False
-
     def _watch_for_stall(self) -> None:
         self._stall_timer = asyncio.get_running_loop().call_later(STALLED_S, self._check_for_stall)
 
     def _check_for_stall(self) -> None:
         """Gives back jobs that were claimed ahead and now wait behind slow handlers."""
         self._stall_timer = None
-        if self._waiting and len(self.running) >= self._count:
+        if self._waiting and len(self.running) >= self.count:
             waited_s = self._clock() - self._waiting[0].waiting_since
             if waited_s >= STALLED_S - TIMER_TOLERANCE_S:
                 jobs = list(self._waiting)

@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager, suppress
 from types import FrameType
 
 from leaseforge.tasks.context import Interrupted
-from leaseforge_worker import forks
-from leaseforge_worker.running.job import Stop
+from leaseforge_worker.jobs.job import Stop
+from leaseforge_worker.runtime import forks
 
 _REASONS = {Stop.TIMEOUT: "timeout", Stop.CANCELLED: "cancelled", Stop.FENCED: "lease_lost", Stop.RELEASED: "shutdown"}
 # Python raises only classes in other threads, not instances. So each reason has a class.

@@ -13,8 +13,8 @@ from leaseforge import App, Client, Context, JobState, LifespanFailed, Worker, t
 from leaseforge.tasks.definition import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import run_task
-from leaseforge_worker import lifespan
 from leaseforge_worker.isolation import pool
+from leaseforge_worker.runtime import lifespan
 from tests.faults.workers import log_lines
 from tests.support.leaseforge_processes import start_worker
 from tests.support.processes import StartProcess

@@ -1,4 +1,4 @@
-"""Runs the loops of a worker: repeats them, waits longer while Redis is away, and ends them."""
+"""Repeats a loop of the worker, backs off while Redis is unavailable, and ends loops."""
 
 import asyncio
 import contextlib
@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from leaseforge.model.errors import StoreError
 from leaseforge.model.retry_delays import RetryDelays
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.monitoring.monitor import Monitor
 
 _CANCEL_AGAIN_S = 0.2
 
@@ -14,12 +14,15 @@ _CANCEL_AGAIN_S = 0.2
 class PeriodicLoop:
     """Runs a function again and again. While Redis is away, the pauses between two runs grow up to `longest_s`."""
 
-    def __init__(self, *, beat: Callable[[], None], clock: Clock, first_s: float, longest_s: float) -> None:
-        self._beat = beat
-        self._clock = clock
+    def __init__(
+        self, name: str, monitor: Monitor, *, first_s: float, longest_s: float, requested: asyncio.Event | None = None
+    ) -> None:
+        self._name = name
+        self._heartbeats = monitor.heartbeats
+        self._clock = monitor.clock
         self._delays = RetryDelays(first_s=first_s, longest_s=longest_s)
-        self._requested = asyncio.Event()
-        self._due = clock()
+        self._requested = requested or asyncio.Event()
+        self._due = monitor.clock()
 
     def request_round(self) -> None:
         """Starts the next round at once."""
@@ -37,7 +40,7 @@ class PeriodicLoop:
     async def run(self, run_once: Callable[[], Awaitable[None]]) -> None:
         """Runs rounds until it is cancelled."""
         while True:
-            self._beat()
+            self._heartbeats.beat(self._name)
             try:
                 await run_once()
             except StoreError:

@@ -6,7 +6,7 @@ import time
 import structlog
 
 from leaseforge.observability import log_events
-from leaseforge_worker.running.job import Clock
+from leaseforge_worker.monitoring.clock import Clock
 
 log = structlog.get_logger()
 

@@ -31,7 +31,7 @@ from leaseforge.observability.tracing.spans import (
     record_transitions,
     remote,
 )
-from leaseforge_worker.running.job import ClaimedJob, Stop
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
 
 _NOTHING: Final = Context()
 _ANSWERS = {Outcome.FAIL: "failed", Outcome.CRASH: "crashed"}
@@ -53,7 +53,7 @@ class JobTrace:
         self.ended_ns = 0
 
     @property
-    def facts(self) -> dict[str, str]:
+    def log_fields(self) -> dict[str, str]:
         """The fields of log lines about this job."""
         context = (self.execute or self.claim).get_span_context()
         return {"trace_id": f"{context.trace_id:032x}", "span_id": f"{context.span_id:016x}"}

@@ -6,7 +6,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.observability.metrics import MAX_SERIES, OTHER
-from leaseforge_worker.metrics import Exposition, Gauges, WorkerMetrics
+from leaseforge_worker.monitoring.metrics import Exposition, Gauges, WorkerMetrics
 
 GAUGES = Gauges(
     slots=4,
@@ -30,14 +30,14 @@ def a_pulse() -> LoopHeartbeats:
     return heartbeats
 
 
-def text_of(meters: WorkerMetrics) -> str:
-    return Exposition(meters, a_pulse(), lambda: GAUGES).text().decode()
+def text_of(metrics: WorkerMetrics) -> str:
+    return Exposition(metrics, a_pulse(), lambda: GAUGES).text().decode()
 
 
-def samples(meters: WorkerMetrics) -> dict[tuple[str, tuple[str, ...]], float]:
+def samples(metrics: WorkerMetrics) -> dict[tuple[str, tuple[str, ...]], float]:
     return {
         (sample.name, tuple(value for _, value in sorted(sample.labels.items()))): sample.value
-        for family in text_string_to_metric_families(text_of(meters))
+        for family in text_string_to_metric_families(text_of(metrics))
         for sample in family.samples
     }
 
@@ -55,16 +55,16 @@ def test_gauges_say_how_the_worker_stands() -> None:
 
 
 def test_counters_and_durations_are_exposed() -> None:
-    meters = WorkerMetrics(types=frozenset({"send"}), claimed=7, fenced=1)
-    meters.ran("send", 0.003)
-    meters.ran("send", 100.0)
-    meters.ran("who?", 0.1)
-    meters.called("claim", 0.0005)
-    meters.waited("mail", 0.3)
-    meters.waited("mail", -5.0)
-    meters.ended("completed")
+    metrics = WorkerMetrics(types=frozenset({"send"}), claimed=7, fenced=1)
+    metrics.ran("send", 0.003)
+    metrics.ran("send", 100.0)
+    metrics.ran("who?", 0.1)
+    metrics.called("claim", 0.0005)
+    metrics.waited("mail", 0.3)
+    metrics.waited("mail", -5.0)
+    metrics.ended("completed")
 
-    read = samples(meters)
+    read = samples(metrics)
 
     assert read["leaseforge_worker_claimed_jobs_total", ()] == 7
     assert read["leaseforge_worker_fenced_writes_total", ()] == 1
@@ -80,10 +80,10 @@ def test_counters_and_durations_are_exposed() -> None:
 
 
 def test_wait_buckets_are_narrow_and_keep_the_bounds_that_queries_name() -> None:
-    meters = WorkerMetrics()
-    meters.waited("mail", 420.0)
+    metrics = WorkerMetrics()
+    metrics.waited("mail", 420.0)
 
-    bounds = [float(labels[0]) for name, labels in samples(meters) if name == "leaseforge_task_wait_seconds_bucket"]
+    bounds = [float(labels[0]) for name, labels in samples(metrics) if name == "leaseforge_task_wait_seconds_bucket"]
 
     assert {0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 7200} <= set(bounds)
     assert bounds == sorted(bounds)
@@ -91,17 +91,17 @@ def test_wait_buckets_are_narrow_and_keep_the_bounds_that_queries_name() -> None
 
 
 def test_types_nobody_registered_share_one_series() -> None:
-    meters = WorkerMetrics(types=frozenset({"send"}))
+    metrics = WorkerMetrics(types=frozenset({"send"}))
     for number in range(1000):
-        meters.ran(f"made-up-{number}", 0.01)
+        metrics.ran(f"made-up-{number}", 0.01)
 
-    assert list(meters.handlers.series) == [OTHER]
+    assert list(metrics.handlers.series) == [OTHER]
 
 
 def test_queues_beyond_a_hundred_share_one_series() -> None:
-    meters = WorkerMetrics()
+    metrics = WorkerMetrics()
     for number in range(MAX_SERIES + 20):
-        meters.waited(f"queue-{number}", 0.01)
+        metrics.waited(f"queue-{number}", 0.01)
 
-    assert len(meters.waits.series) == MAX_SERIES + 1
-    assert sum(meters.waits.series[OTHER].counts) == 20
+    assert len(metrics.waits.series) == MAX_SERIES + 1
+    assert sum(metrics.waits.series[OTHER].counts) == 20

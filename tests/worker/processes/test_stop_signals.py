@@ -4,7 +4,7 @@ from signal import SIGINT, SIGTERM
 
 import pytest
 
-from leaseforge_worker.main import StopSignals
+from leaseforge_worker.processes.signals import StopSignals
 from tests.worker.builders import Clock
 
 

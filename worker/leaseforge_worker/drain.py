@@ -8,11 +8,11 @@ from collections.abc import Callable
 import structlog
 
 from leaseforge.observability import log_events
+from leaseforge_worker.job_runner import JobRunner
+from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
-from leaseforge_worker.loops.supervisor import end_tasks
 from leaseforge_worker.running.attempt import SHORT_GRACE_S
-from leaseforge_worker.running.job import Stop
-from leaseforge_worker.running.job_runner import JobRunner
+from leaseforge_worker.runtime.periodic import end_tasks
 
 log = structlog.get_logger()
 
@@ -76,7 +76,7 @@ async def _return_wake_tokens(jobs: JobRunner, waits: asyncio.Task[None], timeou
     claim_loops = jobs.claim_loops.values()
     for claim_loop in claim_loops:
         claim_loop.wake()  # without a free slot this only puts the token back
-    await _wait_until(lambda: not any(claim_loop.has_token for claim_loop in claim_loops), timeout_s)
+    await _wait_until(lambda: not any(claim_loop.owes_wakeup for claim_loop in claim_loops), timeout_s)
 
 
 async def _wait_until(condition: Callable[[], bool], timeout_s: float) -> bool:

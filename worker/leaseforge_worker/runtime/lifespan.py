@@ -11,7 +11,7 @@ from leaseforge.model.errors import LifespanFailed
 from leaseforge.observability import log_events
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE
-from leaseforge_worker.running.outcomes import failure_from
+from leaseforge_worker.jobs.outcomes import failure_from
 
 log = structlog.get_logger()
 

@@ -8,8 +8,8 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import Any, TypeVar
 
-from leaseforge_worker import forks
-from leaseforge_worker.running.to_thread import ToThreadPool
+from leaseforge_worker.runtime import forks
+from leaseforge_worker.runtime.to_thread import ToThreadPool
 
 T = TypeVar("T")
 

@@ -1,0 +1,1 @@
+"""A claimed job, and the rules that decide its settlement."""

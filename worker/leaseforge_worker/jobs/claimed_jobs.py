@@ -1,0 +1,46 @@
+"""The jobs whose leases this worker renews."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from leaseforge_worker.jobs.job import ClaimedJob, Key
+
+
+class ClaimedJobs:
+    """The jobs that this worker has claimed, by queue. The event loop changes it, the renewal thread reads copies."""
+
+    def __init__(self) -> None:
+        self.refused: tuple[ClaimedJob, ...] = ()
+        """Jobs whose settlement was refused since the last renewal, because their lease was lost."""
+        self._queues: defaultdict[str, dict[Key, ClaimedJob]] = defaultdict(dict)
+        self._count = 0
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[ClaimedJob]:
+        for jobs in list(self._queues.values()):
+            yield from list(jobs.values())
+
+    def add(self, job: ClaimedJob) -> bool:
+        """Adds a job. Returns False if this claim is already known."""
+        jobs, key = self._queues[job.claim.queue], job.key
+        if key in jobs:
+            return False
+        jobs[key] = job
+        self._count += 1
+        return True
+
+    def discard(self, job: ClaimedJob) -> None:
+        """Removes a job after its settlement, or after its lease is lost."""
+        if self._queues[job.claim.queue].pop(job.key, None) is not None:
+            self._count -= 1
+
+    def queues(self) -> list[str]:
+        """The queues that may have claimed jobs."""
+        return list(self._queues)
+
+    def of(self, queue: str) -> list[ClaimedJob]:
+        """A copy of the claimed jobs of one queue. Callable from any thread."""
+        jobs = self._queues.get(queue)
+        return list(jobs.values()) if jobs else []

@@ -1,0 +1,136 @@
+"""A claimed job with the state of its attempt: progress, log lines, follow-up jobs, and the reason to stop."""
+
+import asyncio
+import threading
+import time
+from concurrent.futures import Future
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.errors import AttemptEnded
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
+from leaseforge_worker.monitoring.clock import Clock
+
+if TYPE_CHECKING:
+    from leaseforge_worker.jobs.tracing import JobTrace
+
+
+Key = tuple[str, str]
+"""(id, token). If the same job is claimed twice, the token tells the two claims apart."""
+_CREATING_BUFFER = threading.Lock()
+"""Several threads of one handler may report its first progress or follow-up at the same time."""
+
+
+class Stop(StrEnum):
+    """The reason to stop an attempt before its handler returns."""
+
+    TIMEOUT = "timeout"
+    CANCELLED = "cancelled"
+    """An operator cancelled the job."""
+    FENCED = "fenced"
+    """Another claim has the job. The result of this attempt is ignored."""
+    RELEASED = "released"
+    """The worker stops and returns the job to its queue."""
+
+
+class ClaimedJob(msgspec.Struct, eq=False):
+    """One claimed job. Written by the event loop, and a few fields by other threads.
+
+    `confirmed_at` is the local monotonic time just before the claim or the last successful renewal was sent. The lease
+    lasts at least `lease_s` from there.
+    """
+
+    claim: Claim
+    confirmed_at: float
+    lease_s: float
+    clock: Clock = time.monotonic
+    waiting_since: float = 0.0
+    started_at: float = 0.0
+    ended_at: float = 0.0
+    deadline: float = 0.0
+    entered: bool = False
+    """True if a coroutine handler took its first step."""
+    isolated: bool = False
+    """True if it runs in a child process."""
+    ended: bool = False
+    abandoned: bool = False
+    interrupted: bool = False
+    """True if the handler did not stop when asked, and was interrupted. Its result does not count."""
+    thread_id: int = 0
+    """The thread of a `def` handler."""
+    thread_done: bool = False
+    thread_calls: dict[Future[Any], list[int]] | None = None
+    """The unfinished `to_thread` calls of a coroutine handler, each with its thread once it has started."""
+    stop: Stop | None = None
+    pending_stop: Stop | None = None
+    """Set by the renewal thread, before the event loop sets `stop`."""
+    task: asyncio.Task[None] | None = None
+    policy: RetryPolicy | None = None
+    settlement: Settlement | None = None
+    follow_ups: FollowUps | None = None
+    progress: ProgressBuffer | None = None
+    trace: "JobTrace | None" = None
+    """Its spans, if traces are recorded."""
+
+    def __repr__(self) -> str:
+        """Leaves out payload and result, which may hold secrets."""
+        return f"<ClaimedJob {self.claim.id}>"
+
+    @property
+    def key(self) -> Key:
+        """Identifies this claim within its queue."""
+        return self.claim.id, self.claim.token
+
+    @property
+    def log_fields(self) -> dict[str, str]:
+        """The fields of every log line about this job."""
+        claim = self.claim
+        fields = {"job_id": claim.id, "type": claim.type, "queue": claim.queue}
+        return fields if self.trace is None else fields | self.trace.log_fields
+
+    @property
+    def cancelled(self) -> bool:
+        """True if the handler has been asked to stop."""
+        return self.stop is not None
+
+    @property
+    def lease_at_risk(self) -> bool:
+        """True if the lease may have expired."""
+        return self.clock() - self.confirmed_at >= self.lease_s
+
+    @property
+    def needs_renewal_first(self) -> bool:
+        """True if more than half of the lease has passed. Such a job starts only after a renewal."""
+        return self.clock() - self.confirmed_at > self.lease_s / 2
+
+    @property
+    def has_unsent_progress(self) -> bool:
+        """True if there is progress that Redis has not confirmed."""
+        return self.progress is not None and self.progress.has_unsent
+
+    def follow_up(self, job: NewJob) -> None:
+        """See RunState."""
+        with _CREATING_BUFFER:
+            follow_ups = self.follow_ups = self.follow_ups or FollowUps()
+        if self.ended:
+            raise AttemptEnded(f"the attempt has ended: {job.type!r} cannot follow it any more")
+        follow_ups.add(job)
+
+    def report_progress(self, percent: int, note: str) -> None:
+        """See RunState."""
+        self._progress_buffer().set_progress(percent, note)
+
+    def add_log_line(self, line: str) -> None:
+        """See RunState."""
+        self._progress_buffer().add_log_line(line)
+
+    def _progress_buffer(self) -> ProgressBuffer:
+        with _CREATING_BUFFER:
+            buffer = self.progress = self.progress or ProgressBuffer()
+        return buffer

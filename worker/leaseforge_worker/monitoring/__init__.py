@@ -1,0 +1,1 @@
+"""Metrics, heartbeats and the Redis status of a worker."""

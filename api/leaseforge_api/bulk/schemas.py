@@ -185,7 +185,7 @@ def operation_shown(operation: BulkOperation) -> BulkOperationShown:
         ),
         searched=counts.searched,
         cut=operation.is_cut,
-        outcomes=OutcomesShown(counts.well, counts.again),
+        outcomes=OutcomesShown(counts.completed, counts.failed_again),
         sample=[SampledJob(job.id, job.queue, job.type) for job in operation.sample],
         queues=list(operation.queues),
         runs=operation.run,

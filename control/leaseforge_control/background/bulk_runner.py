@@ -79,7 +79,9 @@ class _ActiveOperation:
         self.throttle = AdaptiveThrottle()
         self.collect_throttle = AdaptiveThrottle(limits.OPERATION_CHUNK)
         known = work.counts()
-        self.watch = FailureWatch(order.stop_at_failure_rate, well=known.well, again=known.again)
+        self.watch = FailureWatch(
+            order.stop_at_failure_rate, completed=known.completed, failed_again=known.failed_again
+        )
         self.loaded_at = now
         self.failures_checked_at = now
         self.saved_at = now
@@ -237,7 +239,7 @@ class BulkRunner:
         active.failures_checked_at = now
         await self._store.run(count_outcomes(active.work))
         counts = active.work.counts()
-        share = active.watch.update(counts.well, counts.again)
+        share = active.watch.update(counts.completed, counts.failed_again)
         if share is None:
             return False
         is_replay = active.work.operation.order.action in REPLAY_ACTIONS

@@ -25,7 +25,7 @@ class QueueProgress:
     """The progress of an operation in one queue.
 
     `found` jobs were collected and `at` of them were handled: `done`, `changed`, `gone`, or `failed` by reason. See
-    BulkCounts for these and for `well` and `again`. `step` counts the calls that collected jobs.
+    BulkCounts for these and for `completed` and `failed_again`. `step` counts the calls that collected jobs.
     `fault` is the text of the last script error. `type` is set if all jobs have the same. `errors` counts the failed
     jobs by error group; the first `trial` jobs are a few of each.
     """
@@ -38,8 +38,8 @@ class QueueProgress:
     done: int = 0
     changed: int = 0
     gone: int = 0
-    well: int = 0
-    again: int = 0
+    completed: int = 0
+    failed_again: int = 0
     failed: tuple[tuple[str, int], ...] = ()
     fault: str = ""
     type: str = ""
@@ -277,7 +277,7 @@ def _reply(raw: Sequence[Any]) -> BulkReply:
 
 def _progress(flat: Sequence[bytes]) -> QueueProgress:
     fields = read_fields(flat)
-    numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
+    numbers = {name: int_or_zero(fields.get(field)) for name, field in _NUMBERS.items()}
     return QueueProgress(
         **numbers,
         is_collected=bool(fields.get("collected")),
@@ -293,4 +293,8 @@ def _counters(fields: Fields, prefix: str) -> tuple[tuple[str, int], ...]:
     return tuple((name.removeprefix(prefix), int_or_zero(fields[name])) for name in names)
 
 
-_NUMBERS = ("step", "found", "searched", "at", "done", "changed", "gone", "well", "again", "trial")
+OUTCOME_FIELDS = {"completed": "well", "failed_again": "again"}
+"""The names under which Redis stores these counts."""
+_NUMBERS = {
+    name: name for name in ("step", "found", "searched", "at", "done", "changed", "gone", "trial")
+} | OUTCOME_FIELDS

@@ -5,6 +5,7 @@ from typing import TypeVar
 
 import msgspec
 
+from leaseforge.features.bulk.calls import OUTCOME_FIELDS
 from leaseforge.features.bulk.model import (
     BulkAction,
     BulkChange,
@@ -21,7 +22,7 @@ from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_stored_query
 
 T = TypeVar("T")
-_NUMBERS = ("total", "searched", "done", "changed", "gone", "well", "again")
+_NUMBERS = {name: name for name in ("total", "searched", "done", "changed", "gone")} | OUTCOME_FIELDS
 
 
 def request_fields(order: BulkRequest) -> dict[str, str]:
@@ -45,7 +46,7 @@ def pace_fields(order: BulkRequest) -> dict[str, str]:
 
 def count_fields(counts: BulkCounts) -> dict[str, str]:
     """Returns the fields of the counts."""
-    numbers = {name: str(getattr(counts, name)) for name in _NUMBERS}
+    numbers = {field: str(getattr(counts, name)) for name, field in _NUMBERS.items()}
     return numbers | {"failed": msgspec.json.encode(counts.failed).decode()}
 
 
@@ -80,7 +81,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         state = BulkState(fields["state"])
     except (BadInput, KeyError, ValueError, msgspec.MsgspecError):
         return None
-    numbers = {name: int_or_zero(fields.get(name)) for name in _NUMBERS}
+    numbers = {name: int_or_zero(fields.get(field)) for name, field in _NUMBERS.items()}
     return BulkOperation(
         id=operation_id,
         order=order,

@@ -152,8 +152,8 @@ class BulkCounts:
     """Counts of an operation's jobs.
 
     `done` jobs were changed. Jobs that another action had `changed`, or that were `gone`, were skipped. `failed` counts
-    the jobs that could not be changed, by reason. Of the jobs that ran again and were checked, `well` completed and
-    `again` failed again.
+    the jobs that could not be changed, by reason. `completed` and `failed_again` count the jobs that ran again
+    and were checked.
     """
 
     total: int = 0
@@ -162,8 +162,8 @@ class BulkCounts:
     changed: int = 0
     gone: int = 0
     failed: Mapping[str, int] = field(default_factory=dict)
-    well: int = 0
-    again: int = 0
+    completed: int = 0
+    failed_again: int = 0
 
     @property
     def taken(self) -> int:
@@ -241,6 +241,6 @@ def sum_progress(parts: Iterable[QueueProgress], *, searched: int = 0) -> BulkCo
         changed=sum(part.changed for part in all_parts),
         gone=sum(part.gone for part in all_parts),
         failed=failed,
-        well=sum(part.well for part in all_parts),
-        again=sum(part.again for part in all_parts),
+        completed=sum(part.completed for part in all_parts),
+        failed_again=sum(part.failed_again for part in all_parts),
     )

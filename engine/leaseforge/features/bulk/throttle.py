@@ -71,28 +71,28 @@ class AdaptiveThrottle:
 class FailureWatch:
     """Calculates the share of jobs that failed again, from the recent outcomes.
 
-    `well` and `again` are the totals at the start of the run. They do not count.
+    `completed` and `failed_again` are the totals at the start of the run. They do not count.
     """
 
-    def __init__(self, limit: float | None, *, well: int = 0, again: int = 0) -> None:
+    def __init__(self, limit: float | None, *, completed: int = 0, failed_again: int = 0) -> None:
         self._limit = limit
-        self._totals = (well, again)
-        self._well = 0.0
-        self._again = 0.0
+        self._totals = (completed, failed_again)
+        self._completed = 0.0
+        self._failed_again = 0.0
 
     @property
     def is_on(self) -> bool:
         """True if the operation has a failure limit."""
         return self._limit is not None
 
-    def update(self, well: int, again: int) -> float | None:
+    def update(self, completed: int, failed_again: int) -> float | None:
         """Updates the totals. Returns the share of jobs that failed again if it is over the limit, or None."""
-        self._well += well - self._totals[0]
-        self._again += again - self._totals[1]
-        self._totals = (well, again)
-        outcomes = self._well + self._again
-        share = self._again / outcomes if outcomes else 0.0
+        self._completed += completed - self._totals[0]
+        self._failed_again += failed_again - self._totals[1]
+        self._totals = (completed, failed_again)
+        outcomes = self._completed + self._failed_again
+        share = self._failed_again / outcomes if outcomes else 0.0
         if outcomes > RECENT_OUTCOMES:
-            self._well /= 2
-            self._again /= 2
+            self._completed /= 2
+            self._failed_again /= 2
         return share if self._limit is not None and outcomes >= MIN_OUTCOMES and share > self._limit else None

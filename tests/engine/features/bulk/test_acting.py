@@ -257,7 +257,7 @@ def test_outcomes_of_replayed_jobs_are_counted_once(live_queue: LiveQueue, runne
     details: dict[str, Any] = {"error_kind": "Broken"}
     for _ in range(2):
         live_queue.run(count_outcomes(work))
-    assert (work.counts().well, work.counts().again) == (0, 0)
+    assert (work.counts().completed, work.counts().failed_again) == (0, 0)
     live_queue.settle(well, Outcome.COMPLETE)
     live_queue.settle(dead, Outcome.FAIL, **details, permanent="again")
     live_queue.settle(failing, Outcome.FAIL, **details, delay_ms=600_000)
@@ -265,7 +265,7 @@ def test_outcomes_of_replayed_jobs_are_counted_once(live_queue: LiveQueue, runne
     for _ in range(2):
         live_queue.run(replies_lost(count_outcomes(work)))
 
-    assert (work.counts().well, work.counts().again) == (1, 2)
+    assert (work.counts().completed, work.counts().failed_again) == (1, 2)
     assert live_queue.raw.zcard(live_queue.key(f"bulk:{made.id}:watched")) == 1
 
 

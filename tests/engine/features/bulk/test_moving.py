@@ -124,7 +124,7 @@ def test_only_new_failures_count_for_the_automatic_stop(
     for _ in range(2):
         live_queue.run(count_outcomes(work))
 
-    assert (work.counts().well, work.counts().again) == (1, 1)
+    assert (work.counts().completed, work.counts().failed_again) == (1, 1)
 
 
 def test_unknown_queue_is_refused(live_queue: LiveQueue) -> None:

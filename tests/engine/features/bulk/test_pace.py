@@ -71,7 +71,7 @@ def test_what_has_lately_gone_wrong_outweighs_a_long_good_time() -> None:
 
 
 def test_what_was_known_before_a_run_does_not_count_in_it() -> None:
-    watch = FailureWatch(0.5, well=10, again=500)
+    watch = FailureWatch(0.5, completed=10, failed_again=500)
 
     assert watch.update(40, 505) is None
 

@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from litestar import Litestar, Request, Response, Router
 from litestar.datastructures import State
-from litestar.di import NamedDependency, Provide
+from litestar.di import Provide
 from litestar.openapi import OpenAPIConfig
 from litestar.openapi.spec import Components, SecurityScheme
 from litestar.types import ASGIApp
 
 from leaseforge.store.async_store import Store, connect
+from leaseforge_api.action_access import action_context
 from leaseforge_api.alerts.routes import alerts_router
 from leaseforge_api.audit.routes import audit_router
 from leaseforge_api.auth.oidc_routes import is_browser_login, oidc_router
@@ -60,8 +61,6 @@ from leaseforge_api.workers.routes import workers_router
 from leaseforge_auth.access.addresses import request_address
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.route_access import AUTH
-from leaseforge_auth.audit.action import action_of
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.background.alert_dispatcher import run_alert_dispatcher
 from leaseforge_control.background.bulk_runner import BulkRunner, run_bulk_operations
@@ -310,11 +309,6 @@ def _trace_requests(app: ASGIApp, recording: "Recording", root_path: str) -> ASG
 def caller_identity(request: Request[Identity, Any, Any]) -> Identity:
     """The user or token that sent the request. The middleware refuses requests without one."""
     return request.user
-
-
-def action_context(request: Request[Identity, Any, Any], store: NamedDependency[Store]) -> ActionContext:
-    """The first argument of an action. Only audited routes have one."""
-    return ActionContext(request.user, action_of(request), store)
 
 
 def _always(value: T) -> Provide:

@@ -12,6 +12,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import action_context
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity, is_event_stream
@@ -65,7 +66,7 @@ class RequestContext:
     def action(self) -> ActionContext:
         """The first argument of the functions in `leaseforge_control.actions`."""
         refresh_pages = partial(self.live.refresh, self.request.auth)
-        return ActionContext(self.identity, action_of(self.request), self.store, refresh_pages)
+        return replace(action_context(self.request, self.store), refresh_pages=refresh_pages)
 
     async def snapshot(self, queue: str | None = None) -> Snapshot:
         """Returns all queues, workers and open incidents. A GET request uses the cache, unless that lacks `queue`."""

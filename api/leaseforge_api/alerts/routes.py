@@ -6,6 +6,7 @@ from litestar.params import FromPath, JSONBody
 from msgspec import Struct, field
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
@@ -13,6 +14,7 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import alerts as actions
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.alerts.sender import AlertSender
@@ -54,7 +56,7 @@ async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest
     "/{alert:str}",
     summary="Save an alert rule",
     dto=JsonBody[AlertRuleRequest],
-    **permission(Permission.ALERTS_WRITE, audit="alert.save"),
+    **performs(catalog.ALERT_SAVE),
 )
 async def save(
     alert: FromPath[str],
@@ -71,7 +73,7 @@ async def save(
     summary="Test an alert rule",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.ALERTS_WRITE, audit="alert.test"),
+    **performs(catalog.ALERT_TEST),
 )
 async def send_test(
     alert: FromPath[str],
@@ -84,7 +86,7 @@ async def send_test(
     return AlertTestResponse(error is None, error)
 
 
-@delete("/{alert:str}", summary="Delete an alert rule", **permission(Permission.ALERTS_WRITE, audit="alert.delete"))
+@delete("/{alert:str}", summary="Delete an alert rule", **performs(catalog.ALERT_DELETE))
 async def remove(alert: FromPath[str], context: NamedDependency[ActionContext]) -> None:
     """Deletes a rule. Its destination gets no further messages."""
     await actions.delete_rule(context, alert)

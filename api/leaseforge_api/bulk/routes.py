@@ -9,6 +9,7 @@ from litestar.params import FromPath, JSONBody
 
 from leaseforge.features.bulk.actions import get_operation, list_operations
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.bulk.schemas import (
     BulkOperationRequest,
     BulkOperationShown,
@@ -22,9 +23,9 @@ from leaseforge_api.bulk.schemas import (
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
-from leaseforge_auth.access.bulk import BULK_PERMISSIONS
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.bulk import abort_operation, create_operation, pause_operation, run_operation
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.background.wakeup import WakeupEvent
@@ -35,7 +36,7 @@ from leaseforge_control.background.wakeup import WakeupEvent
     summary="Create a bulk operation",
     status_code=202,
     dto=JsonBody[BulkOperationRequest],
-    **permission(*BULK_PERMISSIONS, audit="bulk.create"),
+    **performs(catalog.BULK_CREATE),
 )
 async def create(
     data: JSONBody[BulkOperationRequest],
@@ -76,7 +77,7 @@ async def show(operation_id: FromPath[str], store: NamedDependency[Store]) -> Bu
     summary="Run a bulk operation",
     status_code=200,
     dto=JsonBody[BulkRun],
-    **permission(*BULK_PERMISSIONS, audit="bulk.run"),
+    **performs(catalog.BULK_RUN),
 )
 async def run(
     operation_id: FromPath[str],
@@ -96,7 +97,7 @@ async def run(
     summary="Pause a bulk operation",
     status_code=200,
     dto=JsonBody[BulkStep],
-    **permission(*BULK_PERMISSIONS, audit="bulk.pause"),
+    **performs(catalog.BULK_PAUSE),
 )
 async def pause(
     operation_id: FromPath[str],
@@ -112,7 +113,7 @@ async def pause(
     summary="Abort a bulk operation",
     status_code=200,
     dto=JsonBody[BulkStep],
-    **permission(*BULK_PERMISSIONS, audit="bulk.abort"),
+    **performs(catalog.BULK_ABORT),
 )
 async def abort(
     operation_id: FromPath[str],

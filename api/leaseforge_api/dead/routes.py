@@ -9,10 +9,10 @@ from msgspec import UNSET
 
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.model.jobs import JobState
 from leaseforge.model.limits import MAX_SEEN_WITHIN_S
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.dead.schemas import ErrorGroupShown, MarkKnownRequest, PurgeDeadRequest, error_group_shown
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
@@ -24,6 +24,7 @@ from leaseforge_api.queues.schemas import PurgeAnswer
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import delete_job
 from leaseforge_control.actions.queues import mark_error_group, purge_dead_jobs
@@ -63,7 +64,7 @@ async def groups(
     summary="Mark an error group as known",
     status_code=204,
     dto=JsonBody[MarkKnownRequest],
-    **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"),
+    **performs(catalog.DLQ_MARK_KNOWN),
 )
 async def mark_known(context: NamedDependency[ActionContext], data: JSONBody[MarkKnownRequest]) -> None:
     """A known group no longer counts as new. Its jobs do not change."""
@@ -75,17 +76,17 @@ async def mark_known(context: NamedDependency[ActionContext], data: JSONBody[Mar
     summary="Retry a dead job",
     status_code=200,
     dto=JsonBody[RetryRequest],
-    **permission(Permission.DLQ_WRITE, audit="dlq.retry"),
+    **performs(catalog.DLQ_RETRY),
 )
 async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobShown:
     """Makes a dead job ready again with all its attempts. A repeated request with the same key has no effect."""
     return await retry_with_payload(job, data)
 
 
-@delete("/{job_id:str}", summary="Delete a dead job", **permission(Permission.DLQ_WRITE, audit="dlq.delete"))
+@delete("/{job_id:str}", summary="Delete a dead job", **performs(catalog.DLQ_DELETE))
 async def remove(job_id: FromPath[str], context: NamedDependency[ActionContext]) -> None:
     """Deletes a dead job. It can be restored for 24 hours. A job in another state is refused."""
-    await delete_job(context, job_id, allowed_states=(JobState.DEAD,))
+    await delete_job(context, job_id)
 
 
 @post(
@@ -93,7 +94,7 @@ async def remove(job_id: FromPath[str], context: NamedDependency[ActionContext])
     summary="Purge dead jobs",
     status_code=200,
     dto=JsonBody[PurgeDeadRequest],
-    **permission(Permission.DLQ_WRITE, audit="dlq.purge"),
+    **performs(catalog.DLQ_PURGE),
 )
 async def purge(
     context: NamedDependency[ActionContext],

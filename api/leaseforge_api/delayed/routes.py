@@ -1,7 +1,5 @@
 """Routes for scheduled and retrying jobs: list, promote, cancel."""
 
-from functools import partial
-
 from litestar import Router, delete, get, post
 from litestar.di import NamedDependency
 from litestar.params import JSONBody
@@ -9,6 +7,7 @@ from litestar.params import JSONBody
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.jobs.requests import ActionRequest
@@ -17,6 +16,7 @@ from leaseforge_api.paging import PageRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import cancel_job, promote_job
 
 DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
@@ -40,17 +40,17 @@ async def index(
     summary="Promote a delayed job",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.DELAYED_WRITE, audit="job.promote"),
+    **performs(catalog.JOB_PROMOTE),
 )
 async def promote(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Makes a scheduled or retrying job ready now. It runs after other ready jobs of the same priority."""
     return await job.run_and_show("promote", promote_job)
 
 
-@delete("/{job_id:str}", summary="Cancel a delayed job", **permission(Permission.DELAYED_WRITE, audit="job.cancel"))
+@delete("/{job_id:str}", summary="Cancel a delayed job", **performs(catalog.DELAYED_CANCEL))
 async def cancel(job: NamedDependency[JobAction]) -> None:
     """Cancels a scheduled or retrying job. It stays in the list of cancelled jobs for a while."""
-    await job.run("cancel", partial(cancel_job, allowed_states=DELAYED))
+    await job.run("cancel", cancel_job)
 
 
 scheduled_router = Router(

@@ -7,6 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.incidents.schemas import AssignRequest, IncidentShown, MuteRequest, incident_shown
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
@@ -14,6 +15,7 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.incidents.store import list_incidents
@@ -37,7 +39,7 @@ async def index(
     summary="Acknowledge an incident",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.INCIDENTS_WRITE, audit="incident.acknowledge"),
+    **performs(catalog.INCIDENT_ACKNOWLEDGE),
 )
 async def acknowledge(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
@@ -51,7 +53,7 @@ async def acknowledge(
     summary="Mute an incident",
     status_code=200,
     dto=JsonBody[MuteRequest],
-    **permission(Permission.INCIDENTS_WRITE, audit="incident.mute"),
+    **performs(catalog.INCIDENT_MUTE),
 )
 async def mute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[MuteRequest | None] = None
@@ -65,7 +67,7 @@ async def mute(
     summary="Unmute an incident",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.INCIDENTS_WRITE, audit="incident.unmute"),
+    **performs(catalog.INCIDENT_UNMUTE),
 )
 async def unmute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
@@ -79,7 +81,7 @@ async def unmute(
     summary="Assign an incident",
     status_code=200,
     dto=JsonBody[AssignRequest],
-    **permission(Permission.INCIDENTS_WRITE, audit="incident.assign"),
+    **performs(catalog.INCIDENT_ASSIGN),
 )
 async def assign(
     incident_id: FromPath[str],

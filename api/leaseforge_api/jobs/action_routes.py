@@ -8,6 +8,7 @@ from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
 from leaseforge.model.validation import check_json_depth
+from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (
     ActionRequest,
@@ -19,8 +20,7 @@ from leaseforge_api.jobs.requests import (
 )
 from leaseforge_api.jobs.schemas import JobShown, revealed_contents
 from leaseforge_api.server.bodies import JsonBody
-from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import (
     cancel_job,
@@ -30,6 +30,7 @@ from leaseforge_control.actions.jobs import (
     reschedule_job,
     restore_job,
     retry_job,
+    reveal_job,
 )
 from leaseforge_control.jobs.offload import content_size, run_sized
 from leaseforge_control.jobs.reader import JobReader
@@ -40,7 +41,7 @@ from leaseforge_control.jobs.reader import JobReader
     summary="Retry a job",
     status_code=200,
     dto=JsonBody[RetryRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.retry"),
+    **performs(catalog.JOB_RETRY),
 )
 async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobShown:
     """Makes a dead job ready again with all its attempts. A repeated request with the same key has no effect."""
@@ -60,7 +61,7 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobSh
     summary="Requeue an ended job",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.requeue"),
+    **performs(catalog.JOB_REQUEUE),
 )
 async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
@@ -72,7 +73,7 @@ async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest 
     summary="Reprioritise a job",
     status_code=200,
     dto=JsonBody[ReprioritiseRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.reprioritise"),
+    **performs(catalog.JOB_REPRIORITISE),
 )
 async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[ReprioritiseRequest]) -> JobShown:
     """Changes the priority of a ready, scheduled or retrying job. It keeps its due time."""
@@ -84,7 +85,7 @@ async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[Repriorit
     summary="Reschedule a job",
     status_code=200,
     dto=JsonBody[RescheduleRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.reschedule"),
+    **performs(catalog.JOB_RESCHEDULE),
 )
 async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobShown:
     """Holds a ready, scheduled or retrying job until a time. It keeps its attempts."""
@@ -96,7 +97,7 @@ async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleR
     summary="Cancel a job",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.cancel"),
+    **performs(catalog.JOB_CANCEL),
 )
 async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Cancels a waiting job at once. A running job gets a stop request and has `cancel_requested` until it stops."""
@@ -108,17 +109,20 @@ async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest |
     summary="Reveal a job's payload and result",
     status_code=200,
     dto=JsonBody[RevealRequest],
-    **permission(Permission.PAYLOADS_REVEAL, audit="job.reveal"),
+    **performs(catalog.JOB_REVEAL),
 )
 async def reveal(
-    job_id: FromPath[str], data: JSONBody[RevealRequest], job_reader: NamedDependency[JobReader]
+    job_id: FromPath[str],
+    data: JSONBody[RevealRequest],
+    context: NamedDependency[ActionContext],
+    job_reader: NamedDependency[JobReader],
 ) -> Revealed:
     """Shows payload and result without masking. The audit trail records who did this and why."""
-    job = await job_reader.get_job(job_id)
+    job = await reveal_job(context, job_reader, job_id)
     return Revealed(**await run_sized(content_size(job), revealed_contents, job))
 
 
-@delete("/{job_id:str}", summary="Delete a job", **permission(Permission.JOBS_WRITE, audit="job.delete"))
+@delete("/{job_id:str}", summary="Delete a job", **performs(catalog.JOB_DELETE))
 async def remove(
     job_id: FromPath[str],
     context: NamedDependency[ActionContext],
@@ -137,7 +141,7 @@ async def remove(
     summary="Restore a deleted job",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"),
+    **performs(catalog.JOB_RESTORE),
 )
 async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
     """Returns a deleted job to its previous state. Fails with 409 if another job has taken its unique key."""

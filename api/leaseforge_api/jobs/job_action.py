@@ -10,7 +10,7 @@ from msgspec import structs
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import ResultCode
+from leaseforge.model.jobs import Job, ResultCode
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobShown, changed_job_shown
 from leaseforge_control.actions.context import ActionContext
@@ -24,14 +24,16 @@ class JobAction:
     context: ActionContext
     key: str | None
 
-    async def run(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> None:
-        """Runs an action of `leaseforge_control.actions.jobs`. Raises what it raises.
+    async def run(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> Job:
+        """Runs an action of `leaseforge_control.actions.jobs` and returns the job as it was before.
 
         The same key again changes nothing. It counts only for this caller, this job and this `name`.
         """
         user = self.context.identity.username
         key = f"{name}\0{user}\0{self.id}\0{self.key}" if self.key else uuid.uuid4().hex
-        await action(self.context, self.id, action_id=uuid.uuid5(uuid.NAMESPACE_OID, key).hex)
+        before = await self.context.store.run(get_job(self.id, with_deleted=True))
+        await action(self.context, self.id, queue=before.queue, action_id=uuid.uuid5(uuid.NAMESPACE_OID, key).hex)
+        return before
 
     async def run_and_show(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> JobShown:
         """Does the same and returns the job afterwards.
@@ -39,10 +41,11 @@ class JobAction:
         If someone deleted the job in the meantime, returns it as it was before, with status `gone`.
         """
         identity, store = self.context.identity, self.context.store
-        before = await store.run(get_job(self.id, with_deleted=True))
-        await self.run(name, action)
+        before = await self.run(name, action)
         try:
-            return await changed_job_shown(identity, await store.run(get_job(self.id)), before=before)
+            return await changed_job_shown(
+                identity, await store.run(get_job(self.id, queue=before.queue)), before=before
+            )
         except JobNotFound:
             return structs.replace(await changed_job_shown(identity, before, before=before), status="gone")
 

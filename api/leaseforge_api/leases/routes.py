@@ -10,6 +10,7 @@ from litestar.params import FromPath, JSONBody, QueryParameter
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.features.leases.running import list_running
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant_or_none
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import ActionRequest
@@ -19,6 +20,7 @@ from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.leases import inspect_job, restart_job
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
@@ -50,7 +52,7 @@ async def index(
     summary="Show a job's stack",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.inspect"),
+    **performs(catalog.JOB_INSPECT),
 )
 async def stack(
     job_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
@@ -65,7 +67,7 @@ async def stack(
     summary="Restart a running job",
     status_code=200,
     dto=JsonBody[RestartRequest],
-    **permission(Permission.JOBS_WRITE, audit="job.restart"),
+    **performs(catalog.JOB_RESTART),
 )
 async def restart(job: NamedDependency[JobAction], data: JSONBody[RestartRequest | None] = None) -> JobShown:
     """Ends the lease, fences its worker and makes the job ready, without counting a failure.

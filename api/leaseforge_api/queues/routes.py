@@ -15,6 +15,7 @@ from leaseforge.features.statistics.history import get_rates
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.schemas import JobShown, job_shown
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.queues.schemas import (
@@ -30,6 +31,7 @@ from leaseforge_api.queues.schemas import (
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge_control.live.snapshot import Snapshot
@@ -91,7 +93,7 @@ async def held_keys(
     "/{name:str}",
     summary="Change a queue's limits",
     dto=JsonBody[ConfigureRequest],
-    **permission(Permission.QUEUES_WRITE, audit="queue.configure"),
+    **performs(catalog.QUEUE_CONFIGURE),
 )
 async def configure(
     name: FromPath[str],
@@ -109,7 +111,7 @@ async def configure(
     summary="Pause a queue",
     status_code=200,
     dto=JsonBody[QueuePauseRequest],
-    **permission(Permission.QUEUES_WRITE, audit="queue.pause"),
+    **performs(catalog.QUEUE_PAUSE),
 )
 async def pause(
     name: FromPath[str],
@@ -127,7 +129,7 @@ async def pause(
     summary="Resume a queue",
     status_code=200,
     dto=JsonBody[QueueAction],
-    **permission(Permission.QUEUES_WRITE, audit="queue.resume"),
+    **performs(catalog.QUEUE_RESUME),
 )
 async def resume(
     name: FromPath[str],
@@ -145,7 +147,7 @@ async def resume(
     summary="Purge a queue",
     status_code=200,
     dto=JsonBody[PurgeRequest],
-    **permission(Permission.QUEUES_WRITE, audit="queue.purge"),
+    **performs(catalog.QUEUE_PURGE),
 )
 async def purge(
     name: FromPath[str],

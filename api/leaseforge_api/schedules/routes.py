@@ -16,6 +16,7 @@ from leaseforge.model.jobs import NewJob
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.schedule import MAX_PREVIEW, build_schedule
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
@@ -33,6 +34,7 @@ from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.jobs.offload import run_sized
@@ -86,7 +88,7 @@ async def show(
     "/schedules/{schedule:str}",
     summary="Save a schedule",
     dto=JsonBody[ScheduleRequest],
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"),
+    **performs(catalog.SCHEDULE_SAVE),
 )
 async def save(
     schedule: FromPath[str], data: JSONBody[ScheduleRequest], context: NamedDependency[ActionContext]
@@ -103,7 +105,7 @@ async def save(
     summary="Pause a schedule",
     status_code=200,
     dto=JsonBody[PauseScheduleRequest],
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause"),
+    **performs(catalog.SCHEDULE_PAUSE),
 )
 async def pause(
     schedule: FromPath[str],
@@ -121,7 +123,7 @@ async def pause(
     summary="Resume a schedule",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume"),
+    **performs(catalog.SCHEDULE_RESUME),
 )
 async def resume(
     schedule: FromPath[str],
@@ -138,7 +140,7 @@ async def resume(
     summary="Run a schedule now",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.run"),
+    **performs(catalog.SCHEDULE_RUN),
 )
 async def run(
     schedule: FromPath[str],
@@ -156,7 +158,7 @@ async def run(
     summary="Skip a schedule's next run",
     status_code=200,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.skip"),
+    **performs(catalog.SCHEDULE_SKIP),
 )
 async def skip(
     schedule: FromPath[str],
@@ -173,7 +175,7 @@ async def skip(
 @delete(
     "/schedules/{schedule:str}",
     summary="Delete a schedule",
-    **permission(Permission.SCHEDULES_WRITE, audit="schedule.delete"),
+    **performs(catalog.SCHEDULE_DELETE),
 )
 async def remove(schedule: FromPath[str], context: NamedDependency[ActionContext], queue: InQueue = None) -> None:
     """Deletes a schedule and its list of runs. Its jobs stay."""

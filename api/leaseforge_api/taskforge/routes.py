@@ -18,6 +18,7 @@ from leaseforge.model.query import parse_query
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Batch, Plan
+from leaseforge_api.action_access import performs
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
@@ -28,6 +29,7 @@ from leaseforge_api.taskforge.schemas import STATUS, TaskForgeEnqueue, TaskForge
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import retry_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
@@ -102,12 +104,12 @@ async def dead(
     "/dlq/{job_id:str}/retry",
     summary="Retry a dead TaskForge job",
     status_code=200,
-    **permission(Permission.DLQ_WRITE, audit="dlq.retry"),
+    **performs(catalog.DLQ_RETRY),
 )
 async def retry(job: NamedDependency[JobAction]) -> TaskForgeJob:
     """Makes a dead job ready again with all its attempts. Fails with 409 if it is not dead."""
-    await job.run("retry", retry_job)
-    identity, retried = job.context.identity, await job.context.store.run(get_job(job.id))
+    before = await job.run("retry", retry_job)
+    identity, retried = job.context.identity, await job.context.store.run(get_job(job.id, queue=before.queue))
     if is_foreign(identity, retried) and not identity.can(Permission.DLQ_READ):
         return TaskForgeJob(retried.id, type="", status=STATUS[retried.state], priority=0, max_retries=0, attempts=0)
     return await taskforge_job(retried, identity)

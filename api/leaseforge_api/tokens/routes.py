@@ -7,6 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
+from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant_of
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
@@ -16,8 +17,9 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.tokens.api_tokens import ApiTokens
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.actions.tokens import create_token
+from leaseforge_control.actions.tokens import create_token, revoke_token
 
 Of = Annotated[
     str, QueryParameter(name="user", max_length=64, description="Another account's tokens, or `*` for all of them.")
@@ -45,7 +47,7 @@ async def index(
     summary="Create an API token",
     status_code=201,
     dto=JsonBody[TokenRequest],
-    **any_identity(audit="token.create"),
+    **performs(catalog.TOKEN_CREATE),
 )
 async def create(
     data: JSONBody[TokenRequest],
@@ -67,16 +69,12 @@ async def create(
     )
 
 
-@delete("/{token_id:str}", summary="Revoke an API token", **any_identity(audit="token.revoke"))
+@delete("/{token_id:str}", summary="Revoke an API token", **performs(catalog.TOKEN_REVOKE))
 async def revoke(
-    token_id: FromPath[str], identity: NamedDependency[Identity], api_tokens: NamedDependency[ApiTokens]
+    token_id: FromPath[str], context: NamedDependency[ActionContext], api_tokens: NamedDependency[ApiTokens]
 ) -> None:
     """Revokes a token at once, on every server. Other users' tokens need `tokens:write`."""
-    may_any = identity.can(Permission.TOKENS_WRITE)
-    if identity.kind == "api_token" and not may_any:
-        # An API token must not revoke other tokens of its owner without this permission.
-        raise NotPermitted(Permission.TOKENS_WRITE)
-    await api_tokens.revoke(token_id, owner=None if may_any else identity.username)
+    await revoke_token(context, api_tokens, token_id)
 
 
 tokens_router = Router("/tokens", route_handlers=[index, create, revoke], tags=["tokens"])

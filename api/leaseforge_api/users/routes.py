@@ -7,7 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
-from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge_api.action_access import performs
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
@@ -16,6 +16,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.users import change_user, create_user
 
@@ -27,9 +28,7 @@ async def index(users: NamedDependency[Users], page: NamedDependency[PageRequest
     return page.listed([account(info) for info in found], total)
 
 
-@post(
-    "/", summary="Create a user", dto=JsonBody[UserRequest], **permission(Permission.USERS_WRITE, audit="user.create")
-)
+@post("/", summary="Create a user", dto=JsonBody[UserRequest], **performs(catalog.USER_CREATE))
 async def create(
     data: JSONBody[UserRequest],
     request: Request[Any, Any, Any],
@@ -52,7 +51,7 @@ async def show(username: FromPath[str], users: NamedDependency[Users]) -> Accoun
     "/{username:str}",
     summary="Change a user",
     dto=JsonBody[UserChangeRequest],
-    **permission(Permission.USERS_WRITE, audit="user.change"),
+    **performs(catalog.USER_CHANGE),
 )
 async def change(
     username: FromPath[str],
@@ -61,8 +60,6 @@ async def change(
     users: NamedDependency[Users],
 ) -> Account:
     """Changes roles, password or end date, or disables the account. Its sessions and access tokens end at once."""
-    if data.roles is UNSET and data.disabled is UNSET and data.password is UNSET and data.ends_at is UNSET:
-        raise BadInput([FieldProblem("", "needs at least one of roles, disabled, password and ends_at")])
     await change_user(
         context,
         users,
@@ -75,7 +72,7 @@ async def change(
     return account(await users.show(username))
 
 
-@delete("/{username:str}", summary="Delete a user", **permission(Permission.USERS_WRITE, audit="user.delete"))
+@delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE))
 async def remove(username: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
     """Deletes an account with its sessions, access tokens and personal API tokens."""
     await users.delete(username, by=identity)
@@ -85,7 +82,7 @@ async def remove(username: FromPath[str], identity: NamedDependency[Identity], u
     "/{username:str}/logout",
     summary="Log a user out everywhere",
     status_code=204,
-    **permission(Permission.USERS_WRITE, audit="user.logout"),
+    **performs(catalog.USER_LOGOUT),
 )
 async def log_out_everywhere(
     username: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]
@@ -106,7 +103,7 @@ async def sessions_of(
 @delete(
     "/{username:str}/sessions/{session_id:str}",
     summary="End a user's session",
-    **permission(Permission.USERS_WRITE, audit="session.revoke"),
+    **performs(catalog.SESSION_REVOKE),
 )
 async def revoke_session(
     username: FromPath[str],

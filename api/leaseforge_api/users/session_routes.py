@@ -4,11 +4,13 @@ from litestar import Router, delete, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
 
+from leaseforge_api.action_access import performs
 from leaseforge_api.users.schemas import Session, session
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.sessions.sessions import Sessions
+from leaseforge_control.actions import catalog
 
 
 @get("/", summary="List your sessions", **any_identity(logged_in=True))
@@ -17,13 +19,13 @@ async def index(identity: NamedDependency[Identity], sessions: NamedDependency[S
     return [session(one) for one in await sessions.listed(identity.username)]
 
 
-@delete("/{session_id:str}", summary="End your session", **any_identity(audit="session.revoke", logged_in=True))
+@delete("/{session_id:str}", summary="End your session", **performs(catalog.OWN_SESSION_REVOKE, logged_in=True))
 async def revoke(session_id: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
     """Ends one of your sessions."""
     await users.end_session(identity.username, session_id, by=identity)
 
 
-@post("/end-all", summary="Log out everywhere", status_code=204, **any_identity(audit="user.logout", logged_in=True))
+@post("/end-all", summary="Log out everywhere", status_code=204, **performs(catalog.OWN_USER_LOGOUT, logged_in=True))
 async def end_all(identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
     """Ends all your sessions, access tokens (including this one) and personal API tokens."""
     await users.log_out_everywhere(identity.username, by=identity)

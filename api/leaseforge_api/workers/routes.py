@@ -7,12 +7,14 @@ from litestar.params import FromPath, JSONBody
 from leaseforge.features.workers.model import Command
 from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.workers.schemas import Worker, worker
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.workers import send_command
 
@@ -35,7 +37,7 @@ async def show(worker_id: FromPath[str], store: NamedDependency[Store]) -> Worke
     summary="Quiet a worker",
     status_code=202,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.WORKERS_WRITE, audit="worker.quiet"),
+    **performs(catalog.WORKER_QUIET),
 )
 async def quiet(
     worker_id: FromPath[str],
@@ -51,7 +53,7 @@ async def quiet(
     summary="Resume a worker",
     status_code=202,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.WORKERS_WRITE, audit="worker.resume"),
+    **performs(catalog.WORKER_RESUME),
 )
 async def resume(
     worker_id: FromPath[str],
@@ -67,7 +69,7 @@ async def resume(
     summary="Stop a worker",
     status_code=202,
     dto=JsonBody[ActionRequest],
-    **permission(Permission.WORKERS_WRITE, audit="worker.stop"),
+    **performs(catalog.WORKER_STOP),
 )
 async def stop(
     worker_id: FromPath[str],

@@ -8,6 +8,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
+from leaseforge_api.action_access import performs
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.users import Users
@@ -22,6 +23,7 @@ from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import ACCOUNT, login_path
 from leaseforge_console.users.views import UserPage
+from leaseforge_control.actions import catalog
 
 
 @get("/account", **any_identity())
@@ -85,7 +87,7 @@ async def change_password(
     return response
 
 
-@post("/account/sessions/{session_id:str}/end", **any_identity(audit="session.revoke"))
+@post("/account/sessions/{session_id:str}/end", **performs(catalog.OWN_SESSION_REVOKE))
 async def end_own_session(
     ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],
@@ -105,7 +107,7 @@ async def confirm_sign_out(ctx: NamedDependency[RequestContext]) -> Response[str
     return await ctx.render_dialog("account/confirm_logout.html", None, PageInfo("Sign out everywhere", "account"))
 
 
-@post("/account/logout", **any_identity(audit="user.logout"))
+@post("/account/logout", **performs(catalog.OWN_USER_LOGOUT))
 async def sign_out_everywhere(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], sessions: NamedDependency[Sessions]
 ) -> Response[Any]:

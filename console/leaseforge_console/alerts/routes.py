@@ -10,6 +10,7 @@ from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import edits
@@ -19,6 +20,7 @@ from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import alerts as actions
+from leaseforge_control.actions import catalog
 from leaseforge_control.alerts.model import AlertFilter, QuietHours
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import get_rule, list_rules
@@ -49,13 +51,13 @@ async def list_alerts(ctx: NamedDependency[RequestContext], store: NamedDependen
     return await ctx.render("alerts/index.html", await store.run(list_rules()), PageInfo("Alerts", "alerts"))
 
 
-@get("/alerts/new", **permission(Permission.ALERTS_WRITE))
+@get("/alerts/new", **confirms(catalog.ALERT_SAVE))
 async def new_alert(ctx: NamedDependency[RequestContext]) -> Response[str]:
     """Shows the empty form."""
     return await _render_form(ctx, RuleForm(is_new=True))
 
 
-@post("/alerts/new", **permission(Permission.ALERTS_WRITE, audit="alert.save"))
+@post("/alerts/new", **performs(catalog.ALERT_SAVE))
 async def create_alert(
     ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender]
 ) -> Response[Any]:
@@ -63,7 +65,7 @@ async def create_alert(
     return await _save(ctx, alert_sender, (await ctx.form()).text("name").strip(), is_new=True)
 
 
-@get("/alerts/rules/{alert:str}/edit", **permission(Permission.ALERTS_WRITE))
+@get("/alerts/rules/{alert:str}/edit", **confirms(catalog.ALERT_SAVE))
 async def edit_alert(
     ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
 ) -> Response[str]:
@@ -72,7 +74,7 @@ async def edit_alert(
     return await _render_form(ctx, RuleForm(is_new=False, name=rule.name, filter=rule.filter, seen=_seen(rule.filter)))
 
 
-@post("/alerts/rules/{alert:str}/edit", **permission(Permission.ALERTS_WRITE, audit="alert.save"))
+@post("/alerts/rules/{alert:str}/edit", **performs(catalog.ALERT_SAVE))
 async def update_alert(
     ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
 ) -> Response[Any]:
@@ -80,7 +82,7 @@ async def update_alert(
     return await _save(ctx, alert_sender, alert, is_new=False)
 
 
-@post("/alerts/rules/{alert:str}/test", **permission(Permission.ALERTS_WRITE, audit="alert.test"))
+@post("/alerts/rules/{alert:str}/test", **performs(catalog.ALERT_TEST))
 async def send_test_alert(
     ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
 ) -> Response[Any]:
@@ -90,7 +92,7 @@ async def send_test_alert(
     return ctx.redirect(ALERTS, f"Sent a test message to {alert}.")
 
 
-@get("/alerts/rules/{alert:str}/delete", **permission(Permission.ALERTS_WRITE))
+@get("/alerts/rules/{alert:str}/delete", **confirms(catalog.ALERT_DELETE))
 async def confirm_delete_alert(
     ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
 ) -> Response[str]:
@@ -99,7 +101,7 @@ async def confirm_delete_alert(
     return await ctx.render_dialog("alerts/confirm_delete.html", rule.name, PageInfo("Delete alert rule", "alerts"))
 
 
-@post("/alerts/rules/{alert:str}/delete", **permission(Permission.ALERTS_WRITE, audit="alert.delete"))
+@post("/alerts/rules/{alert:str}/delete", **performs(catalog.ALERT_DELETE))
 async def delete_alert(ctx: NamedDependency[RequestContext], alert: FromPath[str]) -> Response[Any]:
     """Deletes a rule."""
     await actions.delete_rule(ctx.action, alert)

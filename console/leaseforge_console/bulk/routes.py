@@ -21,7 +21,7 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, TooManyOwnOperations
 from leaseforge.model.query import parse_query
 from leaseforge.store.async_store import Store
-from leaseforge_auth.access.bulk import BULK_PERMISSIONS, check_bulk_permission, limit_restore
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import htmx, undo
@@ -35,6 +35,8 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import offset_pager
 from leaseforge_control.actions import bulk as actions
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_restore
 from leaseforge_control.background.wakeup import WakeupEvent
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -111,7 +113,7 @@ async def show_operation(ctx: NamedDependency[RequestContext], operation_id: Fro
     )
 
 
-@get("/operations/new", **permission(*BULK_PERMISSIONS))
+@get("/operations/new", **confirms(catalog.BULK_CREATE))
 async def new_operation(
     ctx: NamedDependency[RequestContext], action: FromQuery[BulkAction], q: FromQuery[str] = ""
 ) -> Response[str]:
@@ -134,7 +136,7 @@ async def _render_new(ctx: RequestContext, request: BulkRequest, value: str = ""
     )
 
 
-@post("/operations", **permission(*BULK_PERMISSIONS, audit="bulk.create"))
+@post("/operations", **performs(catalog.BULK_CREATE))
 async def create_operation(
     ctx: NamedDependency[RequestContext], bulk_wakeup: NamedDependency[WakeupEvent]
 ) -> Response[Any]:
@@ -189,7 +191,7 @@ def _form_key(request: BulkRequest) -> tuple[object, ...]:
     return request.created_by, request.action, str(request.query), request.groups, request.change
 
 
-@get("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS))
+@get("/operations/{operation_id:str}/run", **confirms(catalog.BULK_RUN))
 async def confirm_run(
     ctx: NamedDependency[RequestContext],
     operation_id: FromPath[str],
@@ -205,7 +207,7 @@ async def confirm_run(
     return response
 
 
-@post("/operations/{operation_id:str}/run", **permission(*BULK_PERMISSIONS, audit="bulk.run"))
+@post("/operations/{operation_id:str}/run", **performs(catalog.BULK_RUN))
 async def run_operation(
     ctx: NamedDependency[RequestContext], operation_id: FromPath[str], bulk_wakeup: NamedDependency[WakeupEvent]
 ) -> Response[Any]:
@@ -261,28 +263,28 @@ async def _render_run(
     )
 
 
-@post("/operations/{operation_id:str}/pause", **permission(*BULK_PERMISSIONS, audit="bulk.pause"))
+@post("/operations/{operation_id:str}/pause", **performs(catalog.BULK_PAUSE))
 async def pause_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
     """Pauses a running operation."""
     await actions.pause_operation(ctx.action, operation_id)
     return ctx.redirect(_page_of(operation_id), "Operation paused.")
 
 
-@post("/operations/{operation_id:str}/discard", **permission(*BULK_PERMISSIONS, audit="bulk.abort"))
+@post("/operations/{operation_id:str}/discard", **performs(catalog.BULK_ABORT))
 async def discard_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
     """Discards an operation that was never run. Closing the confirmation does this too, so it shows no toast."""
     await actions.discard_operation(ctx.action, operation_id)
     return ctx.redirect(_page_of(operation_id))
 
 
-@get("/operations/{operation_id:str}/abort", **permission(*BULK_PERMISSIONS))
+@get("/operations/{operation_id:str}/abort", **confirms(catalog.BULK_ABORT))
 async def confirm_abort(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[str]:
     """Asks before aborting."""
     view = await _read_permitted(ctx, operation_id)
     return await ctx.render_dialog("bulk/confirm_abort.html", view, PageInfo("Abort operation", "operations"))
 
 
-@post("/operations/{operation_id:str}/abort", **permission(*BULK_PERMISSIONS, audit="bulk.abort"))
+@post("/operations/{operation_id:str}/abort", **performs(catalog.BULK_ABORT))
 async def abort_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
     """Ends the operation. Changed jobs stay changed."""
     await actions.abort_operation(ctx.action, operation_id)

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
-from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
+from leaseforge_control.actions.bulk_permissions import can_run
 
 LABELS = {
     BulkAction.RETRY: "Retry",

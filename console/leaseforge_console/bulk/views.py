@@ -16,13 +16,13 @@ from leaseforge.features.bulk.model import (
     BulkState,
 )
 from leaseforge.model.jobs import ErrorGroup, Job, JobState
-from leaseforge_auth.access.bulk import can_run
 from leaseforge_auth.access.identity import Identity
 from leaseforge_console.bulk.forms import DESTRUCTIVE
 from leaseforge_console.filters import exact, plural, state_label
 from leaseforge_console.forms import FormData
 from leaseforge_console.tables import Pager
 from leaseforge_console.undo import undo_fields
+from leaseforge_control.actions.bulk_permissions import can_run
 
 TABS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "": ("All", tuple(BulkState)),

@@ -12,6 +12,7 @@ from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.bulk.model import BulkState
 from leaseforge.model.jobs import ErrorGroup
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.bulk.routes import read_results
@@ -21,6 +22,7 @@ from leaseforge_console.dead import views
 from leaseforge_console.forms import MAX_TEXT
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.queues import mark_error_group
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -51,7 +53,7 @@ async def list_errors(
     return await ctx.render_live("dead/index.html", LivePage(topic, PageInfo("Dead letters", "failed"), build))
 
 
-@post("/failed/known", **permission(Permission.DLQ_WRITE, audit="dlq.mark_known"))
+@post("/failed/known", **performs(catalog.DLQ_MARK_KNOWN))
 async def mark_known(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Marks an error group as known."""
     form = await ctx.form()

@@ -9,6 +9,7 @@ from litestar.params import FromPath, QueryParameter
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
@@ -18,6 +19,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Pager, offset_pager
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 from leaseforge_control.incidents.store import get_incident, list_incidents
@@ -64,22 +66,20 @@ async def show_incidents(
     return await ctx.render_live("incidents/index.html", LivePage(topic, _PAGE, lambda _snapshot, page: page))
 
 
-@post(
-    "/incidents/{incident_id:str}/acknowledge", **permission(Permission.INCIDENTS_WRITE, audit="incident.acknowledge")
-)
+@post("/incidents/{incident_id:str}/acknowledge", **performs(catalog.INCIDENT_ACKNOWLEDGE))
 async def acknowledge_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
     """Acknowledges an incident."""
     await actions.acknowledge(ctx.action, incident_id)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Acknowledged the incident.")
 
 
-@get("/incidents/{incident_id:str}/mute", **permission(Permission.INCIDENTS_WRITE))
+@get("/incidents/{incident_id:str}/mute", **confirms(catalog.INCIDENT_MUTE))
 async def confirm_mute(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
     """Asks for the length of the mute."""
     return await ctx.render_dialog("incidents/confirm_mute.html", await ctx.store.run(get_incident(incident_id)), _PAGE)
 
 
-@post("/incidents/{incident_id:str}/mute", **permission(Permission.INCIDENTS_WRITE, audit="incident.mute"))
+@post("/incidents/{incident_id:str}/mute", **performs(catalog.INCIDENT_MUTE))
 async def mute_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
     """Mutes an incident."""
     length = (await ctx.form()).text("length") or "hour"
@@ -90,14 +90,14 @@ async def mute_incident(ctx: NamedDependency[RequestContext], incident_id: FromP
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Muted the incident.", link=undo)
 
 
-@post("/incidents/{incident_id:str}/unmute", **permission(Permission.INCIDENTS_WRITE, audit="incident.unmute"))
+@post("/incidents/{incident_id:str}/unmute", **performs(catalog.INCIDENT_UNMUTE))
 async def unmute_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
     """Ends a mute."""
     await actions.unmute(ctx.action, incident_id)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Unmuted the incident.")
 
 
-@get("/incidents/{incident_id:str}/assign", **permission(Permission.INCIDENTS_WRITE))
+@get("/incidents/{incident_id:str}/assign", **confirms(catalog.INCIDENT_ASSIGN))
 async def confirm_assign(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
     """Asks for the assignee."""
     record = await ctx.store.run(get_incident(incident_id))
@@ -105,7 +105,7 @@ async def confirm_assign(ctx: NamedDependency[RequestContext], incident_id: From
     return await ctx.render_dialog("incidents/confirm_assign.html", page, _PAGE)
 
 
-@post("/incidents/{incident_id:str}/assign", **permission(Permission.INCIDENTS_WRITE, audit="incident.assign"))
+@post("/incidents/{incident_id:str}/assign", **performs(catalog.INCIDENT_ASSIGN))
 async def assign_incident(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], incident_id: FromPath[str]
 ) -> Response[Any]:

@@ -12,8 +12,7 @@ from litestar.params import FromPath
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState, ResultCode
-from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx, undo
 from leaseforge_console.context import RequestContext
@@ -22,6 +21,7 @@ from leaseforge_console.forms import FromForm
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import jobs as actions
 from leaseforge_control.jobs.reader import JobReader
 
@@ -50,13 +50,13 @@ class ActionForm:
         return f"{verb}-{self.operation or uuid.uuid4().hex}"
 
 
-@get("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/retry", **confirms(catalog.JOB_RETRY))
 async def confirm_retry(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason, and warns about a job that crashed workers."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "retry")
 
 
-@post("/jobs/{job_id:str}/retry", **permission(Permission.JOBS_WRITE, audit="job.retry"))
+@post("/jobs/{job_id:str}/retry", **performs(catalog.JOB_RETRY))
 async def retry_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
@@ -65,13 +65,13 @@ async def retry_job(
     return await run_action(ctx, job_id, action, "Job retried.")
 
 
-@get("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE))
+@get("/jobs/{job_id:str}/promote", **confirms(catalog.JOB_PROMOTE))
 async def confirm_promote(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "promote")
 
 
-@post("/jobs/{job_id:str}/promote", **permission(Permission.DELAYED_WRITE, audit="job.promote"))
+@post("/jobs/{job_id:str}/promote", **performs(catalog.JOB_PROMOTE))
 async def promote_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
@@ -80,13 +80,13 @@ async def promote_job(
     return await run_action(ctx, job_id, action, "The job is ready to run.")
 
 
-@get("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/requeue", **confirms(catalog.JOB_REQUEUE))
 async def confirm_requeue(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Warns that the job repeats its work."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "requeue")
 
 
-@post("/jobs/{job_id:str}/requeue", **permission(Permission.JOBS_WRITE, audit="job.requeue"))
+@post("/jobs/{job_id:str}/requeue", **performs(catalog.JOB_REQUEUE))
 async def requeue_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
@@ -95,13 +95,13 @@ async def requeue_job(
     return await run_action(ctx, job_id, action, "The job will run again.")
 
 
-@get("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/cancel", **confirms(catalog.JOB_CANCEL))
 async def confirm_cancel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Explains what cancelling does in the current state."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "cancel")
 
 
-@post("/jobs/{job_id:str}/cancel", **permission(Permission.JOBS_WRITE, audit="job.cancel"))
+@post("/jobs/{job_id:str}/cancel", **performs(catalog.JOB_CANCEL))
 async def cancel_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
@@ -113,7 +113,7 @@ async def cancel_job(
     return await run_action(ctx, job_id, action, "Job cancelled." if was_waiting else "Cancellation requested.")
 
 
-@get("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/delete", **confirms(catalog.JOB_DELETE))
 async def confirm_delete(
     ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[str]:
@@ -123,7 +123,7 @@ async def confirm_delete(
     return await confirm_action(ctx, job, "delete", notice)
 
 
-@post("/jobs/{job_id:str}/delete", **permission(Permission.JOBS_WRITE, audit="job.delete"))
+@post("/jobs/{job_id:str}/delete", **performs(catalog.JOB_DELETE))
 async def delete_job(
     ctx: NamedDependency[RequestContext],
     job_reader: NamedDependency[JobReader],
@@ -140,7 +140,9 @@ async def delete_job(
         return ctx.redirect(f"{HOME}/jobs", "This job was already deleted.")
     states = [state for state in JobState if state == data.state]
     try:
-        await actions.delete_kept_job(ctx.action, job_reader, job_id, allowed_states=states, erase=erase)
+        await actions.delete_kept_job(
+            ctx.action, job_reader, job_id, queue=job.queue, allowed_states=states, erase=erase
+        )
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
     ctx.audit(queue=job.queue, type=job.type, state=job.state.value)
@@ -149,7 +151,7 @@ async def delete_job(
     )
 
 
-@get("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE))
+@get("/jobs/{job_id:str}/restore", **confirms(catalog.JOB_RESTORE))
 async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Shows the state that the job returns to."""
     job = await ctx.store.run(get_job(job_id, with_deleted=True))
@@ -157,7 +159,7 @@ async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath
     return await confirm_action(ctx, job, "restore")
 
 
-@post("/jobs/{job_id:str}/restore", **permission(Permission.JOBS_WRITE, Permission.DLQ_WRITE, audit="job.restore"))
+@post("/jobs/{job_id:str}/restore", **performs(catalog.JOB_RESTORE))
 async def restore_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:

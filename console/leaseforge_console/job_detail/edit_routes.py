@@ -10,26 +10,27 @@ from litestar.params import FromPath
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.jobs import Job, JobState
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
 from leaseforge_console.job_detail.json_text import Fault
 from leaseforge_console.layout import PageInfo
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions.jobs import retry_job
 
 _INFO = PageInfo("Edit and retry", "jobs")
 
 
-@get("/jobs/{job_id:str}/edit", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/edit", **confirms(catalog.JOB_RETRY))
 async def edit_payload(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Shows the payload in an editor."""
     return await _render_editor(ctx, await _read_job(ctx, job_id))
 
 
-@post("/jobs/{job_id:str}/edit", **permission(Permission.JOBS_WRITE))
+@post("/jobs/{job_id:str}/edit", **confirms(catalog.JOB_RETRY))
 async def review_changes(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Shows the changes or the error in the text. Stores nothing."""
     form, job = await ctx.form(), await _read_job(ctx, job_id)
@@ -48,7 +49,7 @@ async def review_changes(ctx: NamedDependency[RequestContext], job_id: FromPath[
     return await ctx.render("job_detail/review.html", page, _INFO)
 
 
-@post("/jobs/{job_id:str}/edit/retry", **permission(Permission.JOBS_WRITE, audit="job.retry"))
+@post("/jobs/{job_id:str}/edit/retry", **performs(catalog.JOB_RETRY))
 async def retry_edited(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[Any]:
     """Retries the job with the edited payload, unless the job has changed since."""
     form, job = await ctx.form(), await _read_job(ctx, job_id)
@@ -61,7 +62,7 @@ async def retry_edited(ctx: NamedDependency[RequestContext], job_id: FromPath[st
         payload = edit
         ctx.audit(payload_changed=payload is not None, bytes_before=len(job.payload or b""))
     digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
-    action = retry_job(ctx.action, job_id, action_id=f"{revision[:40]}-{digest}", payload=payload)
+    action = retry_job(ctx.action, job_id, queue=job.queue, action_id=f"{revision[:40]}-{digest}", payload=payload)
     return await run_action(ctx, job_id, action, "Job retried with the new payload." if payload else "Job retried.")
 
 

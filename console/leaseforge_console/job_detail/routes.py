@@ -16,6 +16,7 @@ from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
@@ -25,6 +26,8 @@ from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.views import JobData, build_page, format_contents
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions import jobs as actions
 from leaseforge_control.jobs.leases import describe_leases
 from leaseforge_control.jobs.offload import content_size, run_sized
 from leaseforge_control.jobs.reader import JobReader
@@ -83,7 +86,7 @@ async def download_result(job_reader: NamedDependency[JobReader], job_id: FromPa
     return await _download(await job_reader.get_job(job_id, with_deleted=True), "result")
 
 
-@get("/jobs/{job_id:str}/reveal", **permission(Permission.PAYLOADS_REVEAL))
+@get("/jobs/{job_id:str}/reveal", **confirms(catalog.JOB_REVEAL))
 async def confirm_reveal(
     ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[str]:
@@ -92,14 +95,14 @@ async def confirm_reveal(
     return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL)
 
 
-@post("/jobs/{job_id:str}/reveal", **permission(Permission.PAYLOADS_REVEAL, audit="job.reveal"))
+@post("/jobs/{job_id:str}/reveal", **performs(catalog.JOB_REVEAL))
 async def reveal_job(
     ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[Any]:
     """Shows payload and result unmasked, or sends one of them as a file."""
     form = await ctx.form()
     reason, part = form.text("reason"), form.text("download")
-    job = await job_reader.get_job(job_id, with_deleted=True)
+    job = await actions.reveal_job(ctx.action, job_reader, job_id, with_deleted=True)
     page: dict[str, object] = {"job": job, "reason": reason}
     if not re.search(VISIBLE_CHARACTER, reason) or len(reason) > MAX_REASON:
         page["error"] = f"Enter a reason of up to {MAX_REASON} characters."

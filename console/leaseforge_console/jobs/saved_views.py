@@ -9,6 +9,7 @@ from litestar.params import FromPath, FromQuery
 
 from leaseforge.model.errors import BadInput
 from leaseforge.model.query import parse_query
+from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts import saved_views
@@ -16,6 +17,7 @@ from leaseforge_console.context import RequestContext
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
+from leaseforge_control.actions import catalog
 
 _SAVE = PageInfo("Save view", "jobs")
 
@@ -34,7 +36,7 @@ async def new_view(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "")
     return await ctx.render_dialog("jobs/save_view.html", {"q": str(parse_query(q)), "name": "", "error": ""}, _SAVE)
 
 
-@post("/views", **permission(Permission.JOBS_READ, audit="view.save"))
+@post("/views", **performs(catalog.VIEW_SAVE))
 async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Saves a search under a name."""
     form = await ctx.form()
@@ -50,7 +52,7 @@ async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     return ctx.redirect(HOME + jobs_path(query), f"Saved the view {view.name}.")
 
 
-@post("/views/{view_id:str}/rename", **permission(Permission.JOBS_READ, audit="view.rename"))
+@post("/views/{view_id:str}/rename", **performs(catalog.VIEW_RENAME))
 async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
     """Renames one of the user's views."""
     try:
@@ -60,7 +62,7 @@ async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[st
     return ctx.redirect(f"{HOME}/views", f"Renamed the view to {name}.")
 
 
-@post("/views/{view_id:str}/delete", **permission(Permission.JOBS_READ, audit="view.delete"))
+@post("/views/{view_id:str}/delete", **performs(catalog.VIEW_DELETE))
 async def delete_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
     """Deletes one of the user's views."""
     await saved_views.delete_view(ctx.store, ctx.user, view_id)

@@ -11,6 +11,7 @@ from litestar.params import FromPath, FromQuery, QueryParameter
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.features.leases.running import list_running
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -19,6 +20,7 @@ from leaseforge_console.job_detail.action_routes import confirm_action, run_acti
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases import views
 from leaseforge_console.live import LivePage
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import leases as actions
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.poller import Topic
@@ -55,20 +57,20 @@ async def list_leases(
     return await ctx.render_live("leases/index.html", live_page)
 
 
-@post("/jobs/{job_id:str}/stack", **permission(Permission.JOBS_WRITE, audit="job.inspect"))
+@post("/jobs/{job_id:str}/stack", **performs(catalog.JOB_INSPECT))
 async def show_stack(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Shows where the job's code is right now."""
     job, stack = await actions.inspect_job(ctx.action, job_id)
     return await ctx.render_dialog("leases/stack.html", {"job": job, "stack": stack}, PageInfo("Stack", "leases"))
 
 
-@get("/jobs/{job_id:str}/restart", **permission(Permission.JOBS_WRITE))
+@get("/jobs/{job_id:str}/restart", **confirms(catalog.JOB_RESTART))
 async def confirm_restart(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Warns that the old attempt may run on."""
     return await confirm_action(ctx, await ctx.store.run(get_job_summary(job_id)), "restart")
 
 
-@post("/jobs/{job_id:str}/restart", **permission(Permission.JOBS_WRITE, audit="job.restart"))
+@post("/jobs/{job_id:str}/restart", **performs(catalog.JOB_RESTART))
 async def restart_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[RestartForm]
 ) -> Response[Any]:

@@ -13,8 +13,7 @@ from leaseforge.core.queries.queues import QueueInfo, get_queue
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.times import parse_local_time
-from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, undo
 from leaseforge_console.context import RequestContext
@@ -23,6 +22,7 @@ from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.queues import settings
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import queues as actions
 
 TYPE_NAME_ABOVE = 1_000
@@ -43,13 +43,13 @@ class PurgeSelection:
         return hmac.digest(key.encode(), text.encode(), "sha256").hex()
 
 
-@get("/queues/{queue:str}/pause", **permission(Permission.QUEUES_WRITE))
+@get("/queues/{queue:str}/pause", **confirms(catalog.QUEUE_PAUSE))
 async def confirm_pause(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Asks for the end of the pause and a reason."""
     return await _render_pause(ctx, queue)
 
 
-@post("/queues/{queue:str}/pause", **permission(Permission.QUEUES_WRITE, audit="queue.pause"))
+@post("/queues/{queue:str}/pause", **performs(catalog.QUEUE_PAUSE))
 async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
     """Pauses the queue, or changes the end of its pause."""
     text = (await ctx.form()).text("until")
@@ -63,20 +63,20 @@ async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]
     return ctx.redirect(_return_path(ctx, queue), message)
 
 
-@get("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE))
+@get("/queues/{queue:str}/resume", **confirms(catalog.QUEUE_RESUME))
 async def confirm_resume(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Shows how many jobs will start, and asks for a reason."""
     return await _render_dialog(ctx, "queues/confirm_resume.html", "resume", await ctx.store.run(get_queue(queue)))
 
 
-@post("/queues/{queue:str}/resume", **permission(Permission.QUEUES_WRITE, audit="queue.resume"))
+@post("/queues/{queue:str}/resume", **performs(catalog.QUEUE_RESUME))
 async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
     """Resumes the queue."""
     is_new = await actions.resume_queue(ctx.action, queue)
     return ctx.redirect(_return_path(ctx, queue), f"Resumed {queue}." if is_new else f"{queue} was not paused.")
 
 
-@get("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE))
+@get("/queues/{queue:str}/purge", **confirms(catalog.QUEUE_PURGE))
 async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Counts the jobs that a purge deletes."""
     info = await ctx.store.run(get_queue(queue))
@@ -84,7 +84,7 @@ async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[st
     return await _render_purge(ctx, info, PurgeSelection(count, info.sequence, info.as_of_ms))
 
 
-@post("/queues/{queue:str}/purge", **permission(Permission.QUEUES_WRITE, audit="queue.purge"))
+@post("/queues/{queue:str}/purge", **performs(catalog.QUEUE_PURGE))
 async def purge_queue(
     ctx: NamedDependency[RequestContext], queue: FromPath[str], data: FromForm[PurgeSelection]
 ) -> Response[Any]:
@@ -99,13 +99,13 @@ async def purge_queue(
     return undo.redirect_after_purge(ctx, _return_path(ctx, queue), message, purge)
 
 
-@get("/queues/{queue:str}/settings", **permission(Permission.QUEUES_WRITE))
+@get("/queues/{queue:str}/settings", **confirms(catalog.QUEUE_CONFIGURE))
 async def show_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Shows the form. Query parameters replace the current values."""
     return await _render_settings(ctx, await ctx.store.run(get_queue(queue)), {})
 
 
-@get("/queues/{queue:str}/settings/review", **permission(Permission.QUEUES_WRITE))
+@get("/queues/{queue:str}/settings/review", **confirms(catalog.QUEUE_CONFIGURE))
 async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
     """Compares old and new values."""
     info = await ctx.store.run(get_queue(queue))
@@ -119,7 +119,7 @@ async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[
     return await _render_review(ctx, info, settings.differences(info, values))
 
 
-@post("/queues/{queue:str}/settings", **permission(Permission.QUEUES_WRITE, audit="queue.configure"))
+@post("/queues/{queue:str}/settings", **performs(catalog.QUEUE_CONFIGURE))
 async def change_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
     """Saves the reviewed values, unless someone else has changed them since."""
     form = await ctx.form()

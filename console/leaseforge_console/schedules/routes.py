@@ -11,6 +11,7 @@ from leaseforge.features.schedules.actions import get_schedule, list_schedules
 from leaseforge.features.schedules.model import ScheduleInfo, SchedulePage
 from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, ScheduleNotFound
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -24,6 +25,7 @@ from leaseforge_console.schedules import views
 from leaseforge_console.schedules.form import ScheduleForm, parse_until
 from leaseforge_console.schedules.views import ScheduleView
 from leaseforge_console.tables import TableQuery
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import schedules as actions
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -59,13 +61,13 @@ async def show_schedule(
     return await ctx.render_live("schedules/show.html", page)
 
 
-@get("/new-schedule", **permission(Permission.SCHEDULES_WRITE))
+@get("/new-schedule", **confirms(catalog.SCHEDULE_SAVE))
 async def new_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Shows the empty form. Its path is outside /schedules, where any word can be a name."""
     return await ctx.render("schedules/edit.html", ScheduleForm.empty(), _PAGE)
 
 
-@get("/schedules/{schedule:str}/edit", **permission(Permission.SCHEDULES_WRITE))
+@get("/schedules/{schedule:str}/edit", **confirms(catalog.SCHEDULE_SAVE))
 async def edit_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -81,7 +83,7 @@ async def preview_times(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     return ctx.render_fragment("schedules/_preview.html", form)
 
 
-@post("/schedule-preview", **permission(Permission.SCHEDULES_WRITE, audit="schedule.preview"))
+@post("/schedule-preview", **performs(catalog.SCHEDULE_PREVIEW))
 async def preview_form(
     ctx: NamedDependency[RequestContext], schedule: FromQuery[str] = "", queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -91,13 +93,13 @@ async def preview_form(
     return await ctx.render("schedules/edit.html", form, _PAGE)
 
 
-@post("/new-schedule", **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"))
+@post("/new-schedule", **performs(catalog.SCHEDULE_SAVE))
 async def create_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Creates a schedule, unless its name is in use."""
     return await _save(ctx, ScheduleForm.empty())
 
 
-@post("/schedules/{schedule:str}/edit", **permission(Permission.SCHEDULES_WRITE, audit="schedule.save"))
+@post("/schedules/{schedule:str}/edit", **performs(catalog.SCHEDULE_SAVE))
 async def update_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -134,7 +136,7 @@ async def _check_name_is_free(store: Store, name: str) -> None:
         raise BadInput([FieldProblem("name", "a schedule with this name exists. Edit it, or choose another name")])
 
 
-@get("/schedules/{schedule:str}/pause", **permission(Permission.SCHEDULES_WRITE))
+@get("/schedules/{schedule:str}/pause", **confirms(catalog.SCHEDULE_PAUSE))
 async def confirm_pause(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -143,7 +145,7 @@ async def confirm_pause(
     return await ctx.render_dialog("schedules/confirm_pause.html", page, _PAGE)
 
 
-@post("/schedules/{schedule:str}/pause", **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause"))
+@post("/schedules/{schedule:str}/pause", **performs(catalog.SCHEDULE_PAUSE))
 async def pause_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -160,13 +162,13 @@ async def pause_schedule(
     return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Paused {schedule}.", link=resume)
 
 
-@get("/pause-schedules", **permission(Permission.SCHEDULES_WRITE))
+@get("/pause-schedules", **confirms(catalog.SCHEDULE_PAUSE_ALL))
 async def confirm_pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Asks for the end of a pause of all schedules."""
     return await ctx.render_dialog("schedules/confirm_pause_all.html", views.PauseDialog(None), _PAGE)
 
 
-@post("/pause-schedules", **permission(Permission.SCHEDULES_WRITE, audit="schedule.pause_all"))
+@post("/pause-schedules", **performs(catalog.SCHEDULE_PAUSE_ALL))
 async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Pauses all schedules until a given time. They then resume automatically."""
     form = await ctx.form()
@@ -178,20 +180,20 @@ async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     return ctx.redirect(_LIST, f"Paused {plural(count, 'schedule')}.")
 
 
-@get("/resume-schedules", **permission(Permission.SCHEDULES_WRITE))
+@get("/resume-schedules", **confirms(catalog.SCHEDULE_RESUME_ALL))
 async def confirm_resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Names the schedules that "Resume all" resumes."""
     names = [info.name for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
     return await ctx.render_dialog("schedules/confirm_resume_all.html", names, _PAGE)
 
 
-@post("/resume-schedules", **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume_all"))
+@post("/resume-schedules", **performs(catalog.SCHEDULE_RESUME_ALL))
 async def resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Resumes the schedules that are paused until a time."""
     return ctx.redirect(_LIST, f"Resumed {plural(await actions.resume_all_schedules(ctx.action), 'schedule')}.")
 
 
-@post("/schedules/{schedule:str}/resume", **permission(Permission.SCHEDULES_WRITE, audit="schedule.resume"))
+@post("/schedules/{schedule:str}/resume", **performs(catalog.SCHEDULE_RESUME))
 async def resume_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -200,7 +202,7 @@ async def resume_schedule(
     return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Resumed {schedule}.")
 
 
-@post("/schedules/{schedule:str}/run", **permission(Permission.SCHEDULES_WRITE, audit="schedule.run"))
+@post("/schedules/{schedule:str}/run", **performs(catalog.SCHEDULE_RUN))
 async def run_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -212,7 +214,7 @@ async def run_schedule(
     return ctx.redirect(back, f"Enqueued a run of {schedule}.", link=Link("Open job", f"/jobs/{run.job_id}"))
 
 
-@post("/schedules/{schedule:str}/skip", **permission(Permission.SCHEDULES_WRITE, audit="schedule.skip"))
+@post("/schedules/{schedule:str}/skip", **performs(catalog.SCHEDULE_SKIP))
 async def skip_next_run(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -221,7 +223,7 @@ async def skip_next_run(
     return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Skipped the next run of {schedule}.")
 
 
-@get("/schedules/{schedule:str}/delete", **permission(Permission.SCHEDULES_WRITE))
+@get("/schedules/{schedule:str}/delete", **confirms(catalog.SCHEDULE_DELETE))
 async def confirm_delete(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:
@@ -230,7 +232,7 @@ async def confirm_delete(
     return await ctx.render_dialog("schedules/confirm_delete.html", page, _PAGE)
 
 
-@post("/schedules/{schedule:str}/delete", **permission(Permission.SCHEDULES_WRITE, audit="schedule.delete"))
+@post("/schedules/{schedule:str}/delete", **performs(catalog.SCHEDULE_DELETE))
 async def delete_schedule(
     ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
 ) -> Response[Any]:

@@ -8,6 +8,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity, permission
 from leaseforge_auth.errors import TokenNameTaken
@@ -19,6 +20,7 @@ from leaseforge_console.paths import ACCOUNT, HOME
 from leaseforge_console.tables import TableQuery, offset_pager
 from leaseforge_console.tokens.views import TokenForm, read_token_form
 from leaseforge_console.users.views import PAGE_SIZE
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import tokens as actions
 
 
@@ -40,7 +42,7 @@ async def new_token(ctx: NamedDependency[RequestContext]) -> Response[str]:
     return await _form_dialog(ctx, TokenForm(ctx.identity), 200)
 
 
-@post("/account/tokens/new", **any_identity(audit="token.create"))
+@post("/account/tokens/new", **performs(catalog.TOKEN_CREATE))
 async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens]) -> Response[str]:
     """Creates a token and shows it once."""
     form = read_token_form(ctx.identity, await ctx.form())
@@ -66,7 +68,7 @@ async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDe
     return await ctx.render("tokens/created.html", token, PageInfo("Token created", "account"), status=201)
 
 
-@get("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE))
+@get("/tokens/{token_id:str}/revoke", **confirms(catalog.ANY_TOKEN_REVOKE))
 async def confirm_revoke(
     ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
 ) -> Response[str]:
@@ -75,12 +77,12 @@ async def confirm_revoke(
     return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "users"))
 
 
-@post("/tokens/{token_id:str}/revoke", **permission(Permission.TOKENS_WRITE, audit="token.revoke"))
+@post("/tokens/{token_id:str}/revoke", **performs(catalog.ANY_TOKEN_REVOKE))
 async def revoke_token(
     ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
 ) -> Response[Any]:
     """Revokes any token."""
-    await api_tokens.revoke(token_id, owner=None)
+    await actions.revoke_token(ctx.action, api_tokens, token_id)
     return ctx.redirect(ctx.page_behind_dialog(f"{HOME}/tokens"), "Revoked the token.")
 
 
@@ -93,12 +95,12 @@ async def confirm_revoke_own(
     return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "account"))
 
 
-@post("/account/tokens/{token_id:str}/revoke", **any_identity(audit="token.revoke"))
+@post("/account/tokens/{token_id:str}/revoke", **performs(catalog.TOKEN_REVOKE))
 async def revoke_own_token(
     ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
 ) -> Response[Any]:
     """Revokes a token that the user created."""
-    await api_tokens.revoke(token_id, owner=ctx.user)
+    await actions.revoke_token(ctx.action, api_tokens, token_id, only_own=True)
     return ctx.redirect(ACCOUNT, "Revoked the token.")
 
 

@@ -10,6 +10,7 @@ from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
 from leaseforge.model.times import parse_local_time
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
@@ -24,6 +25,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery, offset_pager
 from leaseforge_console.users.views import ORIGINS, PAGE_SIZE, ROLES, UserPage
+from leaseforge_control.actions import catalog
 from leaseforge_control.actions import users as actions
 
 _LAST_ADMIN = "This is the last enabled administrator: create another one first, without an end date."
@@ -42,13 +44,13 @@ async def list_users(
     )
 
 
-@get("/new-user", **permission(Permission.USERS_WRITE))
+@get("/new-user", **confirms(catalog.USER_CREATE))
 async def new_user(ctx: NamedDependency[RequestContext]) -> Response[str]:
     """Shows the form. It is not at /users/new, because "new" is a valid username."""
     return await _new_user_dialog(ctx, "", [Role.VIEWER], {}, 200)
 
 
-@post("/new-user", **permission(Permission.USERS_WRITE, audit="user.create"))
+@post("/new-user", **performs(catalog.USER_CREATE))
 async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependency[Users]) -> Response[str]:
     """Creates an account and shows its generated password once."""
     form = await ctx.form()
@@ -85,7 +87,7 @@ async def show_user(
 
 @get(
     [f"/users/{{username:str}}/{action}" for action in ("roles", "end-date", "disable", "password", "logout")],
-    **permission(Permission.USERS_WRITE),
+    **confirms(catalog.USER_CHANGE),
 )
 async def confirm_change(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
@@ -94,7 +96,7 @@ async def confirm_change(
     return await _dialog(ctx, await users.show(username))
 
 
-@post("/users/{username:str}/roles", **permission(Permission.USERS_WRITE, audit="user.change"))
+@post("/users/{username:str}/roles", **performs(catalog.USER_CHANGE))
 async def change_roles(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
@@ -109,7 +111,7 @@ async def change_roles(
     return ctx.redirect(f"{HOME}/users/{username}", f"Saved the roles of {username}.")
 
 
-@post("/users/{username:str}/end-date", **permission(Permission.USERS_WRITE, audit="user.change"))
+@post("/users/{username:str}/end-date", **performs(catalog.USER_CHANGE))
 async def change_end_date(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
@@ -125,7 +127,7 @@ async def change_end_date(
     return ctx.redirect(f"{HOME}/users/{username}", f"{'Saved' if ends_at else 'Removed'} the end date of {username}.")
 
 
-@post("/users/{username:str}/disable", **permission(Permission.USERS_WRITE, audit="user.change"))
+@post("/users/{username:str}/disable", **performs(catalog.USER_CHANGE))
 async def disable_user(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
@@ -138,7 +140,7 @@ async def disable_user(
     return ctx.redirect(f"{HOME}/users/{username}", f"Disabled {username}.")
 
 
-@post("/users/{username:str}/enable", **permission(Permission.USERS_WRITE, audit="user.change"))
+@post("/users/{username:str}/enable", **performs(catalog.USER_CHANGE))
 async def enable_user(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
@@ -147,7 +149,7 @@ async def enable_user(
     return ctx.redirect(f"{HOME}/users/{username}", f"Enabled {username}.")
 
 
-@post("/users/{username:str}/password", **permission(Permission.USERS_WRITE, audit="user.change"))
+@post("/users/{username:str}/password", **performs(catalog.USER_CHANGE))
 async def reset_password(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[str]:
@@ -158,7 +160,7 @@ async def reset_password(
     return await ctx.render("users/password.html", page, PageInfo("Password reset", "users"))
 
 
-@post("/users/{username:str}/logout", **permission(Permission.USERS_WRITE, audit="user.logout"))
+@post("/users/{username:str}/logout", **performs(catalog.USER_LOGOUT))
 async def sign_out_user(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
@@ -167,9 +169,7 @@ async def sign_out_user(
     return ctx.redirect(f"{HOME}/users/{username}", f"Signed {username} out everywhere.")
 
 
-@post(
-    "/users/{username:str}/sessions/{session_id:str}/end", **permission(Permission.USERS_WRITE, audit="session.revoke")
-)
+@post("/users/{username:str}/sessions/{session_id:str}/end", **performs(catalog.SESSION_REVOKE))
 async def end_session(
     ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],
@@ -181,7 +181,7 @@ async def end_session(
     return ctx.redirect(f"{HOME}/users/{username}", "Ended the session.")
 
 
-@get("/users/{username:str}/delete", **permission(Permission.USERS_WRITE))
+@get("/users/{username:str}/delete", **confirms(catalog.USER_DELETE))
 async def confirm_delete(
     ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],
@@ -194,7 +194,7 @@ async def confirm_delete(
     return await _dialog(ctx, user, tokens=tokens)
 
 
-@post("/users/{username:str}/delete", **permission(Permission.USERS_WRITE, audit="user.delete"))
+@post("/users/{username:str}/delete", **performs(catalog.USER_DELETE))
 async def delete_user(
     ctx: NamedDependency[RequestContext],
     users: NamedDependency[Users],

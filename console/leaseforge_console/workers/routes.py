@@ -12,8 +12,8 @@ from leaseforge.features.workers.crashes import list_interrupted_jobs
 from leaseforge.features.workers.leases import get_reported_leases
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
 from leaseforge.features.workers.queries import get_worker
-from leaseforge.features.workers.registration import deregister_worker
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
@@ -22,7 +22,8 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery
 from leaseforge_console.workers import views
-from leaseforge_control.actions.workers import send_command
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.workers import dismiss_worker, send_command
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -61,19 +62,19 @@ async def show_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[
     return await ctx.render_live("workers/show.html", page)
 
 
-@post("/workers/{worker_id:str}/quiet", **permission(Permission.WORKERS_WRITE, audit="worker.quiet"))
+@post("/workers/{worker_id:str}/quiet", **performs(catalog.WORKER_QUIET))
 async def quiet_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Stops a worker from claiming jobs."""
     return await _send(ctx, worker_id, Command.QUIET)
 
 
-@post("/workers/{worker_id:str}/resume", **permission(Permission.WORKERS_WRITE, audit="worker.resume"))
+@post("/workers/{worker_id:str}/resume", **performs(catalog.WORKER_RESUME))
 async def resume_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Lets a quiet worker claim jobs again."""
     return await _send(ctx, worker_id, Command.RESUME)
 
 
-@get("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE))
+@get("/workers/{worker_id:str}/stop", **confirms(catalog.WORKER_STOP))
 async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Shows what a stop means for jobs and queues."""
     snapshot = await ctx.live.snapshot()  # not cached: the warning must count a worker that has just exited
@@ -81,19 +82,17 @@ async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath
     return await ctx.render_dialog("workers/confirm_stop.html", page, PageInfo("Stop worker", "workers"), snapshot)
 
 
-@post("/workers/{worker_id:str}/stop", **permission(Permission.WORKERS_WRITE, audit="worker.stop"))
+@post("/workers/{worker_id:str}/stop", **performs(catalog.WORKER_STOP))
 async def stop_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Drains a worker. Leads to the list, because the worker's page disappears when it exits."""
     return await _send(ctx, worker_id, Command.STOP, back=f"{HOME}/workers")
 
 
-@post("/workers/{worker_id:str}/dismiss", **permission(Permission.WORKERS_WRITE, audit="worker.dismiss"))
+@post("/workers/{worker_id:str}/dismiss", **performs(catalog.WORKER_DISMISS))
 async def dismiss_crash(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
     """Removes a lost worker from the list. If it still runs, its next report adds it again."""
-    info = await ctx.store.run(get_worker(worker_id))
-    if info.state is not WorkerState.LOST:
+    if not await dismiss_worker(ctx.action, worker_id):
         return ctx.refuse(f"{HOME}/workers", "This worker is running again.")
-    await ctx.store.run(deregister_worker(info.id, info.queues))
     return ctx.redirect(f"{HOME}/workers", "Crash dismissed.")
 
 

@@ -1,4 +1,5 @@
-"""Actions of operators. Each function changes Redis, adds to the audit entry of the request and logs one line.
+"""Actions of operators, called by the routes of the API and the console.
 
-Routes of the API and pages of the console call these functions.
+`catalog` has the rule of each action. Its function validates the input, finds its queue, calls `context.authorize`,
+changes Redis, adds to the audit entry and logs one line.
 """

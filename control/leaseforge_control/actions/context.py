@@ -1,7 +1,7 @@
 """The operator who acts, and the places that record the action."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import structlog
@@ -9,26 +9,39 @@ import structlog
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.audit.action import Action
+from leaseforge_auth.errors import NotPermitted
+from leaseforge_control.actions.catalog import ActionRule, QueueFrom
 
 log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class ActionContext:
-    """The user or token that acts, and the audit entry of the request.
+    """The rule of an action, the user or token that acts, and the audit entry of the request.
 
     `refresh_pages` makes open pages show the result at once. Programs may act many times a second, so they have none.
     """
 
+    rule: ActionRule
     identity: Identity
     audit: Action
     store: Store
     refresh_pages: Callable[[], None] | None = None
+    _queues: set[str] = field(default_factory=set, init=False)
 
     @property
     def reason(self) -> str:
         """The reason given in the request, "" without one."""
         return self.audit.reason
+
+    def authorize(self, *queues: str) -> None:
+        """Raises NotPermitted unless the caller may do the action in these queues. `ALL_QUEUES` stands for all.
+
+        An action with a queue calls this before its first change. A permission holds in every queue.
+        """
+        if self.rule.permissions and self.identity.permissions.isdisjoint(self.rule.permissions):
+            raise NotPermitted(" or ".join(self.rule.permissions))
+        self._queues.update(queues)
 
     def note(self, **details: Any) -> None:
         """Adds details to the audit entry."""
@@ -36,6 +49,8 @@ class ActionContext:
 
     def finish(self, event: str, **fields: Any) -> None:
         """Logs a finished action with its user and reason, and refreshes open pages."""
+        if self.rule.queue is not QueueFrom.NONE and not self._queues:
+            raise RuntimeError(f"{self.rule.audit} must call authorize() with its queue")
         log.info(event, **fields, user=self.identity.username, reason=self.reason or None)
         if self.refresh_pages is not None:
             self.refresh_pages()

@@ -11,6 +11,7 @@ from leaseforge_auth.errors import UserNotFound
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.incidents.model import IncidentRecord
 from leaseforge_control.incidents.store import change_incident
+from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 async def acknowledge(context: ActionContext, incident_id: str) -> IncidentRecord:
@@ -54,7 +55,11 @@ async def assign(context: ActionContext, users: Users, incident_id: str, assigne
 async def _change(
     context: ActionContext, incident_id: str, action: str, change: Callable[[IncidentRecord], IncidentRecord]
 ) -> IncidentRecord:
-    record = await context.store.run(change_incident(incident_id, change))
+    def authorize_and_change(record: IncidentRecord) -> IncidentRecord:
+        context.authorize(record.incident.queue or ALL_QUEUES)
+        return change(record)
+
+    record = await context.store.run(change_incident(incident_id, authorize_and_change))
     context.note(title=record.incident.title)
     context.finish(log_events.INCIDENT_CHANGED, incident=incident_id, action=action)
     return record

@@ -1,14 +1,14 @@
-"""Actions on one job: retry, requeue, promote, reprioritise, reschedule, cancel, delete, restore.
+"""Actions on one job: retry, requeue, promote, reprioritise, reschedule, cancel, delete, restore, reveal.
 
 `action_id` identifies one request. Sent again with the same `action_id`, an action changes nothing and returns
-`ResultCode.ALREADY_DONE`. All functions raise JobNotFound, and InvalidTransition if the job's state does not allow it.
+`ResultCode.ALREADY_DONE`. A caller that has read the job passes its `queue`, which saves a search of all queues.
+All functions raise JobNotFound, and InvalidTransition if the job's state does not allow the action.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 
-from leaseforge.core.queries.jobs import get_job, get_job_summary
+from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.transitions import operator, waiting
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
@@ -21,44 +21,67 @@ from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.jobs.reader import JobReader
 
 
-async def retry_job(context: ActionContext, job_id: str, *, action_id: str, payload: bytes | None = None) -> ResultCode:
+async def retry_job(
+    context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, payload: bytes | None = None
+) -> ResultCode:
     """Makes a dead job ready again with all its attempts, and with a new payload if one is given."""
-    return await _run(
-        context, log_events.JOB_REPLAYED, job_id, operator.retry_job(job_id, action_id=action_id, payload=payload)
-    )
+    job = await _authorize_job(context, job_id, queue)
+    plan = operator.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload)
+    return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
-async def requeue_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
+async def requeue_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
-    return await _run(context, log_events.JOB_REPLAYED, job_id, operator.requeue_job(job_id, action_id=action_id))
+    job = await _authorize_job(context, job_id, queue)
+    plan = operator.requeue_job(job_id, queue=job.queue, action_id=action_id)
+    return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
-async def promote_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
+async def promote_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Makes a scheduled or retrying job ready now."""
-    return await _run(context, log_events.JOB_PROMOTED, job_id, operator.promote_job(job_id, action_id=action_id))
+    job = await _authorize_job(context, job_id, queue)
+    plan = operator.promote_job(job_id, queue=job.queue, action_id=action_id)
+    return await _run(context, log_events.JOB_PROMOTED, job_id, plan)
 
 
-async def reprioritise_job(context: ActionContext, job_id: str, *, action_id: str, priority: int) -> ResultCode:
+async def reprioritise_job(
+    context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, priority: int
+) -> ResultCode:
     """Changes the priority of a waiting job."""
-    plan = waiting.reprioritise_job(job_id, priority, action_id=action_id)
+    job = await _authorize_job(context, job_id, queue)
+    plan = waiting.reprioritise_job(job_id, priority, queue=job.queue, action_id=action_id)
     context.note(priority=priority)
     return await _run(context, log_events.JOB_REPRIORITISED, job_id, plan)
 
 
 async def reschedule_job(
-    context: ActionContext, job_id: str, *, action_id: str, at: datetime | None = None, delay: float | None = None
+    context: ActionContext,
+    job_id: str,
+    *,
+    action_id: str,
+    queue: str | None = None,
+    at: datetime | None = None,
+    delay: float | None = None,
 ) -> ResultCode:
     """Holds a waiting job until `at` or for `delay` seconds."""
-    plan = waiting.reschedule_job(job_id, at=at, delay=delay, action_id=action_id)
+    job = await _authorize_job(context, job_id, queue)
+    plan = waiting.reschedule_job(job_id, at=at, delay=delay, queue=job.queue, action_id=action_id)
     context.note(due=at.isoformat() if at else f"in {delay} s")
     return await _run(context, log_events.JOB_RESCHEDULED, job_id, plan)
 
 
 async def cancel_job(
-    context: ActionContext, job_id: str, *, action_id: str, allowed_states: Sequence[JobState] = ()
+    context: ActionContext,
+    job_id: str,
+    *,
+    action_id: str,
+    queue: str | None = None,
+    allowed_states: Sequence[JobState] = (),
 ) -> ResultCode:
     """Cancels a waiting job at once and asks a running one to stop. Empty `allowed_states` means all states."""
-    plan = operator.cancel_job(job_id, action_id=action_id, allowed_states=allowed_states)
+    job = await _authorize_job(context, job_id, queue)
+    states = context.rule.states or allowed_states
+    plan = operator.cancel_job(job_id, queue=job.queue, action_id=action_id, allowed_states=states)
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
 
 
@@ -69,20 +92,29 @@ def check_restore_permission(identity: Identity, job: Job) -> None:
         raise NotPermitted(Permission.JOBS_WRITE)
 
 
-async def restore_job(context: ActionContext, job_id: str, *, action_id: str) -> ResultCode:
+async def restore_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Returns a deleted job to the state that it had. Raises NotPermitted, UniqueKeyTaken."""
-    check_restore_permission(context.identity, await context.store.run(get_job(job_id, with_deleted=True)))
-    return await _run(context, log_events.JOB_RESTORED, job_id, operator.restore_job(job_id, action_id=action_id))
+    job = await _authorize_job(context, job_id, queue)
+    check_restore_permission(context.identity, job)
+    plan = operator.restore_job(job_id, queue=job.queue, action_id=action_id)
+    return await _run(context, log_events.JOB_RESTORED, job_id, plan)
 
 
 async def delete_job(
-    context: ActionContext, job_id: str, *, allowed_states: Sequence[JobState] = (), erase: bool = False
+    context: ActionContext,
+    job_id: str,
+    *,
+    queue: str | None = None,
+    allowed_states: Sequence[JobState] = (),
+    erase: bool = False,
 ) -> ResultCode:
     """Deletes a job that is not running; with `erase` for good. Empty `allowed_states` means all states."""
     if erase:
         context.note(erase=True)
+    job = await _authorize_job(context, job_id, queue)
     options = operator.DeleteOptions(user=context.identity.username, erase=erase)
-    plan = operator.delete_job(job_id, allowed_states=allowed_states, options=options)
+    states = context.rule.states or allowed_states
+    plan = operator.delete_job(job_id, queue=job.queue, allowed_states=states, options=options)
     return await _run(context, log_events.JOB_DELETED, job_id, plan)
 
 
@@ -91,25 +123,38 @@ async def delete_kept_job(
     reader: JobReader,
     job_id: str,
     *,
+    queue: str | None = None,
     allowed_states: Sequence[JobState] = (),
     erase: bool = False,
 ) -> ResultCode:
     """Does the same, and erases a job that only the Postgres journal still has there."""
     try:
-        return await delete_job(context, job_id, allowed_states=allowed_states, erase=erase)
+        return await delete_job(context, job_id, queue=queue, allowed_states=allowed_states, erase=erase)
     except JobNotFound:
         if reader.history is None:
             raise
+    context.authorize((await reader.history.get_job(job_id)).queue)
     await reader.history.delete_job(job_id)
     context.finish(log_events.JOB_DELETED, job_id=job_id)
     return ResultCode.OK
 
 
+async def reveal_job(context: ActionContext, reader: JobReader, job_id: str, *, with_deleted: bool = False) -> Job:
+    """Returns a job whose payload and result the caller may see without masking."""
+    job = await reader.get_job(job_id, with_deleted=with_deleted)
+    context.authorize(job.queue)
+    return job
+
+
+async def _authorize_job(context: ActionContext, job_id: str, queue: str | None) -> Job:
+    """Finds the job, also a deleted one, notes it in the audit entry and authorizes the action in its queue."""
+    job = await context.store.run(get_job_summary(job_id, queue=queue, with_deleted=True))
+    context.note(type=job.type, queue=job.queue)
+    context.authorize(job.queue)
+    return job
+
+
 async def _run(context: ActionContext, event: str, job_id: str, plan: Plan[ResultCode]) -> ResultCode:
-    # The action itself reports a missing job, or that it has already been done.
-    with suppress(JobNotFound):
-        job = await context.store.run(get_job_summary(job_id, with_deleted=True))
-        context.note(type=job.type, queue=job.queue)
     result = await context.store.run(plan)
     context.finish(event, job_id=job_id)
     return result

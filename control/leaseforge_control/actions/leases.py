@@ -15,15 +15,19 @@ async def inspect_job(context: ActionContext, job_id: str) -> tuple[Job, JobStac
     Raises JobNotFound, and InvalidTransition for a job that never ran.
     """
     job = await context.store.run(get_job_summary(job_id))
+    context.authorize(job.queue)
     if not job.worker:
         raise InvalidTransition(job_id, job.state, "inspect")
     context.note(queue=job.queue, type=job.type, worker=job.worker)
     return job, await fetch_stack(context.store, job.worker, job_id)
 
 
-async def restart_job(context: ActionContext, job_id: str, *, action_id: str, attempt: int | None = None) -> ResultCode:
+async def restart_job(
+    context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, attempt: int | None = None
+) -> ResultCode:
     """Ends the lease of a running job and queues it again. Raises JobNotFound, InvalidTransition."""
-    job = await context.store.run(get_job_summary(job_id))
+    job = await context.store.run(get_job_summary(job_id, queue=queue))
+    context.authorize(job.queue)
     context.note(queue=job.queue, type=job.type, worker=job.worker)
     result = await context.store.run(restart.restart_job(job_id, queue=job.queue, action_id=action_id, attempt=attempt))
     context.finish(log_events.JOB_RESTARTED, job_id=job_id)

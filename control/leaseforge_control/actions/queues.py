@@ -12,6 +12,7 @@ from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,7 @@ class PurgeResult:
 
 async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
     """Stops claims from the queue; running jobs continue. Returns False if it was already paused with this end."""
+    context.authorize(name)
     result = await context.store.run(operator.pause_queue(name, until=until, user=context.identity.username))
     if until:
         context.note(until=until.isoformat())
@@ -34,6 +36,7 @@ async def pause_queue(context: ActionContext, name: str, until: datetime | None 
 
 async def resume_queue(context: ActionContext, name: str) -> bool:
     """Lets workers claim from the queue again. Returns False if it was not paused."""
+    context.authorize(name)
     result = await context.store.run(operator.resume_queue(name))
     context.finish(log_events.QUEUE_RESUMED, queue=name)
     return result is not ResultCode.ALREADY_DONE
@@ -41,6 +44,7 @@ async def resume_queue(context: ActionContext, name: str) -> bool:
 
 async def mark_error_group(context: ActionContext, queue: str, group: str, *, known: bool) -> None:
     """Marks an error group as known, or removes the mark. Raises ErrorGroupNotFound."""
+    context.authorize(queue)
     await context.store.run(mark_error_known(queue, group, known=known))
     context.note(queue=queue, group=group, known=known)
     context.finish(log_events.ERROR_GROUP_MARKED, queue=queue, group=group, known=known)
@@ -48,6 +52,7 @@ async def mark_error_group(context: ActionContext, queue: str, group: str, *, kn
 
 async def configure_queue(context: ActionContext, name: str, changes: Mapping[str, int | float | None]) -> None:
     """Changes the given settings of the queue, and creates it if needed. Raises BadInput and TooManyQueues."""
+    context.authorize(name)
     try:
         limits = (await context.store.run(get_queue(name))).limits
     except QueueNotFound:
@@ -61,6 +66,7 @@ async def purge_queue(
     context: ActionContext, name: str, *, sequence: int, as_of_ms: int, erase: bool = False
 ) -> PurgeResult:
     """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
+    context.authorize(name)
     options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
     purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
     context.note(removed=purged.removed)
@@ -72,6 +78,7 @@ async def purge_dead_jobs(
     context: ActionContext, queue: str | None, *, before_ms: int | None = None, erase: bool = False
 ) -> PurgeResult:
     """Deletes jobs that died before `before_ms` (default: now), of one queue or of all."""
+    context.authorize(ALL_QUEUES if queue is None else queue)
     infos = await context.store.run(list_queues()) if queue is None else [await context.store.run(get_queue(queue))]
     options = _start_purge(context, f"dead {queue} {before_ms or uuid.uuid4()}", erase=erase)
     removed = restorable = 0

@@ -17,12 +17,14 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant_or_none
+from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:
     """Creates or replaces a schedule. It can enqueue any job, so the caller also needs `jobs:enqueue`."""
     if not context.identity.can(Permission.JOBS_ENQUEUE):
         raise NotPermitted(Permission.JOBS_ENQUEUE)
+    context.authorize(job.queue)
     if is_json(job.content_type):
         check_json_depth(job.payload, "payload")
     info = await context.store.run(actions.save_schedule(name, job, when))
@@ -32,6 +34,7 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
 
 async def pause_schedule(context: ActionContext, name: str, queue: str | None, until: datetime | None) -> ScheduleInfo:
     """Pauses a schedule until it is resumed, or until a time."""
+    queue = await _authorize(context, name, queue)
     info = await context.store.run(actions.pause_schedule(name, queue=queue, until=until))
     _record(context, "pause", info, until=instant_or_none(until))
     return info
@@ -39,6 +42,7 @@ async def pause_schedule(context: ActionContext, name: str, queue: str | None, u
 
 async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
     """Pauses all schedules until a time and returns their number. Longer pauses stay as they are."""
+    context.authorize(ALL_QUEUES)
     count = 0
     for info in await list_all_schedules(context.store):
         if not info.is_paused or (info.paused_until and info.paused_until < until):
@@ -52,6 +56,7 @@ async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
 
 async def resume_all_schedules(context: ActionContext) -> int:
     """Resumes the schedules that are paused until a time and returns their number. Pauses without an end stay."""
+    context.authorize(ALL_QUEUES)
     count = 0
     for info in await list_all_schedules(context.store):
         if info.paused_until:
@@ -72,6 +77,7 @@ async def list_all_schedules(store: Store) -> list[ScheduleInfo]:
 
 async def resume_schedule(context: ActionContext, name: str, queue: str | None) -> ScheduleInfo:
     """Ends the pause of a schedule."""
+    queue = await _authorize(context, name, queue)
     info = await context.store.run(actions.resume_schedule(name, queue=queue))
     _record(context, "resume", info)
     return info
@@ -79,6 +85,7 @@ async def resume_schedule(context: ActionContext, name: str, queue: str | None) 
 
 async def run_schedule(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleRun:
     """Adds a run now. The overlap policy applies, so the run may have no job."""
+    queue = await _authorize(context, name, queue)
     info = await context.store.run(actions.get_schedule(name, queue=queue))
     run = await context.store.run(actions.run_schedule(name, queue=info.queue, action_id=action_id))
     _record(context, "run", info, outcome=run.outcome, job_id=run.job_id)
@@ -87,6 +94,7 @@ async def run_schedule(context: ActionContext, name: str, queue: str | None, act
 
 async def skip_next_run(context: ActionContext, name: str, queue: str | None, action_id: str | None) -> ScheduleInfo:
     """Skips the next run of a schedule."""
+    queue = await _authorize(context, name, queue)
     info = await context.store.run(actions.skip_next_run(name, queue=queue, action_id=action_id))
     _record(context, "skip", info, next_run_at=instant_or_none(info.next_run_at))
     return info
@@ -94,9 +102,16 @@ async def skip_next_run(context: ActionContext, name: str, queue: str | None, ac
 
 async def delete_schedule(context: ActionContext, name: str, queue: str | None) -> None:
     """Deletes a schedule, also an unreadable one. Its jobs stay."""
-    await context.store.run(actions.delete_schedule(name, queue=queue))
+    await context.store.run(actions.delete_schedule(name, queue=await _authorize(context, name, queue)))
     context.note(queue=queue)
     context.finish(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
+
+
+async def _authorize(context: ActionContext, name: str, queue: str | None) -> str:
+    """Finds the queue of a schedule and authorizes the action there."""
+    found = await context.store.run(actions.find_schedule_queue(name, queue=queue))
+    context.authorize(found)
+    return found
 
 
 def _record(context: ActionContext, action: str, info: ScheduleInfo, **details: object) -> None:

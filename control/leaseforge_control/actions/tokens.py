@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.tokens.api_tokens import ApiTokens, NewToken, TokenKind
 from leaseforge_control.actions.context import ActionContext
 
@@ -23,3 +24,13 @@ async def create_token(
     )
     context.note(token=created.id, name=name, kind=kind, role=[*roles], permissions=sorted(permissions))
     return created
+
+
+async def revoke_token(context: ActionContext, api_tokens: ApiTokens, token_id: str, *, only_own: bool = False) -> None:
+    """Revokes a token. Other users' tokens need `tokens:write`."""
+    identity = context.identity
+    can_revoke_any = identity.can(Permission.TOKENS_WRITE)
+    if identity.kind == "api_token" and not can_revoke_any:
+        # An API token must not revoke other tokens of its owner without this permission.
+        raise NotPermitted(Permission.TOKENS_WRITE)
+    await api_tokens.revoke(token_id, owner=None if can_revoke_any and not only_own else identity.username)

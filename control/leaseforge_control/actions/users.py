@@ -5,6 +5,7 @@ from datetime import datetime
 
 from msgspec import UNSET, UnsetType
 
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.users import Users, end_date_ms
 from leaseforge_control.actions.context import ActionContext
@@ -41,6 +42,8 @@ async def change_user(
     expected_epoch: int | None = None,
 ) -> None:
     """Changes the given values. The account's sessions and access tokens end. Raises the errors of `Users.change`."""
+    if roles is None and disabled is None and password is None and ends_at is UNSET:
+        raise BadInput([FieldProblem("", "needs at least one of roles, disabled, password and ends_at")])
     account = await users.show(username)
     await users.change(
         username,

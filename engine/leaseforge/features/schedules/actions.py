@@ -69,6 +69,12 @@ def get_schedule(name: str, *, queue: str | None = None) -> Plan[ScheduleInfo]:
     return info
 
 
+def find_schedule_queue(name: str, *, queue: str | None = None) -> Plan[str]:
+    """Returns the queue of a schedule, also of an unreadable one."""
+    found, _ = yield from _find(name, queue)
+    return found
+
+
 def save_schedule(name: str, job: NewJob, when: Schedule) -> Plan[ScheduleInfo]:
     """Creates or replaces a schedule in the job's queue. Its runs and its pause stay. Raises ScheduleInCode."""
     check_definition(name, job, when)

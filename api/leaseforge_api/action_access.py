@@ -1,0 +1,29 @@
+"""Connects a route to the rule of its action. Example: `@post("/pause", **performs(catalog.QUEUE_PAUSE))`."""
+
+from typing import Any
+
+from litestar import Request
+from litestar.di import NamedDependency
+
+from leaseforge.store.async_store import Store
+from leaseforge_auth.access.route_access import Declaration, any_identity, permission
+from leaseforge_auth.audit.action import action_of
+from leaseforge_control.actions.catalog import ActionRule
+from leaseforge_control.actions.context import ActionContext
+
+RULE = "rule"
+
+
+def performs(rule: ActionRule, **opt: Any) -> Declaration:
+    """Declares a route that runs an action. The middleware checks the permission and audits the request."""
+    return confirms(rule, audit=rule.audit, **{RULE: rule}, **opt)
+
+
+def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
+    """Declares the form or dialog of an action. It needs the same permission."""
+    return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
+
+
+def action_context(request: Request[Any, Any, Any], store: NamedDependency[Store]) -> ActionContext:
+    """Builds the first argument of an action, for a route declared with `performs`."""
+    return ActionContext(request.route_handler.opt[RULE], request.user, action_of(request), store)

@@ -1,0 +1,218 @@
+"""Each action through every entrance: the console's forms, the API, and the TaskForge routes."""
+
+import re
+from typing import NamedTuple
+
+import pytest
+
+from leaseforge.core.queries import jobs
+from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.core.transitions import operator
+from leaseforge.features.bulk.actions import get_operation
+from leaseforge_api.action_access import RULE
+from leaseforge_auth.access.route_access import AUDIT, PERMISSION
+from leaseforge_auth.accounts.store import read_account
+from leaseforge_auth.audit.entries import Result, decode
+from leaseforge_auth.audit.store import read_entries_after
+from leaseforge_auth.errors import NotPermitted
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.catalog import ActionRule, QueueFrom
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.incidents.store import get_incident
+from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
+from tests.api.test_routes import ROUTES
+from tests.console.conftest import PASSWORD
+from tests.console.test_twice import browser, changes, settled, stored
+
+BULK = "jobs:write dlq:write delayed:write"
+JOB, QUEUE, SCHEDULE = "/jobs/{job_id}", "/queues/{queue}", "/schedules/{schedule}"
+OPERATION, INCIDENT, WORKER = "/operations/{operation_id}", "/incidents/{incident_id}", "/workers/{worker_id}"
+USER, ALERT = "/users/{username}", "/alerts/rules/{alert}"
+OWN_SESSION, OWN_TOKEN = "/account/sessions/{session_id}/end", "/account/tokens/{token_id}/revoke"
+
+
+class Row(NamedTuple):
+    """An action with its console forms and its API routes. A route acts on the subject of the first form, or of `like`.
+
+    `queue` is given where the address of the form does not tell it.
+    """
+
+    audit: str
+    permissions: str
+    forms: str
+    routes: str = ""
+    body: dict | None = None
+    like: str = ""
+    queue: str = ""
+
+
+NEW_SCHEDULE = {"job": {"type": "echo", "queue": "ready"}, "cron": "0 5 29 2 *"}
+TABLE = [
+    Row("job.retry", "jobs:write", f"{JOB}/retry {JOB}/edit/retry", "POST /api/jobs/*/retry"),
+    Row("job.requeue", "jobs:write", f"{JOB}/requeue", "POST /api/jobs/*/requeue"),
+    Row("job.promote", "delayed:write", f"{JOB}/promote", "POST /api/delayed/*/promote"),
+    Row("job.reprioritise", "jobs:write", "", "POST /api/jobs/*/reprioritise", {"priority": 3}, f"{JOB}/promote"),
+    Row("job.reschedule", "jobs:write", "", "POST /api/jobs/*/reschedule", {"delay_seconds": 600}, f"{JOB}/promote"),
+    Row("job.cancel", "jobs:write", f"{JOB}/cancel", "POST /api/jobs/*/cancel"),
+    Row("job.cancel", "delayed:write", "", "DELETE /api/delayed/*", like=f"{JOB}/promote"),
+    Row("job.delete", "jobs:write", f"{JOB}/delete", "DELETE /api/jobs/*", like=f"{JOB}/retry"),
+    Row("job.restore", "jobs:write dlq:write", f"{JOB}/restore", "POST /api/jobs/*/restore"),
+    Row("job.reveal", "payloads:reveal", f"{JOB}/reveal", "POST /api/jobs/*/reveal", {"reason": "a ticket"}),
+    Row("job.inspect", "jobs:write", f"{JOB}/stack", "POST /api/leases/*/stack"),
+    Row("job.restart", "jobs:write", f"{JOB}/restart", "POST /api/leases/*/restart"),
+    Row("dlq.retry", "dlq:write", "", "POST /api/dlq/*/retry,POST /dlq/*/retry", like=f"{JOB}/retry"),
+    Row("dlq.delete", "dlq:write", "", "DELETE /api/dlq/*", like=f"{JOB}/retry"),
+    Row("dlq.purge", "dlq:write", "", "POST /api/dlq/purge", like="/resume-schedules", queue="*"),
+    Row("dlq.mark_known", "dlq:write", "/failed/known", "POST /api/dlq/groups/known", {"queue": ..., "group": ...}),
+    Row("queue.pause", "queues:write", f"{QUEUE}/pause", "POST /api/queues/*/pause"),
+    Row("queue.resume", "queues:write", f"{QUEUE}/resume", "POST /api/queues/*/resume"),
+    Row("queue.purge", "queues:write", f"{QUEUE}/purge", "POST /api/queues/*/purge"),
+    Row("queue.configure", "queues:write", f"{QUEUE}/settings", "PATCH /api/queues/*", {"max_running": 7}),
+    Row("bulk.create", BULK, "/operations", "POST /api/bulk", {"action": "retry", "q": "queue:dead"}, queue="dead"),
+    Row("bulk.run", BULK, f"{OPERATION}/run", "POST /api/bulk/*/run"),
+    Row("bulk.pause", BULK, f"{OPERATION}/pause", "POST /api/bulk/*/pause"),
+    Row("bulk.abort", BULK, f"{OPERATION}/abort {OPERATION}/discard", "POST /api/bulk/*/abort"),
+    Row("schedule.save", "schedules:write", f"{SCHEDULE}/edit /new-schedule", "PUT /api/schedules/*", NEW_SCHEDULE),
+    Row("schedule.preview", "schedules:write", "/schedule-preview"),
+    Row("schedule.pause", "schedules:write", f"{SCHEDULE}/pause", "POST /api/schedules/*/pause"),
+    Row("schedule.resume", "schedules:write", f"{SCHEDULE}/resume", "POST /api/schedules/*/resume"),
+    Row("schedule.run", "schedules:write", f"{SCHEDULE}/run", "POST /api/schedules/*/run"),
+    Row("schedule.skip", "schedules:write", f"{SCHEDULE}/skip", "POST /api/schedules/*/skip"),
+    Row("schedule.delete", "schedules:write", f"{SCHEDULE}/delete", "DELETE /api/schedules/*"),
+    Row("schedule.pause_all", "schedules:write", "/pause-schedules", queue="*"),
+    Row("schedule.resume_all", "schedules:write", "/resume-schedules", queue="*"),
+    Row("incident.acknowledge", "incidents:write", f"{INCIDENT}/acknowledge", "POST /api/incidents/*/acknowledge"),
+    Row("incident.mute", "incidents:write", f"{INCIDENT}/mute", "POST /api/incidents/*/mute"),
+    Row("incident.unmute", "incidents:write", f"{INCIDENT}/unmute", "POST /api/incidents/*/unmute"),
+    Row(
+        "incident.assign", "incidents:write", f"{INCIDENT}/assign", "POST /api/incidents/*/assign", {"assignee": "dora"}
+    ),
+    Row("worker.quiet", "workers:write", f"{WORKER}/quiet", "POST /api/workers/*/quiet"),
+    Row("worker.resume", "workers:write", f"{WORKER}/resume", "POST /api/workers/*/resume"),
+    Row("worker.stop", "workers:write", f"{WORKER}/stop", "POST /api/workers/*/stop"),
+    Row("worker.dismiss", "workers:write", f"{WORKER}/dismiss"),
+    Row("alert.save", "alerts:write", f"{ALERT}/edit /alerts/new", "PUT /api/alerts/*", {"url": ""}),
+    Row("alert.test", "alerts:write", f"{ALERT}/test", "POST /api/alerts/*/test"),
+    Row("alert.delete", "alerts:write", f"{ALERT}/delete", "DELETE /api/alerts/*"),
+    Row("view.save", "jobs:read", "/views"),
+    Row("view.rename", "jobs:read", "/views/{view_id}/rename"),
+    Row("view.delete", "jobs:read", "/views/{view_id}/delete"),
+    Row(
+        "user.create",
+        "users:write",
+        "/new-user",
+        "POST /api/users",
+        {"username": "new", "roles": ["viewer"], "password": PASSWORD},
+    ),
+    Row(
+        "user.change",
+        "users:write",
+        f"{USER}/disable {USER}/enable {USER}/roles {USER}/end-date {USER}/password",
+        "PATCH /api/users/*",
+        {"disabled": True},
+    ),
+    Row("user.delete", "users:write", f"{USER}/delete", "DELETE /api/users/*"),
+    Row("user.logout", "users:write", f"{USER}/logout", "POST /api/users/*/logout"),
+    Row("user.logout", "", "/account/logout", "POST /api/sessions/end-all"),
+    Row("session.revoke", "users:write", USER + "/sessions/{session_id}/end", "DELETE /api/users/*/sessions/*"),
+    Row("session.revoke", "", OWN_SESSION, "DELETE /api/sessions/*"),
+    Row("token.create", "", "/account/tokens/new", "POST /api/tokens", {"name": "deploy", "role": "viewer"}),
+    Row("token.revoke", "", OWN_TOKEN, "DELETE /api/tokens/*"),
+    Row("token.revoke", "tokens:write", "/tokens/{token_id}/revoke"),
+]
+"""`...` in a body stands for the value of the form's field with that name."""
+ENTRANCES = [
+    pytest.param(row, entrance, id=entrance)
+    for row in TABLE
+    for entrance in [*(f"POST /console{form}" for form in row.forms.split()), *filter(None, row.routes.split(","))]
+]
+
+
+def without_names(route):
+    return re.sub(r"\{\w+\}", "*", str(route))
+
+
+DECLARED = {without_names(route): route.opt for route in ROUTES if RULE in route.opt}
+
+
+def test_the_table_has_every_entrance_and_every_rule():
+    assert sorted(without_names(case.id) for case in ENTRANCES) == sorted(DECLARED)
+    assert {opt[RULE] for opt in DECLARED.values()} == {
+        rule for rule in vars(catalog).values() if isinstance(rule, ActionRule)
+    }
+
+
+async def queue_of(store, subject, form):
+    if "job_id" in subject:
+        return (await store.run(get_job_summary(subject["job_id"], with_deleted=True))).queue
+    if "incident_id" in subject:
+        return (await store.run(get_incident(subject["incident_id"]))).incident.queue
+    if "operation_id" in subject:
+        return (await store.run(get_operation(subject["operation_id"]))).order.query.values("queue")[0]
+    return "ready" if "schedule" in subject else subject.get("queue") or form.fields["queue"]
+
+
+@pytest.mark.parametrize(("row", "entrance"), ENTRANCES)
+async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
+    row, entrance, installation, app, store, redis_url, tokens, monkeypatch
+):
+    method, path = entrance.split()
+    is_form = path.startswith("/console")
+    template = path if is_form else "/console" + (row.like or row.forms.split()[0])
+    form, opt = installation.forms[template], DECLARED[without_names(entrance)]
+    subject = re.match(re.sub(r"\{(\w+)\}", r"(?P<\1>[^/?]+)", template), form.action).groupdict()
+    installation.put_back(redis_url)
+    bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
+    body = row.body and {name: form.fields[name] if value is ... else value for name, value in row.body.items()}
+    monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)  # all cases share one account
+    authorized = []
+
+    def refuse(_context, *queues):
+        authorized.extend(queues)
+        raise NotPermitted("another queue")
+
+    async def send():
+        if is_form:
+            return await visitor.post(form.action, form.fields)
+        url = path.replace("*", "{}").format(*subject.values())
+        return await visitor.client.request(method, url, json=body, headers=bearer)
+
+    async with browser(app, installation.cookies) as visitor:
+        if opt[RULE].queue is not QueueFrom.NONE:
+            before = await settled(redis_url) if "operation_id" in subject else stored(redis_url)
+            with monkeypatch.context() as patch:
+                patch.setattr(ActionContext, "authorize", refuse)
+                assert (await send()).status_code == 403
+            assert authorized == [row.queue or await queue_of(store, subject, form)]
+            assert changes(before, stored(redis_url)) == {}
+        answer = await send()
+
+    assert answer.status_code < 400, answer.text
+    assert (opt[AUDIT], " ".join(opt.get(PERMISSION, ()))) == (row.audit, row.permissions)
+    entries = [decode(each.body) for each in (await store.run(read_entries_after(0))).entries]
+    outcome = [entry for entry in entries if entry.id == answer.headers["x-audit-id"]][-1]
+    # The furnished alert rule has no destination, so the console reports its test as failed.
+    is_failed_alert = is_form and row.audit == "alert.test"
+    assert (outcome.action, outcome.user) == (row.audit, "root")
+    assert outcome.result is (Result.REFUSED if is_failed_alert else Result.OK)
+    if row.audit.startswith("bulk."):
+        await settled(redis_url)
+
+
+@pytest.mark.parametrize("path", ["/api/jobs/{}/retry", "/api/dlq/{}/retry", "/dlq/{}/retry"])
+async def test_a_retry_searches_the_queues_once(path, installation, app, store, redis_url, tokens, monkeypatch):
+    installation.put_back(redis_url)
+    job_id = installation.forms[f"/console{JOB}/retry"].action.split("/")[3]
+    bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
+    reads, run_call = [], jobs.job_call
+
+    def count(queue, read_id, **options):
+        reads.append((queue, read_id))
+        return run_call(queue, read_id, **options)
+
+    for module in (jobs, operator):
+        monkeypatch.setattr(module, "job_call", count)
+    async with browser(app) as visitor:
+        answer = await visitor.client.post(path.format(job_id), headers=bearer)
+
+    assert (answer.status_code, reads.count(("held", job_id))) == (200, 1)

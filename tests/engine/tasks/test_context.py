@@ -114,14 +114,14 @@ def test_only_a_completion_takes_follow_ups_along() -> None:
     ctx, job = attempt()
     ctx.enqueue("next")
 
-    def follow_ups(**end: Any) -> int:
-        settlement = outcomes.settlement_for(job, RetryPolicy(), **end)
+    def follow_ups(end: Any) -> int:
+        settlement = outcomes.settlement_for(job, RetryPolicy(), end)
         assert settlement is not None
         return len(settlement.follow_ups)
 
-    assert follow_ups(failure=outcomes.failure_from(RuntimeError("no"))) == 0
-    assert follow_ups(result=object()) == 0  # a result that is no JSON is a failure
-    assert follow_ups(result=None) == 1
+    assert follow_ups(outcomes.failure_from(RuntimeError("no"))) == 0
+    assert follow_ups(outcomes.encode_result(object())) == 0  # a result that is no JSON is a failure
+    assert follow_ups(outcomes.encode_result(None)) == 1
 
 
 def test_nothing_can_follow_an_attempt_that_has_ended() -> None:

@@ -118,14 +118,9 @@ class AsyncClient:
         job = build_job(task, payload, options)
         if job.durability is not Durability.LOCAL:
             return await self.run(plans.enqueue(job, None, {}))
-        if job is task:  # `build_job` checks only the jobs that it creates
-            check_job(job)
-        if tracing.is_on():
-            with tracing.trace_enqueue([job]) as span:
-                enqueued, _ = await self._batcher().enqueue(span.jobs[0])
-                span.stored([enqueued])
-        else:
-            enqueued, _ = await self._batcher().enqueue(job)
+        with tracing.trace_enqueue([check_job(job)]) as span:
+            enqueued, _ = await self._batcher().enqueue(span.jobs[0])
+            span.stored([enqueued])
         return plans.job_ref(job, enqueued)
 
     async def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:

@@ -29,13 +29,13 @@ _STOPPED = "the program was stopped before Redis had answered"
 
 class _Request(msgspec.Struct):
     job: NewJob
-    answer: "asyncio.Future[tuple[Enqueued, int]]"
+    future: "asyncio.Future[tuple[Enqueued, int]]"
 
 
 class EnqueueBatcher:
     """Stores jobs in batches, in one event loop. Jobs of one queue keep their order.
 
-    A cancelled request leaves the line, but a job that is already being sent may be stored.
+    A cancelled request is dropped, but a job that is already being sent may be stored.
     """
 
     def __init__(self, store: Store) -> None:
@@ -43,19 +43,19 @@ class EnqueueBatcher:
         self.waiting_bytes = 0
         self._store = store
         self._tasks: set[asyncio.Task[None]] = set()
-        self._lines: dict[str, deque[_Request]] = {}
+        self._pending: dict[str, deque[_Request]] = {}
         self._emptied = asyncio.Event()
 
     async def drain(self) -> None:
-        """Waits until every request has its answer."""
-        while self._lines:
+        """Waits until every request has its result."""
+        while self._pending:
             self._emptied.clear()
             await self._emptied.wait()
 
     async def abort(self) -> None:
         """Fails all requests that wait for a batch with StoreUnavailable."""
-        for line in self._lines.values():
-            _refuse(self._take_all(line), StoreUnavailable(_STOPPED))
+        for waiting in self._pending.values():
+            _refuse(self._take_all(waiting), StoreUnavailable(_STOPPED))
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -66,87 +66,87 @@ class EnqueueBatcher:
         With `expects_more`, the first job of a batch waits for others until the next turn of the event loop.
         Await the result at once.
         """
-        line = self._lines.get(job.queue)
-        if line is None and not expects_more:
+        waiting = self._pending.get(job.queue)
+        if waiting is None and not expects_more:
             return self._store_alone(job)
         request = _Request(job, asyncio.Future())
         self.waiting_jobs += 1
         self.waiting_bytes += len(job.payload)
-        if line is None:
-            self._lines[job.queue] = deque([request])
+        if waiting is None:
+            self._pending[job.queue] = deque([request])
             self._serve_later(job.queue)
         else:
-            line.append(request)
-        return request.answer
+            waiting.append(request)
+        return request.future
 
     async def _store_alone(self, job: NewJob) -> tuple[Enqueued, int]:
         """Sends this job without a batch. Jobs that arrive meanwhile form the next batch."""
-        line: deque[_Request] = deque()
-        self._lines[job.queue] = line
+        waiting: deque[_Request] = deque()
+        self._pending[job.queue] = waiting
         try:
             stored = await self._store.run(store_jobs(job.queue, [job]))
         except StoreUnavailable as error:
-            _refuse(self._take_all(line), error)  # their calls would fail as well
+            _refuse(self._take_all(waiting), error)  # their calls would fail as well
             raise
         finally:
-            if line:
+            if waiting:
                 self._serve_later(job.queue)
             else:
-                self._end_line(job.queue, line)
+                self._end_queue(job.queue, waiting)
         [enqueued] = stored.jobs
         return enqueued, stored.as_of_ms
 
     def _serve_later(self, queue: str) -> None:
         """Sends the next batch in the next turn of the event loop, so that other requests can join it."""
-        line = self._lines[queue]
+        waiting = self._pending[queue]
         # An empty context: log fields of one request do not belong to the others in the batch.
-        task = asyncio.create_task(self._serve(queue, line), context=Context())
+        task = asyncio.create_task(self._serve(queue, waiting), context=Context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         # A task that is cancelled before it starts does not run its `finally`.
-        task.add_done_callback(lambda _: self._end_line(queue, line))
+        task.add_done_callback(lambda _: self._end_queue(queue, waiting))
 
-    async def _serve(self, queue: str, line: deque[_Request]) -> None:
+    async def _serve(self, queue: str, waiting: deque[_Request]) -> None:
         """Sends batches until no request waits for this queue."""
         requests: Sequence[_Request] = ()
         try:
-            while requests := self._next(line, previous=len(requests)):
+            while requests := self._take_batch(waiting, previous=len(requests)):
                 await self._store_together(queue, requests)
         finally:
             # Only a cancelled task leaves requests here. They must not wait forever.
             _refuse(requests, StoreUnavailable(_STOPPED))
-            self._end_line(queue, line)
+            self._end_queue(queue, waiting)
 
-    def _end_line(self, queue: str, line: deque[_Request]) -> None:
-        if line:
-            _refuse(self._take_all(line), StoreUnavailable(_STOPPED))
-        if self._lines.get(queue) is line:
-            del self._lines[queue]
+    def _end_queue(self, queue: str, waiting: deque[_Request]) -> None:
+        if waiting:
+            _refuse(self._take_all(waiting), StoreUnavailable(_STOPPED))
+        if self._pending.get(queue) is waiting:
+            del self._pending[queue]
             self._emptied.set()
 
-    def _next(self, line: deque[_Request], *, previous: int = 0) -> list[_Request]:
-        """Removes the next batch from the line, without cancelled requests. `previous` is the size of the last one."""
+    def _take_batch(self, waiting: deque[_Request], *, previous: int = 0) -> list[_Request]:
+        """Removes and returns the next batch, without cancelled requests. `previous` is the size of the last one."""
         requests: list[_Request] = []
         size = 0
-        half = (len(line) + previous + 1) // 2
+        half = (len(waiting) + previous + 1) // 2
         limit = half if _MIN_HALF <= half < MAX_JOBS else MAX_JOBS
-        while line and len(requests) < limit:
-            length = len(line[0].job.payload)
+        while waiting and len(requests) < limit:
+            length = len(waiting[0].job.payload)
             if requests and size + length > MAX_BYTES:
                 break
-            request = line.popleft()
+            request = waiting.popleft()
             self.waiting_jobs -= 1
             self.waiting_bytes -= length
-            if not request.answer.done():
+            if not request.future.done():
                 requests.append(request)
                 size += length
         return requests
 
-    def _take_all(self, line: deque[_Request]) -> list[_Request]:
-        """Removes all requests from the line."""
+    def _take_all(self, waiting: deque[_Request]) -> list[_Request]:
+        """Removes and returns all waiting requests."""
         requests: list[_Request] = []
-        while line:
-            requests += self._next(line)
+        while waiting:
+            requests += self._take_batch(waiting)
         return requests
 
     async def _store_together(self, queue: str, requests: Sequence[_Request]) -> None:
@@ -156,7 +156,7 @@ class EnqueueBatcher:
         except StoreUnavailable as error:
             # Redis did not respond for as long as a request may wait. Without this, each following batch would wait as
             # long again.
-            _refuse([*requests, *self._take_all(self._lines[queue])], error)
+            _refuse([*requests, *self._take_all(self._pending[queue])], error)
         except Exception as error:
             if len(requests) == 1 or isinstance(error, _QUEUE_ERRORS):
                 _refuse(requests, error)
@@ -172,11 +172,11 @@ class EnqueueBatcher:
 
 def _resolve(requests: Sequence[_Request], stored: EnqueueReply) -> None:
     for request, enqueued in zip(requests, stored.jobs, strict=True):
-        if not request.answer.done():
-            request.answer.set_result((enqueued, stored.as_of_ms))
+        if not request.future.done():
+            request.future.set_result((enqueued, stored.as_of_ms))
 
 
 def _refuse(requests: Sequence[_Request], error: Exception) -> None:
     for request in requests:
-        if not request.answer.done():
-            request.answer.set_exception(error)
+        if not request.future.done():
+            request.future.set_exception(error)

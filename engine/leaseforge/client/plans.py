@@ -11,7 +11,7 @@ from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions import operator, waiting
-from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs, store_jobs
+from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.features.search.family import Family, get_family
@@ -25,7 +25,6 @@ from leaseforge.model.errors import (
     JobNotFound,
 )
 from leaseforge.model.jobs import (
-    Durability,
     Enqueued,
     Job,
     JobOptions,
@@ -40,7 +39,6 @@ from leaseforge.model.jobs import (
 from leaseforge.model.limits import MAX_PAGE
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import LIMIT_BOUNDS, check_action_id, encode_payload
-from leaseforge.observability import tracing
 from leaseforge.store.call import Plan
 from leaseforge.tasks.definition import AnyTask, build_job
 
@@ -91,11 +89,8 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
     """Builds and stores one job."""
     job = build_job(task, payload, options)
-    # `build_job` checks only the jobs that it creates.
-    if job is task or job.durability is not Durability.LOCAL or tracing.is_on():
-        return job_ref(job, (yield from enqueue_job(job)))
-    stored = yield from store_jobs(job.queue, [job])
-    return job_ref(job, stored.jobs[0])
+    [reply] = yield from enqueue_jobs([job])
+    return job_ref(job, reply)
 
 
 def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:

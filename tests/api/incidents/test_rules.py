@@ -130,7 +130,7 @@ def test_damaged_job_type_does_not_break_the_rules(job_type: str) -> None:
     ],
 )
 def test_one_crash_opens_one_incident(crash, worker_queue, seen_ago_s, expected):
-    lost = replace(worker(worker_queue, state=WorkerState.LOST), last_seen_at=ago(seen_ago_s))
+    lost = worker(worker_queue, state=WorkerState.LOST, last_seen_at=ago(seen_ago_s))
     signals = Signals(throughput=[Point(ago(9), 0, 0, 0, 0, 0, recovered=2, fenced=0)], **crash)
 
     assert " ".join(incident.kind for incident in find_incidents(snapshot(lost), signals)) == expected

@@ -233,7 +233,7 @@ async def test_a_slash_is_part_of_an_id(operator: Visitor, store: Store) -> None
 
 def test_restart_of_an_old_worker_does_not_make_its_release_the_newest() -> None:
     workers = [
-        sample.worker("mail", id=name, release=name, started_at=sample.ago(age))
+        sample.worker("mail", id=name, release=name, started_ms=int(sample.ago(age).timestamp() * 1000))
         for name, age in (("new", 60), ("old", 1))
     ]
 

@@ -32,7 +32,7 @@ def record_crash(host: str, pid: int, exit_status: int, log: str) -> Plan[None]:
         slots=info.slots,
         state=WorkerState.LOST,
         rss_bytes=info.rss_bytes,
-        started_ms=round(info.started_at.timestamp() * 1000),
+        started_ms=info.started_ms,
         ttl_ms=1,
         longest_renewal_gap_ms=info.longest_renewal_gap_ms,
         running_count=info.running_count,

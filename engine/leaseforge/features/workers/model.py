@@ -1,15 +1,15 @@
 """Types for workers: their reports, states and commands."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
 from enum import StrEnum
 
 import msgspec
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.model import limits
-from leaseforge.model.decoding import datetime_or_none
+from leaseforge.model.decoding import datetime_or_epoch
 from leaseforge.model.jobs import JobState
 
 
@@ -52,7 +52,7 @@ class ReportedJob(msgspec.Struct, frozen=True, array_like=True):
     @property
     def started_at(self) -> datetime:
         """`started_ms` as a datetime. Converted on demand, because most reported jobs are never shown."""
-        return datetime_or_none(self.started_ms) or datetime.fromtimestamp(0, UTC)
+        return datetime_or_epoch(self.started_ms)
 
 
 class WorkerReport(msgspec.Struct, frozen=True):
@@ -103,35 +103,19 @@ class Registered:
     """The ids of the jobs whose stacks operators want to see."""
 
 
-@dataclass(frozen=True, slots=True)
-class WorkerInfo:
-    """A worker as of its last report.
+class WorkerInfo(WorkerReport, frozen=True, kw_only=True):
+    """A worker's last report, and when Redis got it. `state` is lost if the report has expired.
 
     `wanted` is the command that it has not confirmed yet. Only `get_worker` reads it, lists do not.
     """
 
-    id: str
-    host: str
-    pid: int
-    version: str
-    queues: tuple[str, ...]
-    types: tuple[str, ...]
-    slots: int
-    state: WorkerState
-    rss_bytes: int
-    started_at: datetime
     last_seen_at: datetime
-    longest_renewal_gap_ms: int
-    running_count: int
-    running: tuple[ReportedJob, ...] = ()
     wanted: Command | None = None
-    running_by_queue: Mapping[str, int] = field(default_factory=dict)
-    release: str = ""
-    exit_status: int | None = None
-    last_log: str = ""
-    abandoned: tuple[ReportedJob, ...] = ()
-    abandoned_count: int = 0
-    can_inspect: bool = False
+
+    @property
+    def started_at(self) -> datetime:
+        """`started_ms` as a datetime."""
+        return datetime_or_epoch(self.started_ms)
 
 
 def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[WorkerInfo]) -> list[QueueInfo]:

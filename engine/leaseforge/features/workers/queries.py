@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerReport, WorkerState, is_worker_id
@@ -71,29 +71,9 @@ def _worker(now: int, worker_id: bytes, seen: bytes, report: bytes | None) -> Wo
     except msgspec.MsgspecError:
         return None
     last_seen_ms = int(float(seen))
-    return WorkerInfo(
-        id=worker_id.decode("utf-8", "replace"),
-        host=decoded.host,
-        pid=decoded.pid,
-        version=decoded.version,
-        release=decoded.release,
-        exit_status=decoded.exit_status,
-        last_log=decoded.last_log,
-        queues=decoded.queues,
-        types=decoded.types,
-        slots=decoded.slots,
-        state=WorkerState.LOST if now - last_seen_ms > decoded.ttl_ms else decoded.state,
-        rss_bytes=decoded.rss_bytes,
-        started_at=datetime_or_epoch(decoded.started_ms),
-        last_seen_at=datetime_or_epoch(last_seen_ms),
-        longest_renewal_gap_ms=decoded.longest_renewal_gap_ms,
-        running_count=decoded.running_count,
-        running=decoded.running,
-        running_by_queue=decoded.running_by_queue,
-        abandoned=decoded.abandoned,
-        abandoned_count=decoded.abandoned_count,
-        can_inspect=decoded.can_inspect,
-    )
+    state = WorkerState.LOST if now - last_seen_ms > decoded.ttl_ms else decoded.state
+    fields = asdict(decoded) | {"id": worker_id.decode("utf-8", "replace"), "state": state}
+    return WorkerInfo(**fields, last_seen_at=datetime_or_epoch(last_seen_ms))
 
 
 def _pending_command(stored: bytes) -> Command | None:

@@ -1,9 +1,9 @@
 """What operators are told about the code of an attempt that must stop."""
 
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from msgspec.structs import replace
 
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo, WorkerState
 from leaseforge.features.workers.stopping import StopState, ended_stop_state, running_stop_state
@@ -11,7 +11,9 @@ from leaseforge.model.jobs import Attempt
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = NOW + timedelta(seconds=3)
-WORKER = WorkerInfo("w", "host", 1, "1", (), (), 4, WorkerState.RUNNING, 0, NOW, LATER, 0, 0, can_inspect=True)
+WORKER = WorkerInfo(
+    "w", "host", 1, "1", (), (), 4, WorkerState.RUNNING, 0, 0, 30_000, last_seen_at=LATER, can_inspect=True
+)
 JOB = ReportedJob("job", "default", "echo", 7, 0, "timeout")
 RUNS_IT = {"running": (JOB,), "running_count": 1}
 

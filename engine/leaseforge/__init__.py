@@ -3,157 +3,110 @@
 Enqueue jobs with `Client` or `AsyncClient`. Write tasks with `task` and `Context`.
 """
 
+# ruff: noqa: I001 -- it would put each `name as name`, an explicit export, in a separate statement
 import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from leaseforge.client import AsyncClient, Client
-    from leaseforge.core.queries.queues import QueueInfo
-    from leaseforge.features.bulk.model import BulkOperation
-    from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
+    from leaseforge.client import AsyncClient as AsyncClient, Client as Client
+    from leaseforge.core.queries.queues import QueueInfo as QueueInfo
+    from leaseforge.features.bulk.model import BulkOperation as BulkOperation
+    from leaseforge.features.schedules.model import ScheduleInfo as ScheduleInfo, ScheduleRun as ScheduleRun
     from leaseforge.model.errors import (
-        AttemptEnded,
-        BadInput,
-        BatchOver,
-        BulkNotFound,
-        BulkNotPossible,
-        ErrorGroupNotFound,
-        FieldProblem,
-        IdempotencyConflict,
-        JobFailed,
-        JobNotFound,
-        JournalFull,
-        LeaseforgeError,
-        LifespanFailed,
-        PayloadTooLarge,
-        QueueNotFound,
-        ScheduleInCode,
-        ScheduleNotFound,
-        StoreError,
-        StoreFull,
-        StoreUnavailable,
-        StoreUnsuitable,
-        TooManyFollowUps,
-        UniqueKeyTaken,
-        WorkerStuck,
+        AttemptEnded as AttemptEnded,
+        BadInput as BadInput,
+        BatchOver as BatchOver,
+        BulkNotFound as BulkNotFound,
+        BulkNotPossible as BulkNotPossible,
+        ErrorGroupNotFound as ErrorGroupNotFound,
+        FieldProblem as FieldProblem,
+        IdempotencyConflict as IdempotencyConflict,
+        JobFailed as JobFailed,
+        JobNotFound as JobNotFound,
+        JournalFull as JournalFull,
+        LeaseforgeError as LeaseforgeError,
+        LifespanFailed as LifespanFailed,
+        PayloadTooLarge as PayloadTooLarge,
+        QueueNotFound as QueueNotFound,
+        ScheduleInCode as ScheduleInCode,
+        ScheduleNotFound as ScheduleNotFound,
+        StoreError as StoreError,
+        StoreFull as StoreFull,
+        StoreUnavailable as StoreUnavailable,
+        StoreUnsuitable as StoreUnsuitable,
+        TooManyFollowUps as TooManyFollowUps,
+        UniqueKeyTaken as UniqueKeyTaken,
+        WorkerStuck as WorkerStuck,
     )
-    from leaseforge.model.job_options import named_job
-    from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, Members, NewJob, Seconds
-    from leaseforge.model.retry_policy import Retry
-    from leaseforge.model.schedule import Schedule
-    from leaseforge.tasks.app import App
-    from leaseforge.tasks.context import Context, Interrupted
-    from leaseforge.tasks.definition import PermanentFailure, Task, TaskError, task
-    from leaseforge.tasks.middleware import Middleware
-    from leaseforge_worker.program import Worker
+    from leaseforge.model.job_options import named_job as named_job
+    from leaseforge.model.jobs import (
+        Job as Job,
+        JobOptions as JobOptions,
+        JobRef as JobRef,
+        JobState as JobState,
+        Members as Members,
+        NewJob as NewJob,
+        Seconds as Seconds,
+    )
+    from leaseforge.model.retry_policy import Retry as Retry
+    from leaseforge.model.schedule import Schedule as Schedule
+    from leaseforge.tasks.app import App as App
+    from leaseforge.tasks.context import Context as Context, Interrupted as Interrupted
+    from leaseforge.tasks.definition import (
+        PermanentFailure as PermanentFailure,
+        Task as Task,
+        TaskError as TaskError,
+        task as task,
+    )
+    from leaseforge.tasks.middleware import Middleware as Middleware
+    from leaseforge_worker.program import Worker as Worker
 
-__all__ = [
-    "App",
-    "AsyncClient",
-    "AttemptEnded",
-    "BadInput",
-    "BatchOver",
-    "BulkNotFound",
-    "BulkNotPossible",
-    "BulkOperation",
-    "Client",
-    "Context",
-    "ErrorGroupNotFound",
-    "FieldProblem",
-    "IdempotencyConflict",
-    "Interrupted",
-    "Job",
-    "JobFailed",
-    "JobNotFound",
-    "JobOptions",
-    "JobRef",
-    "JobState",
-    "JournalFull",
-    "LeaseforgeError",
-    "LifespanFailed",
-    "Members",
-    "Middleware",
-    "NewJob",
-    "PayloadTooLarge",
-    "PermanentFailure",
-    "QueueInfo",
-    "QueueNotFound",
-    "Retry",
-    "Schedule",
-    "ScheduleInCode",
-    "ScheduleInfo",
-    "ScheduleNotFound",
-    "ScheduleRun",
-    "Seconds",
-    "StoreError",
-    "StoreFull",
-    "StoreUnavailable",
-    "StoreUnsuitable",
-    "Task",
-    "TaskError",
-    "TooManyFollowUps",
-    "UniqueKeyTaken",
-    "Worker",
-    "WorkerStuck",
-    "named_job",
-    "task",
-]
-
-_MODULES = {
-    "App": "leaseforge.tasks.app",
-    "AsyncClient": "leaseforge.client",
-    "AttemptEnded": "leaseforge.model.errors",
-    "BadInput": "leaseforge.model.errors",
-    "BatchOver": "leaseforge.model.errors",
-    "BulkNotFound": "leaseforge.model.errors",
-    "BulkNotPossible": "leaseforge.model.errors",
-    "BulkOperation": "leaseforge.features.bulk.model",
-    "Client": "leaseforge.client",
-    "Context": "leaseforge.tasks.context",
-    "Interrupted": "leaseforge.tasks.context",
-    "FieldProblem": "leaseforge.model.errors",
-    "IdempotencyConflict": "leaseforge.model.errors",
-    "Job": "leaseforge.model.jobs",
-    "JobFailed": "leaseforge.model.errors",
-    "JobNotFound": "leaseforge.model.errors",
-    "JobOptions": "leaseforge.model.jobs",
-    "JobRef": "leaseforge.model.jobs",
-    "JobState": "leaseforge.model.jobs",
-    "JournalFull": "leaseforge.model.errors",
-    "LeaseforgeError": "leaseforge.model.errors",
-    "LifespanFailed": "leaseforge.model.errors",
-    "Members": "leaseforge.model.jobs",
-    "Middleware": "leaseforge.tasks.middleware",
-    "NewJob": "leaseforge.model.jobs",
-    "PayloadTooLarge": "leaseforge.model.errors",
-    "PermanentFailure": "leaseforge.tasks.definition",
-    "QueueInfo": "leaseforge.core.queries.queues",
-    "ErrorGroupNotFound": "leaseforge.model.errors",
-    "QueueNotFound": "leaseforge.model.errors",
-    "Retry": "leaseforge.model.retry_policy",
-    "Schedule": "leaseforge.model.schedule",
-    "ScheduleInCode": "leaseforge.model.errors",
-    "ScheduleInfo": "leaseforge.features.schedules.model",
-    "ScheduleNotFound": "leaseforge.model.errors",
-    "ScheduleRun": "leaseforge.features.schedules.model",
-    "Seconds": "leaseforge.model.jobs",
-    "StoreError": "leaseforge.model.errors",
-    "StoreFull": "leaseforge.model.errors",
-    "StoreUnavailable": "leaseforge.model.errors",
-    "StoreUnsuitable": "leaseforge.model.errors",
-    "Task": "leaseforge.tasks.definition",
-    "TaskError": "leaseforge.tasks.definition",
-    "TooManyFollowUps": "leaseforge.model.errors",
-    "UniqueKeyTaken": "leaseforge.model.errors",
-    "Worker": "leaseforge_worker.program",
-    "WorkerStuck": "leaseforge.model.errors",
-    "named_job": "leaseforge.model.job_options",
-    "task": "leaseforge.tasks.definition",
+_EXPORTS = {
+    "leaseforge.client": ("AsyncClient", "Client"),
+    "leaseforge.core.queries.queues": ("QueueInfo",),
+    "leaseforge.features.bulk.model": ("BulkOperation",),
+    "leaseforge.features.schedules.model": ("ScheduleInfo", "ScheduleRun"),
+    "leaseforge.model.errors": (
+        "AttemptEnded",
+        "BadInput",
+        "BatchOver",
+        "BulkNotFound",
+        "BulkNotPossible",
+        "ErrorGroupNotFound",
+        "FieldProblem",
+        "IdempotencyConflict",
+        "JobFailed",
+        "JobNotFound",
+        "JournalFull",
+        "LeaseforgeError",
+        "LifespanFailed",
+        "PayloadTooLarge",
+        "QueueNotFound",
+        "ScheduleInCode",
+        "ScheduleNotFound",
+        "StoreError",
+        "StoreFull",
+        "StoreUnavailable",
+        "StoreUnsuitable",
+        "TooManyFollowUps",
+        "UniqueKeyTaken",
+        "WorkerStuck",
+    ),
+    "leaseforge.model.job_options": ("named_job",),
+    "leaseforge.model.jobs": ("Job", "JobOptions", "JobRef", "JobState", "Members", "NewJob", "Seconds"),
+    "leaseforge.model.retry_policy": ("Retry",),
+    "leaseforge.model.schedule": ("Schedule",),
+    "leaseforge.tasks.app": ("App",),
+    "leaseforge.tasks.context": ("Context", "Interrupted"),
+    "leaseforge.tasks.definition": ("PermanentFailure", "Task", "TaskError", "task"),
+    "leaseforge.tasks.middleware": ("Middleware",),
+    "leaseforge_worker.program": ("Worker",),
 }
-"""The module that defines each public name."""
-
+"""The public names of each module."""
+_MODULES = {name: module for module, names in _EXPORTS.items() for name in names}
 
 if not TYPE_CHECKING:  # type checkers read the imports above
+    __all__ = sorted(_MODULES)
 
     def __getattr__(name: str) -> Any:
         """Imports the module of a name at first use, so that `import leaseforge` stays fast."""

@@ -37,3 +37,12 @@ def test_a_pickled_job_reference_keeps_its_task() -> None:
     pickled = pickle.dumps(JobRef("1", "default", True, ping))
 
     assert pickle.loads(pickled).task is ping
+
+
+def test_a_job_reference_pickled_by_release_f5f4e919_loads() -> None:
+    pickled = (
+        b"\x80\x04\x95T\x00\x00\x00\x00\x00\x00\x00\x8c\x0fleaseforge.jobs\x94\x8c\x06JobRef\x94\x93\x94)\x81\x94}\x94("
+        b"\x8c\x02id\x94\x8c\x011\x94\x8c\x05queue\x94\x8c\x07default\x94\x8c\x07created\x94\x88\x8c\x04task\x94Nub."
+    )
+
+    assert pickle.loads(pickled) == JobRef("1", "default", True)

@@ -7,6 +7,8 @@ LeaseforgeError
 ├── JobNotFound
 ├── JobFailed             the job has no result: it is dead or cancelled
 ├── QueueNotFound
+├── ErrorGroupNotFound
+├── AlertNotFound
 ├── IncidentNotFound
 ├── WorkerNotFound
 ├── ScheduleNotFound
@@ -23,8 +25,11 @@ LeaseforgeError
 ├── TooManyFollowUps      an attempt enqueued too many follow-up jobs
 ├── AttemptEnded          a follow-up job was enqueued after the attempt ended
 ├── JournalUnavailable    Postgres cannot be reached, or its tables do not fit
+├── LifespanFailed        the lifespan of the worker's App raised an exception
+├── WorkerStuck           tasks that do not stop hold all slots of the worker
 └── StoreError
     ├── StoreUnavailable  Redis does not answer; the outcome of a write is unknown
+    │   ├── ReplicasUnavailable  too few replicas are in sync for the write
     │   └── JournalLate   Postgres does not have a job yet that a producer waits for
     ├── StoreFull         Redis is out of memory and refuses new jobs
     ├── JournalFull       Postgres has not taken changes for a while; new jobs are refused
@@ -32,6 +37,7 @@ LeaseforgeError
     └── ScriptFault       a script failed inside Redis
         └── WrongKeyType  another program has written one of our keys
 
+`leaseforge.tasks` adds TaskError and BadPayload.
 Expected outcomes of a race (fenced, paused, empty) are return values, not exceptions.
 """
 

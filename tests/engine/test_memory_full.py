@@ -57,7 +57,7 @@ def test_new_jobs_are_refused_and_nothing_of_them_is_left(live_queue: LiveQueue)
     assert live_queue.run(enqueue_job(job)).answer is ResultCode.CREATED
 
 
-def test_a_client_hears_it_at_once_however_long_it_would_wait_for_a_server(live_queue: LiveQueue) -> None:
+def test_a_client_does_not_retry_when_memory_is_full(live_queue: LiveQueue) -> None:
     with Client(live_queue.url, timeout=3600.0) as client, without_memory(live_queue), pytest.raises(StoreFull):
         client.enqueue("work", queue=live_queue.name)
 

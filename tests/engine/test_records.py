@@ -37,9 +37,7 @@ entries = st.one_of(
 )
 @example(fields={}, history=[b"\x91" * 100_000], score=None)
 @example(fields={"state": b"running", "token": b"1.w"}, history=[], score=b"inf")
-def test_a_job_is_made_of_whatever_is_there(
-    fields: dict[str, bytes], history: list[bytes], score: bytes | None
-) -> None:
+def test_a_damaged_record_still_decodes(fields: dict[str, bytes], history: list[bytes], score: bytes | None) -> None:
     flat = [word for name, value in fields.items() for word in (name.encode(), value)]
 
     job = read_job("line", "id", read_fields(flat), history=history, score=score)

@@ -213,7 +213,7 @@ def test_every_key_of_no_queue_is_on_the_page_and_every_one_on_the_page_exists(l
         assert {names[known] for known in documented(name, names)} == {lived.raw.type(key).decode()}, name
 
 
-def test_what_stood_in_the_place_of_a_record_is_kept_where_the_page_says(live_queue: LiveQueue) -> None:
+def test_a_quarantined_value_is_kept_under_the_documented_key(live_queue: LiveQueue) -> None:
     job_id = live_queue.add()
     live_queue.raw.delete(live_queue.record_key(job_id))
     live_queue.raw.rpush(live_queue.record_key(job_id), "foreign")

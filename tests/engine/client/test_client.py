@@ -134,7 +134,7 @@ async def test_only_the_given_limits_change(client: Any, live_queue: LiveQueue) 
     assert (limits.rate, limits.max_running, limits.keep_for, limits.dead_keep_for) == (2.5, None, 3600, 60)
 
 
-async def test_the_same_refusals(client: Any, live_queue: LiveQueue) -> None:
+async def test_both_clients_reject_the_same_input(client: Any, live_queue: LiveQueue) -> None:
     job_id = live_queue.add(idempotency_key="k")
 
     attempts: list[tuple[Callable[[], Awaitable[Any]], type[Exception]]] = [
@@ -162,7 +162,7 @@ async def test_the_same_refusals(client: Any, live_queue: LiveQueue) -> None:
             await attempt()
 
 
-async def test_the_same_word_when_nobody_answers() -> None:
+async def test_both_clients_report_an_unreachable_redis_alike() -> None:
     url = f"redis://127.0.0.1:{free_port()}/0"
 
     with Client(url, timeout=0.05) as client, pytest.raises(StoreUnavailable):
@@ -198,7 +198,7 @@ async def test_an_async_client_refuses_a_second_event_loop_while_the_first_is_op
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_a_call_gives_up_after_five_seconds_unless_told_otherwise(kind: type[Client | AsyncClient]) -> None:
+def test_the_default_timeout_is_five_seconds(kind: type[Client | AsyncClient]) -> None:
     store = kind("redis://127.0.0.1/0").store
 
     assert store.retry_s == 5.0
@@ -207,7 +207,7 @@ def test_a_call_gives_up_after_five_seconds_unless_told_otherwise(kind: type[Cli
     assert kind("redis://127.0.0.1/0", timeout=timedelta(seconds=1)).store.timeout_s == 0.5
 
 
-def test_everything_promised_by_the_package_is_there() -> None:
+def test_every_exported_name_can_be_imported() -> None:
     assert sorted(leaseforge.__all__) == list(leaseforge.__all__)
     assert all(hasattr(leaseforge, name) for name in leaseforge.__all__)
     assert set(leaseforge.__all__) <= set(dir(leaseforge))

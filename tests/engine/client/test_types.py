@@ -31,7 +31,7 @@ async def test_an_async_clients_answers_have_types_once_awaited(live_queue: Live
         assert_type(await client.cancel(stored), bool)
 
 
-def test_a_checker_refuses_what_would_fail(live_queue: LiveQueue) -> None:
+def test_the_type_checker_rejects_wrong_calls(live_queue: LiveQueue) -> None:
     with Client(live_queue.url) as client:
         _ = [
             lambda: client.enqueue(7),  # type: ignore[call-overload]  # a task's name is text

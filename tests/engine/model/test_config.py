@@ -28,13 +28,13 @@ class Sample:
     word: str = setting("SAMPLE_WORD", default="", help="the key", secret=True)
 
 
-def test_defaults_stand_where_nothing_is_set() -> None:
+def test_unset_variables_use_defaults() -> None:
     sample = read_settings(Sample, {"SAMPLE_NAME": "ada", "SAMPLE_SLOTS": ""})
 
     assert sample == Sample("ada", 4, 1.5, "")
 
 
-def test_every_wrong_variable_is_told_at_once_by_its_name() -> None:
+def test_all_invalid_variables_are_reported_by_name() -> None:
     with pytest.raises(SettingsError) as refused:
         read_settings(Sample, {"SAMPLE_SLOTS": "eleven", "SAMPLE_PAUSE": "-1"})
 
@@ -42,7 +42,7 @@ def test_every_wrong_variable_is_told_at_once_by_its_name() -> None:
     assert "is required: who" in str(refused.value)
 
 
-def test_a_secret_may_stand_in_a_file_and_is_never_shown(tmp_path: Path) -> None:
+def test_a_secret_is_read_from_a_file_and_never_shown(tmp_path: Path) -> None:
     file = tmp_path / "word"
     file.write_text("open sesame\n")
 
@@ -60,7 +60,7 @@ def test_a_secret_may_stand_in_a_file_and_is_never_shown(tmp_path: Path) -> None
     ],
     ids=["missing", "twice"],
 )
-def test_a_secret_that_cannot_be_had_is_a_problem(environ: dict[str, str]) -> None:
+def test_an_unreadable_secret_is_an_error(environ: dict[str, str]) -> None:
     with pytest.raises(SettingsError, match="SAMPLE_WORD"):
         read_settings(Sample, environ)
 
@@ -101,7 +101,7 @@ def test_words_flags_and_addresses() -> None:
             parse(text)
 
 
-def test_a_wrong_redis_url_is_told_without_its_password() -> None:
+def test_an_invalid_redis_url_is_reported_without_its_password() -> None:
     with pytest.raises(SettingsError) as refused:
         read_settings(EngineSettings, {"LEASEFORGE_REDIS_URL": "http://:secret-word@cache"})
 

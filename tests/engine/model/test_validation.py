@@ -47,7 +47,7 @@ def of_kind(value: object) -> str:
     ],
     ids=of_kind,
 )
-def test_bytes_travel_as_they_are_and_the_rest_as_json(payload: Any, body: bytes, content_type: str) -> None:
+def test_bytes_stay_unchanged_and_other_payloads_become_json(payload: Any, body: bytes, content_type: str) -> None:
     job = new_job("work", payload)
 
     assert (job.payload, job.content_type) == (body, content_type)
@@ -91,7 +91,7 @@ def test_a_job_gets_an_id_of_its_own() -> None:
     ],
     ids=of_kind,
 )
-def test_what_is_within_its_bounds_is_accepted(fields: dict[str, Any]) -> None:
+def test_values_within_their_limits_are_accepted(fields: dict[str, Any]) -> None:
     job = new_job(**{"type": "work"} | fields)
 
     assert check_job(job) is job
@@ -137,14 +137,14 @@ UNSEEN = (
     ],
     ids=of_kind,
 )
-def test_what_breaks_a_rule_is_refused_by_the_fields_name(field: str, value: Any) -> None:
+def test_an_invalid_value_names_its_field(field: str, value: Any) -> None:
     with pytest.raises(BadInput) as refused:
         new_job(**{"type": "work", field: value})
 
     assert [problem.field for problem in refused.value.problems] == [field]
 
 
-def test_every_broken_rule_is_told_at_once() -> None:
+def test_all_invalid_fields_are_reported_together() -> None:
     with pytest.raises(BadInput) as refused:
         new_job("", queue="a b", priority=2**40, delay_ms=-1, tags=["", "ok"], max_attempts=-1)
 
@@ -157,7 +157,7 @@ def test_a_delay_and_an_instant_exclude_each_other() -> None:
         new_job("work", at=SOON, delay_ms=1)
 
 
-def test_json_nested_beyond_reason_is_refused() -> None:
+def test_too_deeply_nested_json_is_refused() -> None:
     nested: list[Any] = []
     for _ in range(100_000):
         nested = [nested]

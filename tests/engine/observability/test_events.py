@@ -75,7 +75,7 @@ def test_every_event_has_a_row_and_every_row_an_event() -> None:
     assert sorted(rows()) == sorted(EVENTS.values())
 
 
-def test_a_name_is_its_constants_in_small_letters() -> None:
+def test_an_event_name_is_its_constant_in_lower_case() -> None:
     assert {name: name.lower() for name in EVENTS} == EVENTS
 
 

@@ -44,7 +44,7 @@ def told() -> Iterator[Told]:
     made.server.close()
 
 
-def test_all_is_well(told: Told) -> None:
+def test_probes_pass_for_a_healthy_worker(told: Told) -> None:
     assert told.status("/livez") == (200, {"status": "ok"})
     assert told.status("/health") == (200, {"status": "ok", "redis": "ok"})
     assert told.status("/ready?verbose=1") == (200, {"status": "ready", "redis": "ok"})
@@ -76,7 +76,7 @@ def test_other_paths_and_methods_are_refused(told: Told) -> None:
     assert told.ask("/livez", "HEAD")[::2] == (200, b"")
 
 
-def test_a_busy_address_is_told_with_the_setting_that_changes_it(told: Told) -> None:
+def test_a_busy_address_error_names_the_setting(told: Told) -> None:
     with pytest.raises(AddressInUse, match=r"is in use: .*LEASEFORGE_METRICS_ADDR"):
         HealthServer(told.server.address, health=lambda: Health(True, True), metrics=bytes)
 
@@ -93,12 +93,12 @@ def test_a_second_worker_takes_a_free_port_unless_its_address_was_set(told: Told
     assert not isinstance(given.metrics_address, PreferredAddress)
 
 
-def test_an_address_of_another_machine_is_told_too() -> None:
+def test_an_address_of_another_machine_is_reported() -> None:
     with pytest.raises(AddressInUse, match="cannot be used"):
         HealthServer(("192.0.2.1", 8081), health=lambda: Health(True, True), metrics=bytes)
 
 
-def test_with_a_token_only_who_sends_it_gets_metrics() -> None:
+def test_metrics_require_the_configured_token() -> None:
     told = Told(metrics_token="a-token-for-scrapers")
     try:
         refused = [told.ask("/metrics"), told.ask("/metrics", Authorization="Bearer another-token-here")]

@@ -169,7 +169,7 @@ def test_secrets_and_payloads_are_left_out_wherever_they_stand(capsys: pytest.Ca
         "lf_0123456789abcdef_abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQ",
     ],
 )
-def test_tokens_are_known_by_their_look(secret: str) -> None:
+def test_tokens_are_masked_by_their_format(secret: str) -> None:
     assert redacted_text(f"a request with {secret} in it") == f"a request with {MASK} in it"
 
 
@@ -187,13 +187,13 @@ def test_secrets_in_a_text_are_found_in_any_case(text: str) -> None:
     assert MASK in redacted_text(text)
 
 
-def test_what_is_no_secret_stays() -> None:
+def test_ordinary_values_are_not_masked() -> None:
     text = "job 0190-af of queue mail: https://jobs.example.com/console/jobs?x=1 answered 503, see ada@example.com"
 
     assert redacted_text(text) == text
 
 
-def test_a_traceback_steers_no_terminal_and_forges_no_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_a_traceback_are_escaped(capsys: pytest.CaptureFixture[str]) -> None:
     configure_logging("info", format="text")
     told = "\x1b[2J\x9b31m\u202e\r"
 
@@ -209,7 +209,7 @@ def test_a_traceback_steers_no_terminal_and_forges_no_line(capsys: pytest.Captur
     assert [line for line in written.split("\n") if line.startswith("09:00:00")] == []
 
 
-def test_a_child_is_told_the_level_only_if_the_log_is_ours() -> None:
+def test_a_child_gets_the_level_only_if_leaseforge_configured_logging() -> None:
     configure_logging("info,worker=debug", format="json")
     ours = configured_logging()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.INFO))

@@ -46,7 +46,7 @@ def test_what_only_looks_like_a_secret_stays(content: bytes) -> None:
 @pytest.mark.parametrize(
     "content_type", ["application/json; charset=utf-8", "Application/JSON", "application/vnd.shop.order+json"]
 )
-def test_json_is_masked_by_whatever_name_its_producer_calls_it(content_type: str) -> None:
+def test_json_is_masked_under_any_json_content_type(content_type: str) -> None:
     result = shown(b'{"password": "hunter2"}', content_type)
 
     assert (result.json, result.base64, result.is_masked) == (b'{"password":"[masked]"}', None, True)
@@ -83,7 +83,7 @@ def test_what_is_too_deep_to_search_for_secrets_is_not_shown() -> None:
         b'{"password": {"old": "hunter2"}, "password": null}',
     ],
 )
-def test_of_a_name_that_stands_twice_only_what_was_looked_at_is_shown(content: bytes) -> None:
+def test_a_duplicate_json_key_shows_only_the_checked_value(content: bytes) -> None:
     result = shown(content)
 
     assert result.is_masked
@@ -111,5 +111,5 @@ def test_json_only_others_can_read_is_not_shown(content: bytes) -> None:
     assert result.base64 is None
 
 
-def test_nothing_is_shown_of_nothing() -> None:
+def test_empty_content_shows_nothing() -> None:
     assert shown(None).json is None

@@ -8,7 +8,7 @@ from leaseforge.observability.metrics import has_bearer_token, parse_metrics_tok
 @pytest.mark.parametrize(
     "text", ["", "short", "fifteen-letters", "with a space in the middle", "mit-Umläuten-und-mehr"]
 )
-def test_a_token_that_cannot_be_one_is_refused(text: str) -> None:
+def test_an_invalid_token_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="at least 16 visible ASCII characters"):
         parse_metrics_token(text)
 
@@ -31,5 +31,5 @@ def test_a_token_is_taken_without_the_line_end_of_its_file() -> None:
         (None, False),
     ],
 )
-def test_only_the_token_itself_opens(header: str | None, fits: bool) -> None:
+def test_only_the_exact_token_is_accepted(header: str | None, fits: bool) -> None:
     assert has_bearer_token(header, "a-token-for-scrapers") is fits

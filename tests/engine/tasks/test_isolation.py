@@ -103,7 +103,7 @@ def test_the_app_is_found_if_there_is_one() -> None:
     assert own.app is None
 
 
-def test_tasks_that_share_the_workers_process_need_no_place() -> None:
+def test_tasks_without_isolation_need_no_import_path() -> None:
     def local(ctx: Any) -> None: ...
 
     assert Registry([task(local)]).task_references() == ()
@@ -116,7 +116,7 @@ def test_a_made_task_with_middleware_of_its_own_must_be_kept_somewhere() -> None
         Registry([made]).task_references()
 
 
-def test_the_started_program_is_no_place(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_task_in_the_main_module_has_no_import_path(monkeypatch: pytest.MonkeyPatch) -> None:
     main = ModuleType("__main__")
     value = object()
     vars(main)["value"] = value
@@ -129,6 +129,6 @@ def test_the_started_program_is_no_place(monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.mark.parametrize(
     "place", [ImportPath("no_such_module", "x"), ImportPath(HERE, "no_such"), ImportPath(HERE, "plain.no.such")]
 )
-def test_what_is_not_there_is_an_error(place: ImportPath) -> None:
+def test_importing_a_missing_object_raises(place: ImportPath) -> None:
     with pytest.raises((ImportError, AttributeError)):
         import_object(place)

@@ -100,7 +100,7 @@ async def test_hooks_surround_the_handler_the_registrys_outside_the_tasks_own(ki
     ]
 
 
-async def test_an_error_goes_outwards_and_stays_what_it_was(kind: str) -> None:
+async def test_an_error_propagates_outwards_unchanged(kind: str) -> None:
     notes: Notes = []
     made = noting(kind)
     one = task(handler_of(kind, notes, fails=True))
@@ -154,7 +154,7 @@ async def test_an_error_hook_that_raises_is_logged_and_hides_nothing(kind: str) 
     assert (line["event"], line["middleware"], line["kind"]) == ("middleware_failed", made.__name__, "LookupError")
 
 
-async def test_a_stop_is_told_as_an_error() -> None:
+async def test_a_stop_calls_the_error_hooks() -> None:
     notes: Notes = []
     started = asyncio.Event()
 

@@ -81,7 +81,7 @@ def test_options_out_of_range_are_refused_by_name(options: dict[str, Any], word:
         def handler(ctx: Context) -> None: ...
 
 
-def test_all_wrong_options_are_told_at_once() -> None:
+def test_all_invalid_options_are_reported_together() -> None:
     with pytest.raises(TaskError, match=r"task 'both'.*timeout.*max_attempts"):
 
         @task(name="both", max_attempts=-1, timeout=0)
@@ -247,7 +247,7 @@ def test_a_jobs_own_options_win_over_its_tasks_and_those_over_the_defaults() -> 
     assert defaults == RetryPolicy(10, None, 5_000, 600_000)
 
 
-def test_a_declared_payload_is_told_as_json_schema() -> None:
+def test_a_declared_payload_has_a_json_schema() -> None:
     @task
     async def declares(ctx: Context, payload: Mail) -> None: ...
 
@@ -268,7 +268,7 @@ def test_a_declared_payload_is_told_as_json_schema() -> None:
     assert schema["required"] == ["to"]
 
 
-def test_a_payload_no_schema_can_tell_has_no_form_and_is_read_all_the_same() -> None:
+def test_a_payload_without_a_json_schema_is_still_decoded() -> None:
     class Odd(msgspec.Struct):
         to: str
         at: object = None

@@ -65,7 +65,7 @@ def unwritable(ctx: Context) -> object:
     return object()
 
 
-def test_a_completed_trial_tells_all_that_a_job_would_show() -> None:
+def test_a_completed_result_has_the_fields_of_the_job() -> None:
     trial = run_task(send, {"to": "ada"}, queue="mail", attempt=2)
 
     assert trial.state is JobState.COMPLETED
@@ -103,7 +103,7 @@ def test_a_failed_trial_tells_why_and_what_comes_next_and_drops_the_follow_ups()
         (b"{oops", {}, "bad_payload"),
     ],
 )
-def test_a_dead_trial_tells_its_reason(payload: Any, fields: dict[str, Any], reason: str) -> None:
+def test_a_dead_result_has_its_reason(payload: Any, fields: dict[str, Any], reason: str) -> None:
     trial = run_task(send, payload, **fields)
 
     assert (trial.state, trial.reason, trial.retry_in) == (JobState.DEAD, reason, None)
@@ -207,7 +207,7 @@ def test_too_many_follow_ups_are_refused_as_in_a_worker() -> None:
     assert isinstance(run_task(greedy).exception, TooManyFollowUps)
 
 
-def test_nothing_can_be_asked_for_after_the_end() -> None:
+def test_follow_ups_are_refused_after_the_attempt_ends() -> None:
     kept: list[Context] = []
 
     @task

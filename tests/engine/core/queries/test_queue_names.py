@@ -16,7 +16,7 @@ def names_sent(live_queue: LiveQueue) -> int:
     return int(stats["cmdstat_zscore"]["calls"]) if "cmdstat_zscore" in stats else 0
 
 
-def test_a_known_queue_is_not_named_again_with_each_job(live_queue: LiveQueue) -> None:
+def test_a_known_queue_is_registered_only_once(live_queue: LiveQueue) -> None:
     enqueue(live_queue, "mail")
     before = names_sent(live_queue)
 
@@ -26,7 +26,7 @@ def test_a_known_queue_is_not_named_again_with_each_job(live_queue: LiveQueue) -
     assert names_sent(live_queue) == before
 
 
-def test_a_queue_is_named_again_after_the_server_lost_its_data(live_queue: LiveQueue) -> None:
+def test_a_queue_is_registered_again_after_data_loss(live_queue: LiveQueue) -> None:
     enqueue(live_queue, "mail")
     live_queue.raw.flushdb()
 

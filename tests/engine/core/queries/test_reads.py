@@ -84,7 +84,7 @@ def test_queues_come_in_the_order_of_their_names(live_queue: LiveQueue) -> None:
     assert [info.name for info in live_queue.run(list_queues())] == ["B", "a", "b", "c.1"]
 
 
-def test_an_unknown_queue_is_told(live_queue: LiveQueue) -> None:
+def test_an_unknown_queue_raises(live_queue: LiveQueue) -> None:
     with pytest.raises(QueueNotFound):
         live_queue.run(get_queue("nowhere"))
     with pytest.raises(BadInput):
@@ -94,7 +94,7 @@ def test_an_unknown_queue_is_told(live_queue: LiveQueue) -> None:
 
 
 @pytest.mark.parametrize("job_id", ["", "x", "{}", str(uuid.UUID(int=0)), "../../etc", "A" * 36])
-def test_an_unknown_job_is_told(live_queue: LiveQueue, job_id: str) -> None:
+def test_an_unknown_job_raises(live_queue: LiveQueue, job_id: str) -> None:
     live_queue.add()
 
     with pytest.raises(JobNotFound):
@@ -179,7 +179,7 @@ def test_throughput_of_all_queues_is_their_sum_and_of_one_its_own(live_queue: Li
     assert live_queue.run(get_throughput(seconds=10**9)).points[0].at < datetime.now(UTC)
 
 
-def test_queues_read_on_two_sides_of_a_steps_end_are_not_added_up_one_step_apart() -> None:
+def test_throughput_aligns_queues_read_across_a_bucket_boundary() -> None:
     quiet, busy = [0] * len(SERIES), [1] * len(SERIES)
 
     call = add_statistics_call(
@@ -190,12 +190,12 @@ def test_queues_read_on_two_sides_of_a_steps_end_are_not_added_up_one_step_apart
     assert triples == [(3, name, 2) for name in SERIES]
 
 
-def test_only_one_process_at_a_time_adds_up(live_queue: LiveQueue) -> None:
+def test_only_one_process_sums_throughput_at_a_time(live_queue: LiveQueue) -> None:
     assert live_queue.run(roll_up_all(holder="one"))
     assert not live_queue.run(roll_up_all(holder="two"))
 
 
-def test_without_any_queue_nothing_went_through(live_queue: LiveQueue) -> None:
+def test_throughput_is_zero_without_queues(live_queue: LiveQueue) -> None:
     assert {point.enqueued for point in live_queue.run(get_throughput()).points} == {0}
 
 
@@ -205,7 +205,7 @@ def test_totals_are_the_sum_over_queues(live_queue: LiveQueue) -> None:
     assert sum_totals(live_queue.run(list_queues()))["enqueued"] == 3
 
 
-def test_statistics_go_after_two_hours(live_queue: LiveQueue) -> None:
+def test_statistics_expire_after_two_hours(live_queue: LiveQueue) -> None:
     live_queue.add()
 
     [bucket] = live_queue.raw.keys(live_queue.key("stats:*"))

@@ -63,9 +63,7 @@ def test_jobs_of_every_state_are_deleted_restored_and_erased(live_queue: LiveQue
     assert live_queue.raw.keys("lf:{line}:job:*") == []
 
 
-def test_jobs_that_changed_or_went_after_they_were_written_down_are_passed_over(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_jobs_changed_or_deleted_after_collecting_are_skipped(live_queue: LiveQueue, runner: Runner) -> None:
     kept, retried, gone, twice = bring(live_queue, JobState.DEAD, 4)
     ready = runner.collect(runner.create("retry", queue=live_queue.name))
     live_queue.run(retry_job(retried, action_id="by hand"))
@@ -82,9 +80,7 @@ def test_jobs_that_changed_or_went_after_they_were_written_down_are_passed_over(
     assert live_queue.state(twice) == "dead"
 
 
-def test_a_job_enqueued_anew_under_a_deleted_ones_id_is_not_the_one_written_down(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_a_new_job_with_a_collected_id_is_skipped(live_queue: LiveQueue, runner: Runner) -> None:
     job_id = live_queue.add()
     ready = runner.collect(runner.create("cancel", queue=live_queue.name))
     live_queue.run(delete_job(job_id))
@@ -137,9 +133,7 @@ def test_a_fault_at_one_job_stops_no_other(live_queue: LiveQueue, runner: Runner
     assert (live_queue.state(broken), live_queue.state(whole)) == ("dead", "ready")
 
 
-def test_foreign_keys_among_the_queues_own_are_noticed_before_anything_is_done(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_keys_of_the_wrong_type_are_detected_before_any_change(live_queue: LiveQueue, runner: Runner) -> None:
     ids = bring(live_queue, JobState.DEAD, 3)
     ready = runner.start(runner.collect(runner.create("retry", queue=live_queue.name)))
 
@@ -165,9 +159,7 @@ def test_a_lost_reply_acts_on_no_job_twice_and_takes_no_second_chunk(live_queue:
     assert work.counts().done == 50
 
 
-def test_another_process_goes_on_where_one_ended_and_the_old_one_is_refused(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_a_new_runner_resumes_and_the_old_one_is_fenced(live_queue: LiveQueue, runner: Runner) -> None:
     ids = bring(live_queue, JobState.DEAD, 50)
     ready = runner.start(runner.collect(runner.create("retry", queue=live_queue.name)))
     runner.act(ready, limit=20)
@@ -217,7 +209,7 @@ def test_nothing_is_acted_on_after_a_pause_or_an_abort_has_answered(
         assert replays(live_queue, ids) == [1] * 30
 
 
-def test_replayed_jobs_stand_in_line_in_the_order_they_died(live_queue: LiveQueue, runner: Runner) -> None:
+def test_retried_jobs_are_queued_in_the_order_they_died(live_queue: LiveQueue, runner: Runner) -> None:
     ids = bring(live_queue, JobState.DEAD, 5)
     for at, job_id in enumerate(reversed(ids)):
         live_queue.age("dead", [job_id], by_ms=10_000 - at)
@@ -231,7 +223,7 @@ def test_replayed_jobs_stand_in_line_in_the_order_they_died(live_queue: LiveQueu
     assert live_queue.take_wake_token()
 
 
-def test_a_server_that_takes_over_reads_how_far_it_is_and_not_the_jobs(live_queue: LiveQueue, runner: Runner) -> None:
+def test_a_new_runner_reads_the_progress_but_not_the_jobs(live_queue: LiveQueue, runner: Runner) -> None:
     bring(live_queue, JobState.DEAD, 6)
     made = runner.create("retry", queue=live_queue.name)
     runner.collect(made)
@@ -269,7 +261,7 @@ def test_outcomes_of_replayed_jobs_are_counted_once(live_queue: LiveQueue, runne
     assert live_queue.raw.zcard(live_queue.key(f"bulk:{made.id}:watched")) == 1
 
 
-def test_of_what_is_over_nothing_is_left_in_the_queue(live_queue: LiveQueue, runner: Runner) -> None:
+def test_an_ended_operation_leaves_no_keys_in_the_queue(live_queue: LiveQueue, runner: Runner) -> None:
     bring(live_queue, JobState.DEAD, 3)
     work = runner.do("retry", queue=live_queue.name)
 

@@ -76,7 +76,7 @@ def bring(live_queue: LiveQueue, state: JobState, count: int = 1, **fields: Any)
 
 
 @pytest.mark.parametrize("state", list(JobState))
-def test_what_comes_into_a_state_after_the_moment_is_not_written_down(
+def test_jobs_that_enter_the_state_later_are_not_collected(
     live_queue: LiveQueue, runner: Runner, state: JobState
 ) -> None:
     before = bring(live_queue, state, 3)
@@ -94,7 +94,7 @@ def test_what_comes_into_a_state_after_the_moment_is_not_written_down(
 
 
 @pytest.mark.parametrize("action", list(BulkAction))
-def test_an_action_takes_the_states_it_can_do_something_to(
+def test_an_action_collects_only_the_states_it_applies_to(
     live_queue: LiveQueue, runner: Runner, action: BulkAction
 ) -> None:
     by_state: dict[JobState, str] = {
@@ -108,7 +108,7 @@ def test_an_action_takes_the_states_it_can_do_something_to(
     assert sorted(runner.chosen(made)) == sorted(by_state[state] for state in ACTION_STATES[action])
 
 
-def test_a_walk_goes_on_behind_its_place_although_jobs_leave_meanwhile(live_queue: LiveQueue, runner: Runner) -> None:
+def test_collecting_resumes_at_its_cursor_while_jobs_leave(live_queue: LiveQueue, runner: Runner) -> None:
     ids = bring(live_queue, JobState.DEAD, 350)
     live_queue.age("dead", ids, by_ms=60_000)  # all at one instant: only the id orders them
     made = runner.create("retry", queue=live_queue.name)
@@ -125,9 +125,7 @@ def test_a_walk_goes_on_behind_its_place_although_jobs_leave_meanwhile(live_queu
     assert set(chosen) == set(seen) | set(sorted(set(ids) - set(seen))[30:])
 
 
-def test_running_jobs_whose_leases_are_renewed_meanwhile_are_written_down_once(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_running_jobs_are_collected_once_despite_lease_renewals(live_queue: LiveQueue, runner: Runner) -> None:
     ids = live_queue.add_many(250)
     claimed = [job for _ in range(2) for job in live_queue.claim(125)]
     made = runner.create("cancel", queue=live_queue.name, state=JobState.RUNNING)
@@ -166,7 +164,7 @@ def test_groups_of_several_queues_are_one_operation(live_queue: LiveQueue, other
     assert sorted(ready.queues) == sorted([live_queue.name, other.name])
 
 
-def test_orders_about_other_groups_do_not_meet() -> None:
+def test_requests_for_different_groups_do_not_overlap() -> None:
     def of(*groups: BulkGroup, **more: Any) -> BulkRequest:
         return order("retry", {"groups": groups, **more})
 
@@ -207,7 +205,7 @@ def test_excluded_jobs_are_not_collected(live_queue: LiveQueue, other: LiveQueue
         assert [job.id for job in ready.sample] == [wanted]
 
 
-def test_filters_hold_together(live_queue: LiveQueue, runner: Runner) -> None:
+def test_all_filters_must_match(live_queue: LiveQueue, runner: Runner) -> None:
     wanted = bring(live_queue, JobState.DEAD, 2, tags=("red", 'odd","tag'))
     bring(live_queue, JobState.DEAD, 1, tags=("blue",))
     bring(live_queue, JobState.DEAD, 1)
@@ -242,7 +240,7 @@ def test_filters_hold_together(live_queue: LiveQueue, runner: Runner) -> None:
     assert found(created=f">={(died_at + timedelta(minutes=1)).isoformat()}") == []
 
 
-def test_words_of_the_error_are_looked_for_as_a_search_does(live_queue: LiveQueue, runner: Runner) -> None:
+def test_error_text_matches_as_in_a_search(live_queue: LiveQueue, runner: Runner) -> None:
     long, short = live_queue.add(), live_queue.add()
     live_queue.kill(long, error_kind="Timeout", error_message="x" * 100 + " Pay.Example is away")
     live_queue.kill(short, error_kind="ValueError", error_message="bad address")
@@ -258,7 +256,7 @@ def test_words_of_the_error_are_looked_for_as_a_search_does(live_queue: LiveQueu
     assert found("bad address", id=(long, short)) == [short]
 
 
-def test_some_states_leave_the_others_alone(live_queue: LiveQueue, runner: Runner) -> None:
+def test_a_state_filter_excludes_other_states(live_queue: LiveQueue, runner: Runner) -> None:
     waiting = [bring(live_queue, state)[0] for state in (JobState.SCHEDULED, JobState.RETRYING)]
     bring(live_queue, JobState.READY)
     bring(live_queue, JobState.RUNNING)
@@ -269,7 +267,7 @@ def test_some_states_leave_the_others_alone(live_queue: LiveQueue, runner: Runne
     assert sorted(runner.chosen(made)) == sorted(waiting)
 
 
-def test_named_jobs_are_each_written_down_once_and_only_as_they_are_now(live_queue: LiveQueue, runner: Runner) -> None:
+def test_jobs_given_by_id_are_collected_once_in_their_current_state(live_queue: LiveQueue, runner: Runner) -> None:
     """A selection by hand: at most a thousand ids, of which some moved on between the look and the click."""
     dead = bring(live_queue, JobState.DEAD, 150)
     gone, moved = dead[0], dead[1]
@@ -296,7 +294,7 @@ def test_jobs_of_all_queues_are_found(live_queue: LiveQueue, runner: Runner) -> 
     assert not live_queue.raw.exists(f"lf:{{third}}:bulk:{ready.id}")
 
 
-def test_no_more_than_the_bound_is_written_down_and_that_is_said(live_queue: LiveQueue, runner: Runner) -> None:
+def test_collecting_stops_at_the_limit(live_queue: LiveQueue, runner: Runner) -> None:
     bring(live_queue, JobState.DEAD, 130)
 
     ready = runner.collect(runner.create("retry", queue=live_queue.name), most=120)
@@ -318,9 +316,7 @@ def test_a_lost_reply_makes_no_step_twice(live_queue: LiveQueue, runner: Runner)
     assert work.counts().total == 150
 
 
-def test_another_process_goes_on_where_one_ended_and_the_old_one_is_refused(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_a_new_runner_resumes_and_the_old_one_is_fenced(live_queue: LiveQueue, runner: Runner) -> None:
     ids = bring(live_queue, JobState.DEAD, 250)
     made = runner.create("retry", queue=live_queue.name)
     runner.step(made)

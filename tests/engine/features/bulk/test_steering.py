@@ -71,7 +71,7 @@ def test_each_step_is_possible_in_its_states_only(
 
 
 @pytest.mark.parametrize("operation_id", ["", "x" * 65, "no-such", "0" * 32, "*", "é"])
-def test_what_is_not_there_is_not_found(live_queue: LiveQueue, operation_id: str) -> None:
+def test_an_unknown_operation_is_not_found(live_queue: LiveQueue, operation_id: str) -> None:
     for plan in (
         get_operation(operation_id),
         *(getattr(actions, f"{verb}_operation")(operation_id, user="ada") for verb in ALLOWED),
@@ -118,7 +118,7 @@ def test_the_runner_overrules_no_operator(live_queue: LiveQueue, runner: Runner)
     assert live_queue.run(get_operation(made.id)).state == "paused"
 
 
-def test_a_runner_that_does_not_lead_any_more_says_nothing(live_queue: LiveQueue, runner: Runner) -> None:
+def test_a_former_leader_changes_nothing(live_queue: LiveQueue, runner: Runner) -> None:
     made = in_state(live_queue, runner, BulkState.RUNNING)
     Runner(live_queue, "two")
 
@@ -128,7 +128,7 @@ def test_a_runner_that_does_not_lead_any_more_says_nothing(live_queue: LiveQueue
     assert live_queue.run(get_operation(made.id)).counts.done == 0
 
 
-def test_only_so_many_may_be_alive(live_queue: LiveQueue, runner: Runner) -> None:
+def test_unfinished_operations_are_limited(live_queue: LiveQueue, runner: Runner) -> None:
     made = [runner.create("cancel", queue=live_queue.name) for _ in range(limits.MAX_OPERATIONS_ALIVE)]
 
     with live_queue.unchanged(), pytest.raises(TooManyOperations, match=r"run or abort one first$"):
@@ -151,9 +151,7 @@ def test_only_so_many_may_be_alive(live_queue: LiveQueue, runner: Runner) -> Non
     assert page.items[0].created_at >= page.items[4].created_at  # type: ignore[operator]  # all have one
 
 
-def test_one_account_fills_no_more_than_its_share_and_hears_what_stands_there(
-    live_queue: LiveQueue, runner: Runner
-) -> None:
+def test_unfinished_operations_are_limited_for_each_user(live_queue: LiveQueue, runner: Runner) -> None:
     asked = order("cancel", {"queue": live_queue.name})
     made = [live_queue.run(create_operation(uuid4().hex, asked)).id for _ in range(limits.MAX_OPERATIONS_OF_ONE)]
 
@@ -171,7 +169,7 @@ def test_one_account_fills_no_more_than_its_share_and_hears_what_stands_there(
     assert live_queue.run(create_operation(uuid4().hex, asked)).order == asked
 
 
-def test_the_oldest_ended_ones_make_room(
+def test_the_oldest_ended_operations_are_trimmed(
     live_queue: LiveQueue, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(calls, "MAX_OPERATIONS", 3)
@@ -189,7 +187,7 @@ def test_the_oldest_ended_ones_make_room(
     assert len(live_queue.raw.keys("lf:{sys}:bulk:*")) == 3
 
 
-def test_it_is_kept_for_a_week_after_its_last_change(live_queue: LiveQueue, runner: Runner) -> None:
+def test_an_operation_expires_a_week_after_its_last_change(live_queue: LiveQueue, runner: Runner) -> None:
     made = runner.collect(runner.create("cancel", queue=live_queue.name))
 
     for key in (
@@ -222,7 +220,7 @@ def test_it_is_kept_for_a_week_after_its_last_change(live_queue: LiveQueue, runn
         ("stop_at_failure_rate", "delete", {"queue": "line"}, {"stop_at_failure_rate": 0.5}),
     ],
 )
-def test_what_cannot_be_carried_out_is_refused_by_name(
+def test_an_invalid_request_names_the_field(
     live_queue: LiveQueue, field: str, action: str, wanted: dict[str, Any], more: dict[str, Any]
 ) -> None:
     with pytest.raises(BadInput) as refused:
@@ -232,6 +230,6 @@ def test_what_cannot_be_carried_out_is_refused_by_name(
     assert live_queue.raw.keys("*") == []
 
 
-def test_a_queue_that_never_was_is_not_found(live_queue: LiveQueue) -> None:
+def test_an_unknown_queue_is_not_found(live_queue: LiveQueue) -> None:
     with pytest.raises(QueueNotFound):
         live_queue.run(create_operation(uuid4().hex, order("retry", {"queue": "nowhere"})))

@@ -114,7 +114,7 @@ def test_no_server_at_all_says_what_to_install(tmp_path: Path, monkeypatch: pyte
         choose_binary(tmp_path)
 
 
-def test_a_server_that_ends_at_once_is_reported_with_its_last_words(tmp_path: Path) -> None:
+def test_a_failed_start_reports_the_server_log(tmp_path: Path) -> None:
     server = EmbeddedServer(tmp_path / "data", config={"no-such-option": "1"})
 
     with pytest.raises(EmbeddedServerError, match="failed to start"):
@@ -122,7 +122,7 @@ def test_a_server_that_ends_at_once_is_reported_with_its_last_words(tmp_path: Pa
     server.stop()
 
 
-def test_a_port_that_answers_already_is_never_taken_for_ours(tmp_path: Path, server: OwnServer) -> None:
+def test_a_port_in_use_is_refused(tmp_path: Path, server: OwnServer) -> None:
     with pytest.raises(EmbeddedServerError, match="in use"):
         EmbeddedServer(tmp_path / "data", port=server.port, durable=False).start()
 

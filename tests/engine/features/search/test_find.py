@@ -89,7 +89,7 @@ def test_queues_are_merged_by_what_their_sets_are_sorted_by(
     assert {job.queue for job in listed} == {"line", "other"}
 
 
-def test_equal_times_are_told_apart_by_id(live_queue: LiveQueue, other: LiveQueue) -> None:
+def test_equal_times_are_ordered_by_id(live_queue: LiveQueue, other: LiveQueue) -> None:
     ids = live_queue.add_many(15, delay_ms=600_000) + other.add_many(15, delay_ms=600_000)
     at_ms = live_queue.now_ms() + 60_000
     live_queue.make_due(*ids, at_ms=at_ms)
@@ -104,7 +104,7 @@ def test_equal_times_are_told_apart_by_id(live_queue: LiveQueue, other: LiveQueu
     assert found(live_queue, 5, state=(JobState.DEAD,)) == sorted(dead, reverse=True)
 
 
-def test_a_page_goes_on_where_the_last_one_ended_whatever_came_or_went(live_queue: LiveQueue) -> None:
+def test_a_cursor_survives_added_and_removed_jobs(live_queue: LiveQueue) -> None:
     ids = live_queue.add_many(10)
     first = live_queue.run(find_jobs(JobQuery(), limit=4))
     for job_id in ids[:4]:
@@ -121,7 +121,7 @@ def test_a_page_goes_on_where_the_last_one_ended_whatever_came_or_went(live_queu
 
 
 @pytest.mark.parametrize("tag", [",", '","', '"', "[", "]", "\\", "a,b", "ä", "\N{PILE OF POO}", "%", "é".upper()])
-def test_a_tag_is_only_itself(live_queue: LiveQueue, tag: str) -> None:
+def test_a_tag_matches_exactly(live_queue: LiveQueue, tag: str) -> None:
     live_queue.add(tags=("a", "b", "c,d", 'e"f', "x\\"))
     wanted = live_queue.add(tags=("a", tag, "b"))
 
@@ -193,7 +193,7 @@ def test_a_group_is_listed_exactly_over_all_queues(live_queue: LiveQueue, other:
     assert found(live_queue, state=(JobState.DEAD,), group="nothing") == []
 
 
-def test_a_page_looks_at_a_bounded_number_of_jobs_and_leads_on(
+def test_a_page_scans_a_limited_number_of_jobs_and_returns_a_cursor(
     live_queue: LiveQueue, other: LiveQueue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_SEARCHED", 300)
@@ -241,7 +241,7 @@ def test_a_foreign_key_in_the_place_of_a_set_hides_no_other_queue(live_queue: Li
 ODD_MEMBERS = (b"\xff\x00" * 400, b"x", b"\xff" * 200, b"")
 
 
-def test_a_member_that_is_none_of_ours_stops_no_walk(live_queue: LiveQueue) -> None:
+def test_an_invalid_set_member_does_not_stop_the_scan(live_queue: LiveQueue) -> None:
     ids = sorted(live_queue.add_many(2, delay_ms=60_000))
     dead = ended(live_queue, 2)
     for state in ("scheduled", "dead"):
@@ -262,13 +262,13 @@ def test_an_invalid_cursor_is_refused(live_queue: LiveQueue, cursor: str) -> Non
         live_queue.run(find_jobs(JobQuery(), cursor=cursor))
 
 
-def test_an_unknown_queue_is_told_and_no_queue_at_all_is_empty(live_queue: LiveQueue) -> None:
+def test_an_unknown_queue_raises_and_no_queues_give_an_empty_page(live_queue: LiveQueue) -> None:
     with pytest.raises(QueueNotFound):
         live_queue.run(find_jobs(JobQuery().narrow(queue="nowhere")))
     assert live_queue.run(find_jobs(JobQuery())) == JobPage((), 0, 0, 0, None, 0)
 
 
-def test_many_queues_cost_a_page_no_more_than_a_few_looks_each(live_queue: LiveQueue) -> None:
+def test_a_page_reads_only_a_few_jobs_from_each_of_many_queues(live_queue: LiveQueue) -> None:
     live_queue.run(enqueue_jobs([new_job("work", queue=f"q{number}") for number in range(60) for _ in range(5)]))
 
     first = live_queue.run(find_jobs(JobQuery().narrow(state=(JobState.READY,)), limit=20))
@@ -301,7 +301,7 @@ def test_pages_of_far_more_queues_than_a_page_has_rows_hold_each_job_once_and_in
 
 
 @pytest.mark.parametrize("leaving", [1, 3, 20])
-def test_jobs_that_leave_while_a_page_is_read_take_no_others_along(live_queue: LiveQueue, leaving: int) -> None:
+def test_jobs_removed_during_a_read_hide_no_others(live_queue: LiveQueue, leaving: int) -> None:
     ids = spread(live_queue, queues=24, each=4)
     met = 0
 

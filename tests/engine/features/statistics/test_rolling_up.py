@@ -36,7 +36,7 @@ def test_each_bucket_is_added_once(live_queue: LiveQueue) -> None:
         assert coarse(live_queue, step) == {"enqueued": 43, "wait:3:mail": 3}
 
 
-def test_ticks_roll_up_by_the_way(live_queue: LiveQueue) -> None:
+def test_sweeps_roll_up_statistics(live_queue: LiveQueue) -> None:
     plant(live_queue, ago=5, completed=7)
 
     for _ in range(15):

@@ -43,7 +43,7 @@ def test_a_running_job_is_held_under_its_lease(live_queue: LiveQueue) -> None:
     assert one.lease.cancel_requested
 
 
-def test_a_lease_that_is_over_and_not_yet_taken_back_says_so(live_queue: LiveQueue) -> None:
+def test_an_expired_lease_is_marked_before_recovery(live_queue: LiveQueue) -> None:
     live_queue.add()
     claimed = live_queue.claim_one()
     live_queue.expire(claimed.id)
@@ -71,7 +71,7 @@ def test_the_jobs_a_worker_died_with_are_known_although_it_never_reported_them(l
     assert {(job.queue, job.type) for job in jobs} == {("line", "work")}
 
 
-def test_what_ended_or_another_worker_has_is_held_no_more(live_queue: LiveQueue) -> None:
+def test_ended_or_reclaimed_jobs_are_not_held(live_queue: LiveQueue) -> None:
     live_queue.add_many(2)
     ended, lost = live_queue.claim(2)
     live_queue.settle(ended, Outcome.COMPLETE)
@@ -89,13 +89,13 @@ def test_what_ended_or_another_worker_has_is_held_no_more(live_queue: LiveQueue)
         ReportedJob("00000000-0000-4000-8000-000000000001", "line", "work", 1, 1000),
     ],
 )
-def test_nonsense_in_a_report_is_shown_as_not_held(live_queue: LiveQueue, job: ReportedJob) -> None:
+def test_an_invalid_reported_job_is_not_held(live_queue: LiveQueue, job: ReportedJob) -> None:
     reported(live_queue, job)
 
     assert [one.lease for one in live_queue.run(get_reported_leases(live_queue.run(get_worker("w1"))))] == [None]
 
 
-def test_foreign_data_in_the_place_of_a_lease_hides_no_other(live_queue: LiveQueue) -> None:
+def test_a_damaged_lease_hides_no_other(live_queue: LiveQueue) -> None:
     live_queue.add_many(2)
     first, second = live_queue.claim(2)
     reported(live_queue, first, second)
@@ -106,7 +106,7 @@ def test_foreign_data_in_the_place_of_a_lease_hides_no_other(live_queue: LiveQue
     assert leases[1] is not None
 
 
-def test_what_a_worker_has_not_heard_yet_is_told_with_it(live_queue: LiveQueue) -> None:
+def test_get_worker_returns_the_pending_command(live_queue: LiveQueue) -> None:
     reported(live_queue)
     live_queue.run(command_worker("w1", "quiet"))
 

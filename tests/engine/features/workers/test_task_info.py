@@ -5,7 +5,7 @@ from leaseforge.model import limits
 from tests.support.live_queue import LiveQueue
 
 
-def test_the_last_form_of_a_type_is_the_one_that_is_read(live_queue: LiveQueue) -> None:
+def test_the_latest_payload_schema_of_a_type_is_read(live_queue: LiveQueue) -> None:
     assert live_queue.run(payload_schema_call("work")) is None
 
     live_queue.run(publish_payload_schemas({"work": b"{}", "other": b"[]"}))
@@ -16,7 +16,7 @@ def test_the_last_form_of_a_type_is_the_one_that_is_read(live_queue: LiveQueue) 
     assert live_queue.run(payload_schema_call("other")) == b"[]"
 
 
-def test_a_task_that_declares_nothing_any_more_or_too_much_has_no_form(live_queue: LiveQueue) -> None:
+def test_a_removed_or_oversized_payload_schema_is_not_stored(live_queue: LiveQueue) -> None:
     live_queue.run(publish_payload_schemas({"work": b"{}", "other": b"{}", "third": b"{}"}))
 
     kept = live_queue.run(publish_payload_schemas({"work": b"", "other": b"x" * (limits.MAX_FORM_BYTES + 1)}))
@@ -26,7 +26,7 @@ def test_a_task_that_declares_nothing_any_more_or_too_much_has_no_form(live_queu
     assert live_queue.run(payload_schema_call("other")) is None
 
 
-def test_of_too_many_types_the_oldest_go(live_queue: LiveQueue) -> None:
+def test_the_oldest_types_are_dropped_at_the_limit(live_queue: LiveQueue) -> None:
     live_queue.run(publish_payload_schemas({"old": b"{}"}))
     live_queue.raw.zadd("lf:{sys}:forms-published", {"old": 1})
 

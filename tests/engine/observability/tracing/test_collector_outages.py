@@ -36,7 +36,7 @@ def deaf() -> Iterator[int]:
 
 
 @pytest.mark.parametrize("form", ["127.0.0.1:{}", "http://127.0.0.1:{}"])
-def test_a_deaf_collector_delays_neither_jobs_nor_the_end(
+def test_an_unresponsive_collector_delays_neither_jobs_nor_shutdown(
     form: str, deaf: int, processes: StartProcess, redis_url: str
 ) -> None:
     settings = {

@@ -19,7 +19,7 @@ from tests.support import eventually_sync
 pytestmark = pytest.mark.usefixtures("worker")
 
 
-def test_success_hangs_on_the_callers_span(installation: Installation, collector: Collector) -> None:
+def test_a_successful_job_is_a_child_of_the_callers_span(installation: Installation, collector: Collector) -> None:
     caller = a_caller()
     job = installation.enqueue(caller, "follow", {"token": SECRET})
 

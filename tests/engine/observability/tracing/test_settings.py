@@ -31,7 +31,7 @@ ROOT = Path(__file__).parents[4]
         (ON | {TRACES: "http://collector:4318/v1/traces"}, True),
     ],
 )
-def test_it_takes_the_switch_and_an_endpoint(given: dict[str, str], is_on: bool) -> None:
+def test_tracing_needs_the_setting_and_an_endpoint(given: dict[str, str], is_on: bool) -> None:
     assert read_settings(TracingSettings, given).is_on is is_on
 
 

@@ -45,7 +45,7 @@ def test_a_well_formed_traceparent_is_kept_as_version_00(sent: str, flags: str) 
         "é" * 55,
     ],
 )
-def test_a_malformed_one_is_none(sent: str | None) -> None:
+def test_a_malformed_traceparent_is_none(sent: str | None) -> None:
     assert read_headers(sent, "vendor=1") is None
 
 
@@ -75,6 +75,6 @@ def test_a_tracestate_is_kept_if_it_is_well_formed_and_short(sent: str, is_kept:
 
 
 @pytest.mark.parametrize("fields", [{"traceparent": f"00-{'0' * 32}-{SPAN}-01"}, {"tracestate": "A=1"}])
-def test_a_program_is_told_of_what_is_malformed(fields: dict[str, Any]) -> None:
+def test_a_malformed_trace_context_raises_for_a_producer(fields: dict[str, Any]) -> None:
     with pytest.raises(BadInput, match="W3C"):
         new_job("echo", **fields)

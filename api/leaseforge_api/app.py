@@ -74,7 +74,7 @@ from leaseforge_control.jobs.reader import JobReader
 from leaseforge_control.live.poller import Live
 
 if TYPE_CHECKING:
-    from leaseforge.observability.tracing.sdk import Recording
+    from leaseforge.observability.tracing_sdk import Recording
 
 T = TypeVar("T")
 

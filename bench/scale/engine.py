@@ -14,7 +14,7 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import get_job, get_job_log, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queue_names, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import configure_queue, purge_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
 from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, sweep_call
 from leaseforge.features.search.find import find_jobs
 from leaseforge.features.statistics.history import BucketSize, get_throughput, get_type_statistics, roll_up_call

@@ -10,7 +10,7 @@ from typing import Any
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker

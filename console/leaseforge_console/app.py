@@ -42,7 +42,7 @@ from leaseforge_console.users.routes import routes as users_routes
 from leaseforge_console.workers.routes import routes as workers_routes
 
 if TYPE_CHECKING:
-    from leaseforge.observability.tracing.sdk import Recording
+    from leaseforge.observability.tracing_sdk import Recording
 
 _ROUTES = [
     *account_routes,

@@ -7,7 +7,7 @@ from playwright.sync_api import Route, expect
 from e2e.console import Console
 from e2e.producing import dead_jobs, enqueue, wait_for_state
 from e2e.product import Product
-from leaseforge.core.transitions.operator import retry_job
+from leaseforge.core.transitions.job_actions import retry_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, log_call
 from leaseforge.model.jobs import JobState
 from tests.api.support import NUMBERS, RUN_ID

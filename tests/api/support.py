@@ -4,11 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import count
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.claim import Claim
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_control.background.incident_evaluator import IncidentEvaluator

@@ -16,7 +16,7 @@ import pytest
 from leaseforge.core.queries.jobs import job_call, list_jobs
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import DeleteOptions, delete_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.worker import (
     ExchangeResult,
@@ -15,6 +14,7 @@ from leaseforge.core.transitions.worker import (
     renew_call,
     sweep_call,
 )
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK, MAX_BULK

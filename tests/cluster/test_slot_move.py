@@ -8,7 +8,7 @@ import pytest
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.jobs import JobState, ResultCode

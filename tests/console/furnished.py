@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, urlencode
 import httpx
 from msgspec.structs import replace
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, exchange_call, log_call, progress_call
 from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.features.workers.crashes import record_crash

@@ -6,9 +6,9 @@ from html import unescape
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import enable_journal
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job

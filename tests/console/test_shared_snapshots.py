@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role

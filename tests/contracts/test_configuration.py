@@ -35,7 +35,7 @@ READERS = {
     "leaseforge.model.config": "server",
     "leaseforge.features.journal.settings": "server, journal",
     "leaseforge.observability.settings": "server, worker, gateway, journal",
-    "leaseforge.observability.tracing.settings": "server, worker, gateway",
+    "leaseforge.observability.tracing_settings": "server, worker, gateway",
     "leaseforge_api.grpc.settings": "gateway",
     "leaseforge_api.settings": "server",
     "leaseforge_auth.settings": "server",

@@ -18,7 +18,7 @@ from click.testing import CliRunner
 
 from leaseforge.features.journal.settings import JournalSettings
 from leaseforge.model.config import Setting, declared_settings, read_settings
-from leaseforge.observability.tracing.settings import TracingSettings
+from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge_api.grpc.settings import GatewaySettings
 from leaseforge_api.settings import HttpSettings, ServerSettings
 from leaseforge_auth.oidc.settings import OidcSettings

@@ -6,19 +6,13 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import read_records, restore_jobs
 from leaseforge.core.transitions.batch_reports import report_batches
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import (
-    cancel_job,
-    delete_job,
-    promote_job,
-    purge_queue,
-    restore_job,
-    retry_job,
-)
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, restore_job, retry_job
+from leaseforge.core.transitions.queue_actions import purge_queue
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.features.batches.producer import add_to_batch, create_batch
+from leaseforge.features.journal.changes import read_records, restore_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, BatchOver, IdempotencyConflict
 from leaseforge.model.jobs import JobState, Members, NewJob

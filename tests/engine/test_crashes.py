@@ -10,7 +10,7 @@ import pytest
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan

@@ -9,7 +9,8 @@ from leaseforge.client import Client
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
+from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.statistics.history import get_throughput
 from leaseforge.features.workers.queries import list_workers

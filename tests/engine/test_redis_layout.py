@@ -7,16 +7,18 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from leaseforge.core.queries.journal_changes import disable_journal, enable_journal, read_changes, trim_changes
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job, configure_queue, delete_job, pause_queue, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.features.alerts.calls import save_rule_call
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.incidents.calls import save_incident_call
+from leaseforge.features.journal.changes import read_changes, trim_changes
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
 from leaseforge.features.statistics.history import roll_up_all
 from leaseforge.features.statistics.trends import record_history

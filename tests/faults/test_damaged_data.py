@@ -6,7 +6,8 @@ from typing import Any
 
 import redis
 
-from leaseforge.core.transitions.operator import cancel_job, pause_queue, resume_queue
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
 from leaseforge.model.validation import new_job

@@ -14,15 +14,8 @@ from uuid import uuid4
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import (
-    cancel_job,
-    delete_job,
-    pause_queue,
-    purge_queue,
-    requeue_job,
-    resume_queue,
-    retry_job,
-)
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, NewJob, ResultCode
 from leaseforge.model.validation import new_job

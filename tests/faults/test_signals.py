@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue, resume_queue
+from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, Settlement, SweepResult, exchange_call, sweep_call
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore, connect_sync

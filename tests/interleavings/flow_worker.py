@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, renew_call
+from leaseforge.model.claim import Claim
 from tests.interleavings.explorer import TurnStore
 from tests.support.live_queue import LEASE_MS
 

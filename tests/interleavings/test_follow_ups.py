@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore

@@ -5,16 +5,8 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import (
-    cancel_job,
-    configure_queue,
-    delete_job,
-    pause_queue,
-    purge_queue,
-    requeue_job,
-    resume_queue,
-    retry_job,
-)
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, requeue_job, retry_job
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobState
 from tests.interleavings.explorer import Run, TurnStore

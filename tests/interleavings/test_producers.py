@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import delete_job, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.validation import new_job
 from tests.interleavings.explorer import Run, TurnStore

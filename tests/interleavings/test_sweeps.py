@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job, delete_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
 from leaseforge.core.transitions.worker import sweep_call
 from leaseforge.features.statistics.history import get_throughput, roll_up_all
 from leaseforge.model.jobs import JobState

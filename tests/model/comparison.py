@@ -7,19 +7,16 @@ from typing import Any
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import (
+from leaseforge.core.transitions.job_actions import (
     DeleteOptions,
     cancel_job,
-    configure_queue,
     delete_job,
-    pause_queue,
     promote_job,
-    purge_queue,
     requeue_job,
     restore_job,
-    resume_queue,
     retry_job,
 )
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_queue, resume_queue
 from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import sweep_call

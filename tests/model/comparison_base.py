@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from hashlib import md5
 from typing import Any, TypeVar
 
-from leaseforge.core.queries.journal_changes import enable_journal
 from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.model.errors import InvalidTransition, JobNotFound, QueueNotFound, UniqueKeyTaken
 from leaseforge.model.jobs import JobState, NewJob
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES

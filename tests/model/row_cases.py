@@ -5,20 +5,20 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import (
+from leaseforge.core.transitions.job_actions import (
     DeleteOptions,
     cancel_job,
     delete_job,
-    pause_queue,
     promote_job,
     requeue_job,
     restore_job,
     retry_job,
 )
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.validation import new_job
 from tests.model.script_calls import script_call

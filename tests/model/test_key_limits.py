@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
-from leaseforge.core.transitions import operator, waiting
-from leaseforge.core.transitions.claim import Claim
+from leaseforge.core.transitions import job_actions, queue_actions, waiting
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState
 from tests.support.audit import audit_all
@@ -58,19 +58,19 @@ class Scenario:
 
     def change_limit(self) -> None:
         self.queue_limit = self.random.choice([None, 1, 3])
-        self.line.run(operator.configure_queue(self.line.name, {"key_limit": self.queue_limit}))
+        self.line.run(queue_actions.configure_queue(self.line.name, {"key_limit": self.queue_limit}))
 
     def operate(self) -> None:
         job, action_id = self.random.choice(list(self.keys)[-12:]), str(self.random.random())
         plans = [
-            operator.cancel_job(job, action_id=action_id),
-            operator.promote_job(job, action_id=action_id),
-            operator.requeue_job(job, action_id=action_id),
-            operator.restore_job(job, action_id=action_id),
+            job_actions.cancel_job(job, action_id=action_id),
+            job_actions.promote_job(job, action_id=action_id),
+            job_actions.requeue_job(job, action_id=action_id),
+            job_actions.restore_job(job, action_id=action_id),
             waiting.reprioritise_job(job, self.random.randrange(2), action_id=action_id),
             waiting.reschedule_job(job, delay=60, action_id=action_id),
-            operator.delete_job(job),
-            operator.purge_queue(self.line.name, sequence=len(self.keys) // 2, as_of_ms=self.line.now_ms()),
+            job_actions.delete_job(job),
+            queue_actions.purge_queue(self.line.name, sequence=len(self.keys) // 2, as_of_ms=self.line.now_ms()),
         ]
         with suppress(InvalidTransition, JobNotFound):
             self.line.run(replies_lost(self.random.choice(plans)))

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import enable_journal, read_changes
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from tests.model.row_cases import RowCase
 from tests.model.transition_table import TABLE, Effect, Event, Row, State

@@ -7,7 +7,7 @@ from statistics import linear_regression
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.model.jobs import JobState, NewJob
 from leaseforge.model.validation import new_job
 from tests.support.leaseforge_processes import start_worker

@@ -13,20 +13,15 @@ import msgspec
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queue
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import (
-    cancel_job,
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, requeue_job, retry_job
+from leaseforge.core.transitions.queue_actions import (
     configure_queue,
-    delete_job,
     pause_queue,
-    promote_job,
     purge_dead_jobs,
     purge_queue,
-    requeue_job,
     resume_queue,
-    retry_job,
 )
 from leaseforge.core.transitions.worker import (
     ExchangeResult,
@@ -44,6 +39,7 @@ from leaseforge.features.statistics.history import SERIES, get_throughput
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import LeaseforgeError, StoreError
 from leaseforge.model.jobs import Job, JobState, NewJob
 from leaseforge.model.query import parse_query

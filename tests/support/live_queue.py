@@ -7,7 +7,6 @@ from typing import Any, Self, TypeVar, cast
 
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.worker import (
     ExchangeResult,
@@ -19,6 +18,7 @@ from leaseforge.core.transitions.worker import (
     sweep_call,
 )
 from leaseforge.model import limits
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job

@@ -7,18 +7,7 @@ from leaseforge.core.queries.due_times import due_call
 from leaseforge.core.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.jobs import get_job_log, job_call, list_jobs
-from leaseforge.core.queries.journal_changes import (
-    JobRecord,
-    disable_journal,
-    is_journal_on,
-    list_unfinished_ids,
-    queue_setting_call,
-    read_changes,
-    read_journal_call,
-    read_records,
-    restore_jobs,
-    trim_changes,
-)
+from leaseforge.core.queries.journal import is_journal_on, read_journal_call
 from leaseforge.core.queries.moves import read_move_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.queries.restorable import DeletionPeriod, restorable_call
@@ -31,19 +20,22 @@ from leaseforge.core.transitions.batch_reports import (
 )
 from leaseforge.core.transitions.enqueue import enqueue_call, enqueue_job
 from leaseforge.core.transitions.follow_ups import expire_forwarded_call, forward_follow_ups, remove_forwarded_call
-from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.operator import (
+from leaseforge.core.transitions.job_actions import (
     cancel_call,
-    configure_call,
     delete_call,
-    pause_call,
     promote_call,
-    purge_call,
-    purge_dead_call,
     requeue_call,
     restore_call,
-    resume_call,
     retry_call,
+)
+from leaseforge.core.transitions.journal_setting import disable_journal, queue_setting_call
+from leaseforge.core.transitions.mark_error_known import mark_error_known
+from leaseforge.core.transitions.queue_actions import (
+    configure_call,
+    pause_call,
+    purge_call,
+    purge_dead_call,
+    resume_call,
 )
 from leaseforge.core.transitions.restart import restart_call
 from leaseforge.core.transitions.waiting import reprioritise_call, reschedule_call
@@ -77,6 +69,14 @@ from leaseforge.features.bulk.calls import (
     save_progress_call,
 )
 from leaseforge.features.incidents import calls as incidents
+from leaseforge.features.journal.changes import (
+    JobRecord,
+    list_unfinished_ids,
+    read_changes,
+    read_records,
+    restore_jobs,
+    trim_changes,
+)
 from leaseforge.features.leases.running import scan_call
 from leaseforge.features.leases.stalls import batch_change_call, blocked_schedules_call
 from leaseforge.features.schedules import calls as schedules

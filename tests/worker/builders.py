@@ -5,8 +5,8 @@ import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import ExchangeResult
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobState, Options, ResultCode
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.store.call import Call

@@ -8,7 +8,7 @@ from datetime import datetime
 import pytest
 
 from leaseforge import Client, Worker, task
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.features.workers.stacks import StackStatus, fetch_stack
 from leaseforge.features.workers.stopping import StopState, get_stop_state
 from leaseforge.features.workers.task_info import publish_task_defaults

@@ -8,7 +8,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job_log, job_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job

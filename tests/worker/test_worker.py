@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.operator import cancel_job, configure_queue, pause_queue, resume_queue
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, resume_queue
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.features.workers.queries import list_workers

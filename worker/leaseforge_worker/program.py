@@ -9,7 +9,7 @@ from leaseforge.client.url import find_redis_url
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queues, list_queues
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import promote_call
+from leaseforge.core.transitions.job_actions import promote_call
 from leaseforge.core.transitions.worker import sweep_call
 from leaseforge.model.jobs import JobState, Seconds, to_ms
 from leaseforge.store.sync_store import SyncStore, connect_sync

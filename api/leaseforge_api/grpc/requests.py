@@ -8,8 +8,9 @@ import msgspec
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.model.jobs import NewJob
+from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.trace_context import read_headers
-from leaseforge.model.validation import check_json_depth, new_job
+from leaseforge.model.validation import new_job
 from leaseforge_api.grpc.calls import Caller
 from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, NewTask
 from leaseforge_api.jobs.requests import NO_PAYLOAD

@@ -7,7 +7,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, JSONBody
 from msgspec import UNSET
 
-from leaseforge.model.validation import check_json_depth
+from leaseforge.model.json_depth import check_json_depth
 from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (

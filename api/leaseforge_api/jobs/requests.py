@@ -11,8 +11,9 @@ from leaseforge.compat import note_backoff
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.model.jobs import NewJob
+from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.trace_context import TraceContext
-from leaseforge.model.validation import check_json_depth, new_job
+from leaseforge.model.validation import new_job
 from leaseforge_api import compat
 from leaseforge_api.field_types import Reason
 from leaseforge_api.server.bodies import MAX_PROBLEMS

@@ -7,7 +7,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from leaseforge.core.queries.queues import QueueInfo, QueueLimits
 from leaseforge.features.statistics.history import Rate
-from leaseforge.model.validation import LIMIT_BOUNDS
+from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_api.field_types import Instant, Reason, instant_or_none, seconds
 from leaseforge_control.diagnosis import Diagnosis, diagnose
 from leaseforge_control.live.snapshot import Snapshot

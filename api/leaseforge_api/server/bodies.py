@@ -13,9 +13,9 @@ from litestar.openapi.spec import Reference, Schema
 from litestar.typing import FieldDefinition
 
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.json_depth import MAX_JSON_DEPTH
 from leaseforge.model.limits import MAX_BULK
 from leaseforge.model.typed_text import detect_encoding
-from leaseforge.model.validation import MAX_JSON_DEPTH
 from leaseforge_api.errors import UnsupportedContentType
 from leaseforge_api.server.list_limits import check_list_limits
 

@@ -12,7 +12,7 @@ from opentelemetry.context import attach, detach
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode, Tracer, set_span_in_context
 
 from leaseforge.model.trace_context import read_headers
-from leaseforge.observability.tracing.spans import context_with_parent, remote
+from leaseforge.observability.tracing_spans import context_with_parent, remote
 
 _KEY: Final = "leaseforge.span"
 _UNTRACED: Final = ("/livez", "/health", "/ready", "/metrics", "/static")

@@ -34,7 +34,7 @@ GC_THRESHOLDS = (10_000, 20, 20)
 """Fewer garbage collections than by default, because requests leave almost no reference cycles."""
 
 if TYPE_CHECKING:
-    from leaseforge.observability.tracing.sdk import Recording
+    from leaseforge.observability.tracing_sdk import Recording
 
 log = structlog.get_logger()
 

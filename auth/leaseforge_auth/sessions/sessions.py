@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import truncate
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import permissions_of

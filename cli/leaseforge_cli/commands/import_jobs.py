@@ -13,8 +13,8 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.exported_job import ExportedJob, import_job
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.json_depth import MAX_JSON_DEPTH
 from leaseforge.model.typed_text import trim
-from leaseforge.model.validation import MAX_JSON_DEPTH
 from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import count_of

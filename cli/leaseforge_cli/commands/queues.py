@@ -8,7 +8,7 @@ import click
 
 from leaseforge.model.config import seconds
 from leaseforge.model.jobs import JobState
-from leaseforge.model.validation import LIMIT_BOUNDS
+from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_cli.api_client.client import ApiClient, api_client, segment
 from leaseforge_cli.api_client.output import (
     Columns,

@@ -12,7 +12,8 @@ from leaseforge import Schedule
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queues
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_call, configure_queue
+from leaseforge.core.transitions.job_actions import cancel_call
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.schedules.actions import delete_schedule, save_schedule
 from leaseforge.model import limits

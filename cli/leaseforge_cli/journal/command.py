@@ -62,7 +62,7 @@ def enable(when_full: str, max_entries: int) -> None:
 
     Jobs that exist already are copied, too.
     """
-    from leaseforge.core.queries.journal_changes import enable_journal
+    from leaseforge.core.transitions.journal_setting import enable_journal
     from leaseforge.features.journal.migrate import check_schema  # needs the extra `postgres`
     from leaseforge.features.journal.postgres import connect as connect_postgres
 
@@ -81,7 +81,7 @@ def disable() -> None:
 
     Jobs that were copied stay in Postgres.
     """
-    from leaseforge.core.queries.journal_changes import disable_journal
+    from leaseforge.core.transitions.journal_setting import disable_journal
 
     async def work(store: Store, _dsn: str) -> None:
         await store.run(disable_journal())

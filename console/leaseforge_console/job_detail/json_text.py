@@ -10,7 +10,7 @@ from typing import Literal
 
 import msgspec
 
-from leaseforge.model.validation import MAX_JSON_DEPTH, is_too_deep
+from leaseforge.model.json_depth import MAX_JSON_DEPTH, is_too_deep
 from leaseforge_console.payloads import MASK, is_hidden, visible
 
 NEW_MASK = f'"{MASK} new"'

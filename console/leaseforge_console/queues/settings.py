@@ -8,8 +8,8 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
+from leaseforge.model.queue_limits import LIMIT_BOUNDS, check_limits
 from leaseforge.model.times import format_duration, parse_duration
-from leaseforge.model.validation import LIMIT_BOUNDS, check_limits
 from leaseforge_console.filters import duration, number, plural
 from leaseforge_console.forms import FormData
 

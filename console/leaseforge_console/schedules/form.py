@@ -11,8 +11,9 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import NewJob, Seconds, to_ms
 from leaseforge.model.masking import is_json, shown
 from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
+from leaseforge.model.text import truncate
 from leaseforge.model.times import format_duration, parse_duration, parse_local_time
-from leaseforge.model.validation import new_job, truncate
+from leaseforge.model.validation import new_job
 from leaseforge_console import edits
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.core.transitions import operator, waiting
+from leaseforge.core.transitions import job_actions, waiting
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.observability import log_events
@@ -26,21 +26,21 @@ async def retry_job(
 ) -> ResultCode:
     """Makes a dead job ready again with all its attempts, and with a new payload if one is given."""
     job = await _authorize_job(context, job_id, queue)
-    plan = operator.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload)
+    plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
 async def requeue_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
     job = await _authorize_job(context, job_id, queue)
-    plan = operator.requeue_job(job_id, queue=job.queue, action_id=action_id)
+    plan = job_actions.requeue_job(job_id, queue=job.queue, action_id=action_id)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
 async def promote_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Makes a scheduled or retrying job ready now."""
     job = await _authorize_job(context, job_id, queue)
-    plan = operator.promote_job(job_id, queue=job.queue, action_id=action_id)
+    plan = job_actions.promote_job(job_id, queue=job.queue, action_id=action_id)
     return await _run(context, log_events.JOB_PROMOTED, job_id, plan)
 
 
@@ -81,7 +81,7 @@ async def cancel_job(
     """Cancels a waiting job at once and asks a running one to stop. Empty `allowed_states` means all states."""
     job = await _authorize_job(context, job_id, queue)
     states = context.rule.states or allowed_states
-    plan = operator.cancel_job(job_id, queue=job.queue, action_id=action_id, allowed_states=states)
+    plan = job_actions.cancel_job(job_id, queue=job.queue, action_id=action_id, allowed_states=states)
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
 
 
@@ -96,7 +96,7 @@ async def restore_job(context: ActionContext, job_id: str, *, action_id: str, qu
     """Returns a deleted job to the state that it had. Raises NotPermitted, UniqueKeyTaken."""
     job = await _authorize_job(context, job_id, queue)
     check_restore_permission(context.identity, job)
-    plan = operator.restore_job(job_id, queue=job.queue, action_id=action_id)
+    plan = job_actions.restore_job(job_id, queue=job.queue, action_id=action_id)
     return await _run(context, log_events.JOB_RESTORED, job_id, plan)
 
 
@@ -112,9 +112,9 @@ async def delete_job(
     if erase:
         context.note(erase=True)
     job = await _authorize_job(context, job_id, queue)
-    options = operator.DeleteOptions(user=context.identity.username, erase=erase)
+    options = job_actions.DeleteOptions(user=context.identity.username, erase=erase)
     states = context.rule.states or allowed_states
-    plan = operator.delete_job(job_id, queue=job.queue, allowed_states=states, options=options)
+    plan = job_actions.delete_job(job_id, queue=job.queue, allowed_states=states, options=options)
     return await _run(context, log_events.JOB_DELETED, job_id, plan)
 
 

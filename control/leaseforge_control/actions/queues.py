@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queues
-from leaseforge.core.transitions import operator
+from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import JobState, ResultCode
@@ -27,7 +27,7 @@ class PurgeResult:
 async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
     """Stops claims from the queue; running jobs continue. Returns False if it was already paused with this end."""
     context.authorize(name)
-    result = await context.store.run(operator.pause_queue(name, until=until, user=context.identity.username))
+    result = await context.store.run(queue_actions.pause_queue(name, until=until, user=context.identity.username))
     if until:
         context.note(until=until.isoformat())
     context.finish(log_events.QUEUE_PAUSED, queue=name)
@@ -37,7 +37,7 @@ async def pause_queue(context: ActionContext, name: str, until: datetime | None 
 async def resume_queue(context: ActionContext, name: str) -> bool:
     """Lets workers claim from the queue again. Returns False if it was not paused."""
     context.authorize(name)
-    result = await context.store.run(operator.resume_queue(name))
+    result = await context.store.run(queue_actions.resume_queue(name))
     context.finish(log_events.QUEUE_RESUMED, queue=name)
     return result is not ResultCode.ALREADY_DONE
 
@@ -57,7 +57,7 @@ async def configure_queue(context: ActionContext, name: str, changes: Mapping[st
         limits = (await context.store.run(get_queue(name))).limits
     except QueueNotFound:
         limits = QueueLimits()
-    await context.store.run(operator.configure_queue(name, changes))
+    await context.store.run(queue_actions.configure_queue(name, changes))
     context.note(before={setting: getattr(limits, setting) for setting in changes}, after=changes)
     context.finish(log_events.QUEUE_CONFIGURED, queue=name, changes=changes)
 
@@ -68,7 +68,9 @@ async def purge_queue(
     """Deletes the ready and held jobs that existed at `sequence` and `as_of_ms`."""
     context.authorize(name)
     options = _start_purge(context, f"ready {name} {sequence} {as_of_ms}", erase=erase)
-    purged = await context.store.run(operator.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options))
+    purged = await context.store.run(
+        queue_actions.purge_queue(name, sequence=sequence, as_of_ms=as_of_ms, options=options)
+    )
     context.note(removed=purged.removed)
     context.finish(log_events.QUEUE_PURGED, queue=name, removed=purged.removed)
     return PurgeResult(purged.removed, purged.restorable, options.action_id)
@@ -88,7 +90,9 @@ async def purge_dead_jobs(
             # A time in the future would also delete jobs that die during the purge, which might then never end.
             now_ms = info.as_of_ms + 1
             until_ms = now_ms if before_ms is None else min(now_ms, before_ms)
-            purged = await context.store.run(operator.purge_dead_jobs(info.name, before_ms=until_ms, options=options))
+            purged = await context.store.run(
+                queue_actions.purge_dead_jobs(info.name, before_ms=until_ms, options=options)
+            )
             removed += purged.removed
             restorable += purged.restorable
             context.note(queue=queue, removed=removed)
@@ -96,11 +100,11 @@ async def purge_dead_jobs(
     return PurgeResult(removed, restorable, options.action_id)
 
 
-def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> operator.DeleteOptions:
+def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> job_actions.DeleteOptions:
     """Notes the id of a purge in the audit entry. A repeated request gets the same id, so one undo covers both."""
     action_id = uuid.uuid5(uuid.NAMESPACE_OID, selection).hex
     if erase:
         context.note(erase=True)
     else:
         context.note(undo=f"operation:{action_id}")
-    return operator.DeleteOptions(action_id, context.identity.username, erase)
+    return job_actions.DeleteOptions(action_id, context.identity.username, erase)

@@ -7,10 +7,10 @@ from leaseforge.features.schedules import actions
 from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.model.errors import ScheduleNotFound
 from leaseforge.model.jobs import NewJob
+from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.limits import MAX_PAGE
 from leaseforge.model.masking import is_json
 from leaseforge.model.schedule import Schedule
-from leaseforge.model.validation import check_json_depth
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission

@@ -10,7 +10,7 @@ from leaseforge.client import plans
 from leaseforge.compat import add_old_attribute, rename, warn
 from leaseforge.compat.names import OldJob, RefusedJob
 from leaseforge.core.queries.queues import QueueInfo
-from leaseforge.core.transitions import operator
+from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan
@@ -24,9 +24,9 @@ _FIRST_ARGUMENTS = {
     "enqueue_many": "jobs",
 }
 _ACTIONS: dict[str, Callable[..., Plan[ResultCode]]] = {
-    "retry": operator.retry_job,
-    "requeue": operator.requeue_job,
-    "cancel": operator.cancel_job,
+    "retry": job_actions.retry_job,
+    "requeue": job_actions.requeue_job,
+    "cancel": job_actions.cancel_job,
 }
 
 
@@ -72,7 +72,7 @@ def _find_old_plan(name: str, first: Any, arguments: dict[str, Any]) -> Plan[Any
     if name == "delete" and "only" in arguments:
         return _delete(first, **arguments)
     if name in ("pause", "resume") and not arguments:  # only the result differs, and today's callers expect none
-        return operator.pause_queue(first) if name == "pause" else operator.resume_queue(first)
+        return queue_actions.pause_queue(first) if name == "pause" else queue_actions.resume_queue(first)
     if name == "enqueue_many" and ("durability" in arguments or _has_old_jobs(first)):
         return _enqueue_many(first, **arguments)
     return None
@@ -85,7 +85,7 @@ def _has_old_jobs(jobs: object) -> bool:
 def _delete(job: JobRef | str, *, only: Iterable[JobState]) -> Plan[ResultCode]:
     warn("delete(only=)", "a bulk operation with state:")
     job_id, queue = plans.id_and_queue(job)
-    return operator.delete_job(job_id, queue=queue, allowed_states=only)
+    return job_actions.delete_job(job_id, queue=queue, allowed_states=only)
 
 
 def _enqueue_many(jobs: Iterable[NewJob], *, durability: str | None = None) -> Plan[list[JobRef]]:

@@ -10,7 +10,7 @@ from typing import Any, TypedDict, TypeVar
 from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions import operator, waiting
+from leaseforge.core.transitions import job_actions, queue_actions, waiting
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
@@ -38,7 +38,8 @@ from leaseforge.model.jobs import (
 )
 from leaseforge.model.limits import MAX_PAGE
 from leaseforge.model.query import parse_query
-from leaseforge.model.validation import LIMIT_BOUNDS, check_action_id, encode_payload
+from leaseforge.model.queue_limits import LIMIT_BOUNDS
+from leaseforge.model.validation import check_action_id, encode_payload
 from leaseforge.store.call import Plan
 from leaseforge.tasks.definition import AnyTask, build_job
 
@@ -176,7 +177,7 @@ def read_composition(queue: str, state: str) -> Plan[Composition]:
 
 def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Cancels a job that has not ended."""
-    return _try_action(job, partial(operator.cancel_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.cancel_job, action_id=_or_random(action_id)))
 
 
 def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[bool]:
@@ -185,17 +186,17 @@ def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[boo
     # Redis would get the search tags from the shorter payload.
     if body and isinstance(job, JobRef) and job.task and not job.task.search:
         body = job.task.without_unset_fields(payload, body)
-    return _try_action(job, partial(operator.retry_job, payload=body, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.retry_job, payload=body, action_id=_or_random(action_id)))
 
 
 def requeue(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Runs an ended job again."""
-    return _try_action(job, partial(operator.requeue_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.requeue_job, action_id=_or_random(action_id)))
 
 
 def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Promotes a scheduled or retrying job."""
-    return _try_action(job, partial(operator.promote_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.promote_job, action_id=_or_random(action_id)))
 
 
 def reprioritise(job: JobRef | str, priority: int, action_id: str | None) -> Plan[bool]:
@@ -210,18 +211,18 @@ def reschedule(job: JobRef | str, at: datetime | None, delay: Seconds | None, ac
 
 def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:
     """Deletes a job that is not running."""
-    return _try_action(job, partial(operator.delete_job, options=operator.DeleteOptions(erase=erase)))
+    return _try_action(job, partial(job_actions.delete_job, options=job_actions.DeleteOptions(erase=erase)))
 
 
 def restore(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Restores a deleted job."""
-    return _try_action(job, partial(operator.restore_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.restore_job, action_id=_or_random(action_id)))
 
 
-def _purge_options(action_id: str | None, *, erase: bool) -> operator.DeleteOptions:
+def _purge_options(action_id: str | None, *, erase: bool) -> job_actions.DeleteOptions:
     action_id = _or_random(action_id)
     check_action_id(action_id)
-    return operator.DeleteOptions(action_id, erase=erase)
+    return job_actions.DeleteOptions(action_id, erase=erase)
 
 
 def _or_random(action_id: str | None) -> str:
@@ -250,14 +251,16 @@ def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:
             low, high = LIMIT_BOUNDS[stored_name]
             if ms is not None and not low <= ms <= high:
                 raise BadInput([FieldProblem(name, f"must be from {low // 1000:,} to {high // 1000:,} seconds")])
-    return operator.configure_queue(queue, changes)
+    return queue_actions.configure_queue(queue, changes)
 
 
 def purge(queue: str, action_id: str | None, *, erase: bool) -> Plan[int]:
     """Deletes the jobs that are ready or held now. Jobs that arrive during the purge stay."""
     info = yield from get_queue(queue)
     options = _purge_options(action_id, erase=erase)
-    purged = yield from operator.purge_queue(queue, sequence=info.sequence, as_of_ms=info.as_of_ms, options=options)
+    purged = yield from queue_actions.purge_queue(
+        queue, sequence=info.sequence, as_of_ms=info.as_of_ms, options=options
+    )
     return purged.removed
 
 
@@ -265,5 +268,5 @@ def purge_dead(queue: str, action_id: str | None, *, erase: bool) -> Plan[int]:
     """Deletes the jobs that are dead now. Jobs that die during the purge stay."""
     info = yield from get_queue(queue)
     options = _purge_options(action_id, erase=erase)
-    purged = yield from operator.purge_dead_jobs(queue, before_ms=info.as_of_ms + 1, options=options)
+    purged = yield from queue_actions.purge_dead_jobs(queue, before_ms=info.as_of_ms + 1, options=options)
     return purged.removed

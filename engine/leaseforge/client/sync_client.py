@@ -14,7 +14,7 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.operator import pause_queue, resume_queue
+from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.features.schedules import actions as schedules
 from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun

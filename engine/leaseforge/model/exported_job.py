@@ -9,7 +9,8 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob, to_ms
-from leaseforge.model.validation import JSON, check_json_depth, is_job_id, new_job
+from leaseforge.model.json_depth import check_json_depth
+from leaseforge.model.validation import JSON, is_job_id, new_job
 
 # Another value would make a repeated import store its jobs again.
 _NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")

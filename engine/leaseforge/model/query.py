@@ -9,8 +9,9 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ENDED, JobState
 from leaseforge.model.ranges import RANGE_NAMES, format_time, parse_range
+from leaseforge.model.text import truncate
 from leaseforge.model.typed_text import DASHES, QUOTES, trim, unicode_forms, unquote
-from leaseforge.model.validation import is_job_id, queue_name_problem, truncate
+from leaseforge.model.validation import is_job_id, queue_name_problem
 
 _SINGLE_VALUED = frozenset(
     {"id", "queue", "state", "was", "type", "creator", "batch", "family", "group", "operation", "key"}

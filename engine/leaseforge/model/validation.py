@@ -1,9 +1,9 @@
-"""Creates and checks new jobs, queue names and queue limits."""
+"""Creates new jobs, and checks their fields: ids, names, payloads and options."""
 
 import math
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import fields
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -20,47 +20,14 @@ from leaseforge.model.trace_context import is_traceparent, is_tracestate
 
 JSON = "application/json"
 BYTES = "application/octet-stream"
-MAX_JSON_DEPTH = 64
 
 _BINARY = (bytes, bytearray, memoryview)
 _ENCODED = (*_BINARY, msgspec.Raw)
-_NOT_STRUCTURE = bytes(set(range(256)) - set(b'[]{}"'))
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_VARIANTS = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
 _UNSET_OPTIONS = (None,) * 5
 _QUEUE_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}", re.ASCII)
-
-
-def truncate(text: str, max_bytes: int, *, keep_end: bool = False) -> str:
-    """Returns the text cut to `max_bytes` of UTF-8, without splitting a character."""
-    raw = text.encode("utf-8", "replace")
-    if len(raw) <= max_bytes:
-        return raw.decode()
-    ellipsis = "…".encode() if max_bytes >= 3 else b""
-    room = max_bytes - len(ellipsis)
-    cut = ellipsis + raw[len(raw) - room :] if keep_end else raw[:room] + ellipsis
-    return cut.decode("utf-8", "ignore")
-
-
-def check_json_depth(raw: bytes, field: str) -> None:
-    """Raises BadInput for well-formed JSON nested deeper than 64 levels."""
-    if is_too_deep(raw):
-        raise BadInput([FieldProblem(field, f"the JSON is nested deeper than {MAX_JSON_DEPTH} levels")])
-
-
-def is_too_deep(raw: bytes) -> bool:
-    """Returns whether well-formed JSON is nested deeper than 64 levels."""
-    if raw.count(b"[") + raw.count(b"{") <= MAX_JSON_DEPTH:
-        return False
-    without_escapes = raw.replace(rb"\\", b"").replace(rb"\"", b"")
-    # Every second piece between quotes is the content of a string.
-    brackets = b"".join(without_escapes.translate(None, _NOT_STRUCTURE).split(b'"')[::2])
-    for _ in range(MAX_JSON_DEPTH):
-        brackets = brackets.replace(b"[]", b"").replace(b"{}", b"")
-        if not brackets:
-            return False
-    return True
 
 
 def new_job(
@@ -380,40 +347,3 @@ def check_queue_name(name: str) -> str:
     if problem:
         raise BadInput([FieldProblem("queue", problem)])
     return name
-
-
-LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
-    "max_running": (1, 1_000_000),
-    "rate": (0.001, limits.MAX_RATE),
-    "burst": (1, limits.MAX_RATE),
-    "keep_ms": (60_000, 365 * 86_400_000),
-    "keep": (0, 10_000_000),
-    "dead_keep_ms": (60_000, 10 * 365 * 86_400_000),
-    "dead_keep": (0, 10_000_000),
-    "key_limit": (1, limits.MAX_KEY_LIMIT),
-    "stuck_after_ms": (1000, 365 * 86_400_000),
-}
-"""Lowest and highest value of each limit."""
-LIMIT_NAMES = tuple(LIMIT_BOUNDS)
-"""In the order of the arguments of configure.lua."""
-
-
-def check_limits(changes: Mapping[str, float | None]) -> Mapping[str, float | None]:
-    """Returns the changes of a queue's limits. Raises BadInput with all invalid ones."""
-    problems = []
-    for name, value in changes.items():
-        bounds = LIMIT_BOUNDS.get(name)
-        if bounds is None:
-            problems.append(FieldProblem(name, f"is not a limit: use {', '.join(LIMIT_NAMES)}"))
-        elif value is not None and not _is_within(value, bounds, is_integer=name != "rate"):
-            kind = "a number" if name == "rate" else "a whole number"
-            problems.append(FieldProblem(name, f"must be {kind} from {bounds[0]:,} to {bounds[1]:,}"))
-    if problems:
-        raise BadInput(problems)
-    return changes
-
-
-def _is_within(value: object, bounds: tuple[float, float], *, is_integer: bool) -> bool:
-    if isinstance(value, bool) or not isinstance(value, int if is_integer else int | float):
-        return False
-    return bounds[0] <= value <= bounds[1]

@@ -26,7 +26,7 @@ from leaseforge.observability import log_events
 from leaseforge.observability.tracing import add_trace_ids
 
 if TYPE_CHECKING:
-    from leaseforge.core.transitions.claim import Claim
+    from leaseforge.model.claim import Claim
 
 LEVELS: Mapping[str, int] = {
     "debug": logging.DEBUG,

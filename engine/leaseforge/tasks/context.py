@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
 
 from leaseforge import compat
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.model import limits
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.model.redaction import redact_and_cut

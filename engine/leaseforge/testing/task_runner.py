@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.job_options import named_job
 from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress

@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import delete_job, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.features.bulk.actions import create_operation, get_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState

@@ -14,7 +14,8 @@ import pytest
 from litestar import Litestar
 
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import delete_job, pause_queue, promote_job
+from leaseforge.core.transitions.job_actions import delete_job, promote_job
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.features.bulk.actions import create_operation, list_operations
 from leaseforge.features.bulk.model import BulkAction, BulkRequest

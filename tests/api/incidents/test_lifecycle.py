@@ -9,7 +9,7 @@ import redis
 
 from leaseforge import Schedule
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import promote_job, requeue_job
+from leaseforge.core.transitions.job_actions import promote_job, requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.schedules.actions import delete_schedule, save_schedule
 from leaseforge.features.statistics.history import Point

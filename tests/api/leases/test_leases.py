@@ -3,7 +3,7 @@ from msgspec.structs import replace
 
 from leaseforge.core.queries.queues import list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import exchange_call, progress_call
 from leaseforge.features.leases.running import list_running
 from leaseforge.features.workers.registration import register_worker

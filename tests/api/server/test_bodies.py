@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leaseforge.model.errors import BadInput
-from leaseforge.model.validation import MAX_JSON_DEPTH, check_json_depth
+from leaseforge.model.json_depth import MAX_JSON_DEPTH, check_json_depth
 from leaseforge_api.jobs.requests import EnqueueManyRequest, JobRequest, job_from
 from leaseforge_api.server.bodies import MAX_BODY_BYTES, read_json
 

@@ -8,7 +8,7 @@ import pytest
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job

@@ -8,7 +8,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.model.exported_job import imported_id
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job

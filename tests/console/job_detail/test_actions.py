@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.actions import list_operations
 from leaseforge.features.search.find import find_jobs

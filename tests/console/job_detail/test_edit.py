@@ -11,7 +11,7 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import retry_job
+from leaseforge.core.transitions.job_actions import retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import new_job

@@ -5,7 +5,7 @@ import re
 from dataclasses import replace
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_call
+from leaseforge.core.transitions.job_actions import cancel_call
 from leaseforge.features.batches.producer import add_to_batch, create_batch
 from leaseforge.model.jobs import Parent
 from leaseforge.model.validation import new_job

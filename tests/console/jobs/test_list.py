@@ -10,7 +10,7 @@ import pytest
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.model import limits
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job

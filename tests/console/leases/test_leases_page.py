@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.queries.jobs import get_job
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.workers.model import ReportedJob
 from leaseforge.features.workers.registration import register_worker

@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput
 from leaseforge.model.validation import new_job

@@ -1,5 +1,4 @@
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -68,7 +67,7 @@ def test_a_lease_that_is_over_comes_first_then_what_runs_longest() -> None:
     ],
 )
 def test_only_what_makes_sense_is_offered(state: WorkerState, wanted: Command | None, offered: str) -> None:
-    page = page_of(info=replace(sample.worker(state=state), wanted=wanted))
+    page = page_of(info=sample.worker(state=state, wanted=wanted))
 
     assert list(page.commands) == offered.split()
 

@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge.core.queries import jobs
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.core.transitions import operator
+from leaseforge.core.transitions import job_actions
 from leaseforge.features.bulk.actions import get_operation
 from leaseforge_api.action_access import RULE
 from leaseforge_auth.access.route_access import AUDIT, PERMISSION
@@ -210,7 +210,7 @@ async def test_a_retry_searches_the_queues_once(path, installation, app, store, 
         reads.append((queue, read_id))
         return run_call(queue, read_id, **options)
 
-    for module in (jobs, operator):
+    for module in (jobs, job_actions):
         monkeypatch.setattr(module, "job_call", count)
     async with browser(app) as visitor:
         answer = await visitor.client.post(path.format(job_id), headers=bearer)

@@ -4,26 +4,13 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from leaseforge.core.queries.jobs import get_job, get_job_log
-from leaseforge.core.queries.journal_changes import (
-    enable_journal,
-    read_changes,
-    read_records,
-    restore_jobs,
-    trim_changes,
-)
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import (
-    DeleteOptions,
-    cancel_job,
-    configure_queue,
-    delete_job,
-    purge_dead_jobs,
-    requeue_job,
-    restore_job,
-)
-from leaseforge.core.transitions.operator import promote_job as engine_promote_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job, requeue_job, restore_job
+from leaseforge.core.transitions.job_actions import promote_job as engine_promote_job
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.queue_actions import configure_queue, purge_dead_jobs
 from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
@@ -39,6 +26,7 @@ from leaseforge.features.bulk.steps import (
     load_progress,
 )
 from leaseforge.features.incidents.calls import closed_incidents_call, save_incident_call
+from leaseforge.features.journal.changes import read_changes, read_records, restore_jobs, trim_changes
 from leaseforge.features.search.reindex import reindex_queue
 from leaseforge.features.statistics.history import BucketSize, get_throughput, roll_up_all
 from leaseforge.features.statistics.trends import record_history

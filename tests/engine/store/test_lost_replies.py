@@ -8,8 +8,9 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.transitions.batch_reports import report_batches
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.operator import delete_job, pause_queue, purge_queue, resume_queue, retry_job
+from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
 from leaseforge.core.transitions.worker import (
     Outcome,
     Settlement,

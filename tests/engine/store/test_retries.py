@@ -13,7 +13,7 @@ import redis
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.model.errors import ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import new_job

@@ -4,7 +4,7 @@ import threading
 
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.model.validation import new_job
 from tests.engine.store.any_store import AnyStore

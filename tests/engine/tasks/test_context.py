@@ -63,7 +63,7 @@ def test_a_follow_up_by_task_goes_to_the_queue_of_the_task() -> None:
     assert [(job.id, job.queue, job.traceparent) for job in sent_by_child] == [(ref.id, "print", TRACE) for ref in refs]
 
 
-def test_the_context_shows_the_fields_of_the_claim() -> None:
+def test_the_view_of_a_job_holds_what_its_claim_told() -> None:
     options = Options(max_attempts=4)
     ctx, _ = attempt(queue="mail", priority=3, tags=("a",), attempt=5, failures=2, options=options, traceparent=TRACE)
 
@@ -142,7 +142,7 @@ def test_progress_outside_its_range_is_refused(percent: Any) -> None:
     assert job.progress is None
 
 
-def test_long_notes_and_log_lines_are_truncated() -> None:
+def test_words_are_cut_to_what_is_kept() -> None:
     ctx, job = attempt()
 
     ctx.progress(99.9, "é" * 100)

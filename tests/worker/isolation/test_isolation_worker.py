@@ -13,7 +13,7 @@ import pytest
 from leaseforge import Worker
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.model.jobs import Enqueued, JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store

@@ -23,10 +23,10 @@ from typing import Any
 
 from leaseforge.model.config import read_settings
 from leaseforge.model.jobs import Options
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import truncate
 from leaseforge.observability import tracing
 from leaseforge.observability.logging import configure_logging, current_job
-from leaseforge.observability.tracing.settings import TracingSettings
+from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, BadPayload, Task, TaskError

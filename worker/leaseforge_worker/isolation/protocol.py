@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from leaseforge.core.transitions.claim import Claim
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.isolation import Isolation, TaskReference
 from leaseforge_worker.jobs.job import Stop

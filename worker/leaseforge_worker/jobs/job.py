@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import AttemptEnded
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.retry_policy import RetryPolicy

@@ -14,7 +14,7 @@ from leaseforge.model.limits import MAX_BACKOFF_MS, MAX_MESSAGE_BYTES, MAX_RESUL
 from leaseforge.model.payloads import encode_json
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.retry_policy import Retry, RetryPolicy
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import truncate
 from leaseforge.tasks.definition import AnyTask, BadPayload, PermanentFailure
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.tracebacks import format_traceback

@@ -14,12 +14,12 @@ from typing import Any, Final
 from opentelemetry.context import Context, attach
 from opentelemetry.trace import Link, Span, SpanContext, SpanKind, Tracer, set_span_in_context
 
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.claim import Claim
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import JobState, ResultCode
-from leaseforge.observability.tracing.sdk import Recording, trace_of_job
-from leaseforge.observability.tracing.spans import (
+from leaseforge.observability.tracing_sdk import Recording, trace_of_job
+from leaseforge.observability.tracing_spans import (
     MAX_LINKS,
     Facts,
     context_of,

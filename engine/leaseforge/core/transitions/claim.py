@@ -1,4 +1,4 @@
-"""Jobs that a worker has claimed, and how to read them from the reply of a claim."""
+"""Reads the jobs in the reply of a claim."""
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.model.claim import Claim
 from leaseforge.model.decoding import int_or_zero, read_members, read_tags
-from leaseforge.model.jobs import NO_OPTIONS, Members, Options
-from leaseforge.model.validation import JSON
+from leaseforge.model.jobs import Options
 
 _FIXED_COLUMNS = 7
 """Number of columns that every job has. A list of names and values follows if it has optional fields."""
@@ -31,38 +31,6 @@ _OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
     b"key_limit": ("has_key_limit", bool),
 }
 """For each optional field of claim.lua: the attribute of `Claim`, and the function that reads its value."""
-
-
-class Claim(msgspec.Struct, frozen=True, gc=False):
-    """A claimed job. `token` identifies the claim, `fence` is its rising integer part, for handlers.
-
-    `attempt` is 1 for the first attempt and is never reset. Times are Redis time in ms.
-    """
-
-    id: str
-    queue: str
-    token: str
-    fence: int
-    type: str
-    payload: bytes
-    attempt: int
-    created_at_ms: int
-    ready_at_ms: int
-    content_type: str = JSON
-    failures: int = 0
-    recoveries: int = 0
-    replays: int = 0
-    priority: int = 0
-    options: Options = NO_OPTIONS
-    tags: tuple[str, ...] = ()
-    traceparent: str | None = None
-    tracestate: str | None = None
-    scheduled_at_ms: int | None = None
-    root: str | None = None
-    batch: str | None = None
-    batch_queue: str | None = None
-    members: Members | None = None
-    has_key_limit: bool = False
 
 
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:

@@ -7,6 +7,8 @@ import re
 from functools import lru_cache
 from hashlib import sha256
 
+from leaseforge.model.text import first_line
+
 _QUOTED = re.compile(r"""(?<!\w)[bu]?(['"])(.*?)\1(?!\w)""")
 _NAME = re.compile(r"[A-Za-z_][\w.]{0,62}")
 _BEFORE_NAME = ("for key ", "column ", "constraint ", "table ", "attribute ")
@@ -40,11 +42,6 @@ def fingerprint(job_type: str, kind: str, message: str, frame: str = "") -> str:
     """
     function = frame.rpartition(":")[0]
     return _digest(f"{job_type}\n{kind}\n{function}") + _digest(_fold(kind, first_line(message)))
-
-
-def first_line(message: str) -> str:
-    """The first line of a message that is not empty, at most 500 characters."""
-    return message.strip()[:500].partition("\n")[0]
 
 
 def _fold(kind: str, line: str) -> str:

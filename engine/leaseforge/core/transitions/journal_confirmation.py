@@ -3,7 +3,7 @@
 import time
 from collections.abc import Collection
 
-from leaseforge.core.queries.journal_changes import is_journal_on, read_journal_call
+from leaseforge.core.queries.journal import is_journal_on, read_journal_call
 from leaseforge.model.errors import BadInput, FieldProblem, JournalLate
 from leaseforge.store.call import Pause, Pipeline, Plan
 

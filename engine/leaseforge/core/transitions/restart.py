@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from leaseforge.core.transitions.operator import ActionResult, act_on_job, read_action
+from leaseforge.core.transitions.job_actions import ActionResult, act_on_job, read_action
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.validation import check_action_id

@@ -1,10 +1,10 @@
-"""Changes the priority or the due time of a waiting job. See operator.py for `action_id`."""
+"""Changes the priority or the due time of a waiting job. See job_actions.py for `action_id`."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
 
-from leaseforge.core.transitions.operator import ActionResult, act_on_job, read_action
+from leaseforge.core.transitions.job_actions import ActionResult, act_on_job, read_action
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode, Seconds, to_ms

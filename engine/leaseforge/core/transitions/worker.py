@@ -7,16 +7,17 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.core.transitions.claim import Claim, read_claim
-from leaseforge.core.transitions.fingerprints import fingerprint, first_line
+from leaseforge.core.transitions.claim import read_claim
+from leaseforge.core.transitions.fingerprints import fingerprint
 from leaseforge.core.transitions.follow_ups import pack_follow_ups
 from leaseforge.model import limits
+from leaseforge.model.claim import Claim
 from leaseforge.model.decoding import TracedTransition, read_traced_transitions
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import JobState, NewJob, ResultCode
 from leaseforge.model.keys import claim_key
 from leaseforge.model.redaction import redact_and_cut
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import first_line, truncate
 from leaseforge.store.call import Arg, Call, read_result_code, script_call
 
 _pack = msgspec.msgpack.Encoder().encode

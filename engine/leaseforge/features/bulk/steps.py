@@ -38,7 +38,7 @@ from leaseforge.features.search.sets import index_names
 from leaseforge.model import limits
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import truncate
 from leaseforge.observability import tracing
 from leaseforge.store.call import Pipeline, Plan
 

@@ -5,7 +5,7 @@ A transaction that copies jobs locks the queue's cursor, so any number of proces
 
 from collections.abc import Sequence
 
-from leaseforge.core.queries.journal_changes import Changes, read_changes, read_records, trim_changes
+from leaseforge.features.journal.changes import Changes, read_changes, read_records, trim_changes
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import Coverage, Cursor, lock_cursor, mark_removed, save_cursor, write_jobs
 from leaseforge.model.errors import JournalUnavailable

@@ -5,7 +5,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from leaseforge.core.queries.journal_changes import read_changes, read_journal_call
+from leaseforge.core.queries.journal import read_journal_call
+from leaseforge.features.journal.changes import read_changes
 from leaseforge.features.journal.postgres import Connection, ConnectionPool, Row
 from leaseforge.features.journal.tables import lock_cursor, mark_removed, read_record_fields
 from leaseforge.model.decoding import read_job

@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from leaseforge.core.queries.journal_changes import is_journal_on, journal_state
+from leaseforge.core.queries.journal import is_journal_on
+from leaseforge.features.journal.changes import journal_state
 from leaseforge.store.call import Plan
 
 

@@ -4,21 +4,19 @@ from collections.abc import AsyncGenerator, AsyncIterator, Collection, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 
-from leaseforge.core.queries.journal_changes import (
+from leaseforge.core.queries.journal import QueueJournal, entry_number, read_journal_call
+from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.features.journal.changes import (
     MAX_RESTORED,
     JobRecord,
     JournalState,
-    QueueJournal,
-    enable_journal,
-    entry_number,
     journal_state,
     list_unfinished_ids,
     queues_to_copy,
-    read_journal_call,
     read_records,
     restore_jobs,
 )
-from leaseforge.core.transitions.enqueue import register_queue
 from leaseforge.features.journal.copying import confirm, copy_batch, copy_changes, copy_jobs
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import Connection, connect

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from leaseforge.core.queries.journal_changes import journal_state
+from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.tables import Coverage, Cursor, read_copied_at, read_cursors

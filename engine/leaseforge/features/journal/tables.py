@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from leaseforge.core.queries.journal_changes import JobRecord
+from leaseforge.features.journal.changes import JobRecord
 from leaseforge.features.journal.postgres import Connection, Row
 from leaseforge.model.decoding import datetime_or_none, int_or_zero, read_tags
 from leaseforge.model.jobs import ENDED, JobState

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 import structlog
 
-from leaseforge.core.queries.journal_changes import QueueJournal, queues_to_copy
+from leaseforge.core.queries.journal import QueueJournal
+from leaseforge.features.journal.changes import queues_to_copy
 from leaseforge.features.journal.copying import copy_changes
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import Connection, connect

@@ -3,9 +3,9 @@
 import pytest
 
 from leaseforge.core.queries.jobs import get_job_log
-from leaseforge.core.transitions.claim import Claim
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome, log_call, progress_call
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import Progress, ResultCode
 from leaseforge.model.limits import MAX_LOG_LINES
 from tests.support.live_queue import LiveQueue

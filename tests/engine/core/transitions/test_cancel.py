@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import cancel_job, requeue_job
+from leaseforge.core.transitions.job_actions import cancel_job, requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, ResultCode

@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import pause_call, pause_queue
+from leaseforge.core.transitions.queue_actions import pause_call, pause_queue
 from leaseforge.core.transitions.worker import exchange_call
 from leaseforge.model.jobs import JobState, Options, ResultCode
 from tests.support.live_queue import LEASE_MS, LiveQueue

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import cancel_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.model.jobs import JobError, JobState, ResultCode

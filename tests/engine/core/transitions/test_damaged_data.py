@@ -6,7 +6,8 @@ import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import DeleteOptions, delete_job, purge_queue, retry_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, retry_job
+from leaseforge.core.transitions.queue_actions import purge_queue
 from leaseforge.model.jobs import JobState
 from tests.support.live_queue import LiveQueue
 

@@ -8,7 +8,8 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import DeleteOptions, delete_job, purge_queue, restore_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, restore_job
+from leaseforge.core.transitions.queue_actions import purge_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import InvalidTransition, JobNotFound, UniqueKeyTaken
 from leaseforge.model.jobs import JobState, ResultCode

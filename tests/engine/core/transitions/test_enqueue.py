@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.transitions.enqueue import enqueue_call, enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, TooManyQueues
 from leaseforge.model.jobs import JobState, ResultCode

@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.transitions.job_actions import delete_job, requeue_job, retry_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.operator import delete_job, requeue_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model.errors import BadInput, ErrorGroupNotFound

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.worker import HELD_GIL, LEASE_LOST, explain_loss
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobError, JobState
 from tests.support.live_queue import LiveQueue
 

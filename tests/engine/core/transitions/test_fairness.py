@@ -8,15 +8,8 @@ import pytest
 from leaseforge import BadInput, Context, named_job, task
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import (
-    cancel_job,
-    configure_queue,
-    delete_job,
-    promote_job,
-    purge_queue,
-    restore_job,
-    retry_job,
-)
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, restore_job, retry_job
+from leaseforge.core.transitions.queue_actions import configure_queue, purge_queue
 from leaseforge.core.transitions.worker import Outcome
 from tests.support.audit import audit_all
 from tests.support.live_queue import LiveQueue

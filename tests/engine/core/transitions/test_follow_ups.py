@@ -9,10 +9,10 @@ import pytest
 
 from leaseforge.core.queries.jobs import get_job_log
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.core.transitions.claim import Claim
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.follow_ups import FORWARDED_KEY_MS, forward_follow_ups
 from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import ScriptFault, StoreFull
 from leaseforge.model.jobs import JobState, NewJob, ResultCode
 from leaseforge.model.limits import MAX_FOLLOW_UPS

@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from leaseforge import named_job
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.model.errors import IdempotencyConflict
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import new_job

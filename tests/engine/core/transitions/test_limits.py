@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queue_names
-from leaseforge.core.transitions.operator import configure_queue, pause_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome, sweep_call
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import JobState, ResultCode

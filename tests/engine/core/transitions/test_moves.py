@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.operator import promote_job, requeue_job, retry_job
+from leaseforge.core.transitions.job_actions import promote_job, requeue_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.observability import tracing

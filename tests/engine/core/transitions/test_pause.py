@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import pause_queue, resume_queue
+from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState, ResultCode

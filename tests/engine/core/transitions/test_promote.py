@@ -1,6 +1,6 @@
 """promote: scheduled | retrying -> ready."""
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobState
 from tests.support.live_queue import LiveQueue

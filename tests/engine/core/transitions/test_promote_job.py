@@ -2,7 +2,8 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue, promote_job
+from leaseforge.core.transitions.job_actions import promote_job
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput, InvalidTransition, JobNotFound
 from leaseforge.model.jobs import JobState, ResultCode

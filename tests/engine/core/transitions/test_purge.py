@@ -5,9 +5,10 @@ from collections.abc import Sequence
 import pytest
 
 from leaseforge.core.queries.queues import QueueInfo, get_queue
-from leaseforge.core.transitions.claim import Claim
-from leaseforge.core.transitions.operator import purge_call, purge_queue, resume_call, retry_job
+from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.queue_actions import purge_call, purge_queue, resume_call
 from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import JobState
 from tests.support.live_queue import LiveQueue

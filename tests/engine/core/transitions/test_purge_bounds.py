@@ -1,7 +1,7 @@
 """Both bounds of a purge hold, each where the other cannot tell."""
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import purge_queue
+from leaseforge.core.transitions.queue_actions import purge_queue
 from leaseforge.core.transitions.worker import Outcome
 from tests.support.live_queue import LiveQueue
 

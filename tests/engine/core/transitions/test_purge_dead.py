@@ -3,7 +3,8 @@
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
-from leaseforge.core.transitions.operator import purge_dead_jobs, retry_job
+from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.queue_actions import purge_dead_jobs
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound

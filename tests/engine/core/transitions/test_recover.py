@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobError, JobState
 from tests.support.live_queue import LiveQueue

@@ -1,6 +1,6 @@
 """settle: running -> ready, given back by a worker that drains."""
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import JobState, ResultCode
 from tests.support.live_queue import LiveQueue

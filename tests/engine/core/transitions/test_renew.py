@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, renew_call
 from leaseforge.model.jobs import ResultCode
 from tests.support.live_queue import LiveQueue

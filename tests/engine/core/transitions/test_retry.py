@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue, retry_job
+from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, InvalidTransition, JobNotFound, PayloadTooLarge

@@ -1,6 +1,6 @@
 """Failures that are the worker's fault do not use up a job's attempts, up to a limit."""
 
-from leaseforge.core.transitions.operator import promote_call
+from leaseforge.core.transitions.job_actions import promote_call
 from leaseforge.core.transitions.worker import Outcome
 
 

@@ -5,9 +5,10 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from leaseforge.core.transitions.claim import Claim
-from leaseforge.core.transitions.operator import delete_job, purge_queue, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
+from leaseforge.core.transitions.queue_actions import purge_queue
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobState, ResultCode
 from tests.support.live_queue import LiveQueue
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import pause_queue
+from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.core.transitions.worker import Outcome, check_idle_call
 from leaseforge.model.validation import new_job
 from tests.support.live_queue import LiveQueue

@@ -3,7 +3,7 @@
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.operator import DeleteOptions, delete_job, requeue_job, restore_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, delete_job, requeue_job, restore_job
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model import limits
 from leaseforge.model.errors import JobNotFound

@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import delete_job, retry_job
+from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
 from leaseforge.features.bulk.steps import FINISHED, collect_jobs, drop_progress

@@ -6,14 +6,15 @@ import pytest
 
 from leaseforge.client import plans
 from leaseforge.client.results import JobPoller
-from leaseforge.core.queries.journal_changes import enable_journal, read_changes
 from leaseforge.core.transitions.batch_reports import report_batch
 from leaseforge.core.transitions.follow_ups import forward_follow_ups, remove_forwarded_call
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.bulk.steps import count_outcomes
+from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.errors import JobNotFound, QueueNotFound
 from leaseforge.model.jobs import JobRef, JobState
 from leaseforge.model.validation import new_job

@@ -14,7 +14,7 @@ from leaseforge.features.bulk.throttle import (
 
 @pytest.mark.parametrize("rate", [1, 7, 50, 1000, 10_000])
 @pytest.mark.parametrize("late_s", [0.0, 0.003, 0.5])
-def test_over_any_stretch_of_time_the_rate_is_kept(rate: int, late_s: float) -> None:
+def test_the_rate_holds_in_every_window(rate: int, late_s: float) -> None:
     pace, now, taken = RateLimiter(rate, 100.0), 100.0, []
     while now < 110.0:
         now += pace.wait_s(now) + late_s
@@ -30,7 +30,7 @@ def test_over_any_stretch_of_time_the_rate_is_kept(rate: int, late_s: float) -> 
         assert sum(count for _, count in taken) >= rate * 10
 
 
-def test_time_that_passed_unused_is_not_made_up_for() -> None:
+def test_idle_time_allows_no_burst() -> None:
     pace = RateLimiter(100, 0.0)
     pace.record_jobs(5, 1000.0)
 
@@ -40,7 +40,7 @@ def test_time_that_passed_unused_is_not_made_up_for() -> None:
     assert pace.wait_s(1000.0) == pytest.approx(0.1)
 
 
-def test_a_few_outcomes_say_nothing() -> None:
+def test_too_few_outcomes_do_not_trigger_the_stop() -> None:
     watch = FailureWatch(0.5)
 
     assert watch.update(0, MIN_OUTCOMES - 1) is None
@@ -55,7 +55,7 @@ def test_the_share_must_pass_the_limit() -> None:
     assert FailureWatch(None).update(0, 1000) is None
 
 
-def test_what_has_lately_gone_wrong_outweighs_a_long_good_time() -> None:
+def test_recent_failures_outweigh_old_successes() -> None:
     watch = FailureWatch(0.5)
     well, again = 0, 0
     for _ in range(100):
@@ -70,13 +70,13 @@ def test_what_has_lately_gone_wrong_outweighs_a_long_good_time() -> None:
     assert any(share is not None for share in seen)
 
 
-def test_what_was_known_before_a_run_does_not_count_in_it() -> None:
+def test_outcomes_before_a_run_do_not_count() -> None:
     watch = FailureWatch(0.5, completed=10, failed_again=500)
 
     assert watch.update(40, 505) is None
 
 
-def test_the_longer_redis_takes_the_longer_it_is_left_alone_and_the_less_it_is_asked_for() -> None:
+def test_slow_redis_gets_longer_pauses_and_smaller_chunks() -> None:
     throttle = AdaptiveThrottle(100)
     assert (throttle.wait_s(5.0), throttle.chunk) == (0, 100)
 

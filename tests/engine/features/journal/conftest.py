@@ -6,7 +6,8 @@ from itertools import count
 import asyncpg
 import pytest
 
-from leaseforge.core.queries.journal_changes import enable_journal, read_changes
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.features.journal.changes import read_changes
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES

@@ -2,17 +2,16 @@
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import (
-    disable_journal,
-    enable_journal,
+from leaseforge.core.queries.journal import read_journal_call
+from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import (
     journal_state,
     list_unfinished_ids,
     read_changes,
-    read_journal_call,
     read_records,
     trim_changes,
 )
-from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput, JournalFull
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.model.validation import new_job

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from leaseforge.core.queries.journal_changes import journal_state
-from leaseforge.core.transitions.operator import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.tables import delete_old_jobs
 from leaseforge.store.async_store import Store

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import disable_journal
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.journal_setting import disable_journal
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.journal.history import JobHistory
 from leaseforge.features.journal.postgres import Connection, ConnectionPool

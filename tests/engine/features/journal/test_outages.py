@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.reconcile import reconcile

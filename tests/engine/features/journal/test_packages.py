@@ -13,7 +13,7 @@ def run(code: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_clients_work_without_asyncpg() -> None:
-    assert run("import leaseforge, leaseforge.client, leaseforge.core.queries.journal_changes").returncode == 0
+    assert run("import leaseforge, leaseforge.client, leaseforge.features.journal.changes").returncode == 0
 
 
 def test_a_missing_asyncpg_is_explained() -> None:

@@ -6,8 +6,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import enable_journal, restore_jobs
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.features.journal import reconcile as reconciling
+from leaseforge.features.journal.changes import restore_jobs
 from leaseforge.features.journal.migrate import migrate
 from leaseforge.features.journal.postgres import ConnectionPool
 from leaseforge.features.journal.reconcile import reconcile

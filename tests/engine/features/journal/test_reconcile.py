@@ -5,9 +5,9 @@ from collections import Counter
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import disable_journal, enable_journal
 from leaseforge.core.transitions.enqueue import enqueue_job
-from leaseforge.core.transitions.operator import cancel_job, delete_job, restore_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restore_job, retry_job
+from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.reconcile import reconcile

@@ -2,10 +2,10 @@
 
 import pytest
 
-from leaseforge.core.queries.journal_changes import JobRecord, read_changes, read_records, restore_jobs
 from leaseforge.core.transitions.enqueue import register_queue
-from leaseforge.core.transitions.operator import DeleteOptions, cancel_job, delete_job
+from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import JobRecord, read_changes, read_records, restore_jobs
 from tests.support.live_queue import LiveQueue
 
 

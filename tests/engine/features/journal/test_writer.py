@@ -11,10 +11,12 @@ from unittest.mock import patch
 import pytest
 
 from leaseforge import Client
-from leaseforge.core.queries.journal_changes import enable_journal, journal_state, read_journal_call
+from leaseforge.core.queries.journal import read_journal_call
 from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
-from leaseforge.core.transitions.operator import delete_job
+from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.changes import journal_state
 from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.reconcile import reconcile
 from leaseforge.features.journal.status import journal_status
@@ -102,7 +104,7 @@ async def test_among_many_idle_queues_only_the_changed_one_is_read(
 
     async with writing(store, journal_dsn) as progress:
         await eventually(lambda: "cmdstat_xread" in live_queue.raw.info("commandstats"), within_s=30)
-        with patch("leaseforge.core.queries.journal_changes.read_journal_call", wraps=read_journal_call) as reads:
+        with patch("leaseforge.features.journal.changes.read_journal_call", wraps=read_journal_call) as reads:
             copied, job_id = progress.copied, live_queue.add()
             await eventually(lambda: progress.copied > copied, within_s=30)
 

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from leaseforge import BadInput, JobState, Schedule, ScheduleInCode, ScheduleInfo, ScheduleNotFound, StoreFull
-from leaseforge.core.queries.journal_changes import enable_journal
+from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.schedules import actions, calls
 from leaseforge.features.schedules.firing import fire_due

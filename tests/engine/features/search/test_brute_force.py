@@ -9,7 +9,7 @@ import pytest
 
 from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_job, delete_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search import counts
 from leaseforge.features.search.counts import count_jobs

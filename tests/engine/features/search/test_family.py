@@ -7,7 +7,7 @@ from typing import Any
 from leaseforge import Client, Context, Worker, task
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import requeue_job
+from leaseforge.core.transitions.job_actions import requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.family import get_family
 from leaseforge.model.jobs import NewJob, Parent

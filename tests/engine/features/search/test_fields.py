@@ -8,7 +8,7 @@ import pytest
 from leaseforge import Client, Context, task
 from leaseforge.core.queries.search_fields import list_search_fields, publish_search_fields, search_tags
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
-from leaseforge.core.transitions.operator import retry_job
+from leaseforge.core.transitions.job_actions import retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.operator import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.find import JobPage, find_jobs
 from leaseforge.model import limits

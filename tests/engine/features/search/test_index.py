@@ -2,7 +2,7 @@
 
 import pytest
 
-from leaseforge.core.transitions.operator import delete_job, requeue_job
+from leaseforge.core.transitions.job_actions import delete_job, requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.reindex import PAGE_SIZE, Reindexed, reindex_call, reindex_queue
 from leaseforge.model.jobs import JobState

@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-from leaseforge.core.transitions.claim import Claim
-from leaseforge.core.transitions.operator import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.features.workers.leases import get_reported_leases, lost_jobs
 from leaseforge.features.workers.model import Command, ReportedJob
 from leaseforge.features.workers.queries import get_worker
 from leaseforge.features.workers.registration import command_worker, register_worker
+from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import Progress
 from leaseforge.model.keys import worker_command_key
 from tests.support.live_queue import LiveQueue

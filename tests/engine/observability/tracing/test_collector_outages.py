@@ -14,8 +14,8 @@ from opentelemetry import trace
 from leaseforge import Client
 from leaseforge.model.config import read_settings
 from leaseforge.model.jobs import JobState
-from leaseforge.observability.tracing.sdk import Recording
-from leaseforge.observability.tracing.settings import TracingSettings
+from leaseforge.observability.tracing_sdk import Recording
+from leaseforge.observability.tracing_settings import TracingSettings
 from tests.engine.observability.tracing.conftest import TASKS, TRACING
 from tests.support import eventually_sync, free_port
 from tests.support.leaseforge_processes import start_worker

@@ -12,7 +12,7 @@ from leaseforge.model.errors import SettingsError
 from leaseforge.model.packages import install_command
 from leaseforge.observability import log_events
 from leaseforge.observability.tracing import start_tracing
-from leaseforge.observability.tracing.settings import TracingSettings
+from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge_api.settings import ServerSettings
 from leaseforge_cli.exit_codes import ExitCode
 

@@ -15,10 +15,10 @@ from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import Enqueued, NewJob
 from leaseforge.model.trace_context import TraceContext
 from leaseforge.observability import log_events
-from leaseforge.observability.tracing.settings import TracingSettings
+from leaseforge.observability.tracing_settings import TracingSettings
 
 if TYPE_CHECKING:
-    from leaseforge.observability.tracing.sdk import Recording
+    from leaseforge.observability.tracing_sdk import Recording
 
 log = structlog.get_logger()
 
@@ -114,7 +114,7 @@ def start_tracing(
         if settings.enabled:
             log.warning(log_events.TRACING_OFF, reason="OTEL_EXPORTER_OTLP_ENDPOINT is not set")
         return None
-    from leaseforge.observability.tracing.sdk import Recording
+    from leaseforge.observability.tracing_sdk import Recording
 
     try:
         recording = Recording(settings, service, instance=instance, delay_ms=delay_ms)
@@ -129,6 +129,6 @@ def _spans_module() -> ModuleType | None:
     """Returns the module that creates spans, or None if the program has no tracer provider."""
     if not is_on():
         return None
-    from leaseforge.observability.tracing import spans
+    from leaseforge.observability import tracing_spans as spans
 
     return spans

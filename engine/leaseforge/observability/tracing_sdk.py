@@ -21,10 +21,10 @@ from opentelemetry.sdk.trace import SpanLimits, TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 
-from leaseforge.model.validation import truncate
+from leaseforge.model.text import truncate
 from leaseforge.observability import log_events
-from leaseforge.observability.tracing.settings import TracingSettings
-from leaseforge.observability.tracing.spans import SCOPE
+from leaseforge.observability.tracing_settings import TracingSettings
+from leaseforge.observability.tracing_spans import SCOPE
 
 END_WITHIN_S: Final = 1.0
 """Time limit for the last export when a process exits."""

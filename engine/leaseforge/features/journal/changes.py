@@ -11,13 +11,22 @@ from typing import Any
 
 import msgspec
 
+from leaseforge.core.queries.journal import (
+    QueueJournal,
+    parse_setting,
+    read_journal_call,
+    system_setting_call,
+)
 from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.transitions.journal_setting import (
+    adopt_journal_setting,
+    queue_setting_call,
+)
 from leaseforge.model import limits
 from leaseforge.model.decoding import int_or_zero
-from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import SYSTEM, queue_key
-from leaseforge.store.call import Arg, Call, Pipeline, Plan, read_result_code, script_call
+from leaseforge.model.keys import queue_key
+from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
 
 UNFINISHED = ("scheduled", "retrying", "ready", "running")
 """The order in which `list_unfinished_ids` reads the states. A job only moves on in this order, unless it is in a new
@@ -64,26 +73,6 @@ class JobRecord:
     fields: Mapping[str, bytes]
     payload: bytes | None
     result: bytes | None
-
-
-@dataclass(frozen=True, slots=True)
-class QueueJournal:
-    """The journal of one queue.
-
-    `last` is the last entry of its stream, `copied` the last one that is in Postgres; both may be ''. `waiting` entries
-    follow after `copied`, the oldest was written `age_s` seconds ago.
-    """
-
-    queue: str
-    is_on: bool
-    last: str
-    copied: str
-    waiting: int
-    age_s: float
-
-    def has_copied(self, entry: str) -> bool:
-        """Returns whether Postgres has the changes up to this entry."""
-        return entry_number(self.copied) >= entry_number(entry)
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,51 +189,12 @@ def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) 
     return (yield from call)
 
 
-def enable_journal(*, max_entries: int, when_full: str) -> Plan[None]:
-    """Turns the journal on in all queues, and in new ones. Safe to repeat; also changes the limits.
-
-    `max_entries` limits the entries of each queue that Postgres does not have yet. An entry takes about 40 bytes a job.
-    If the stream is full, `refuse` refuses new jobs with JournalFull, and `accept` drops the oldest entries: the writer
-    then copies the whole queue again.
-    """
-    problems = []
-    if when_full not in ("refuse", "accept"):
-        problems.append(FieldProblem("when_full", "must be refuse or accept"))
-    if not limits.MIN_JOURNAL_ENTRIES <= max_entries <= limits.MAX_JOURNAL_ENTRIES:
-        allowed = f"{limits.MIN_JOURNAL_ENTRIES:,} to {limits.MAX_JOURNAL_ENTRIES:,}"
-        problems.append(FieldProblem("max_entries", f"must be {allowed}"))
-    if problems:
-        raise BadInput(problems)
-    yield from _set_everywhere(f"{when_full}:{max_entries}")
-
-
-def disable_journal() -> Plan[None]:
-    """Turns the journal off and deletes the streams. Safe to repeat."""
-    yield from _set_everywhere("off")
-
-
-def adopt_journal_setting(queue: str, *, is_known: bool = False) -> Plan[bool]:
-    """Turns the journal on in a new queue if it is on in the others. Returns whether it is on.
-
-    Does nothing before the queue has had a job, unless it `is_known`: Redis has lost a queue that Postgres has.
-    """
-    setting = yield from _system_setting_call()
-    if _read_setting(setting)[1] == 0:
-        return False
-    return (yield from queue_setting_call(queue, setting, is_known=is_known, is_new=True)) is ResultCode.OK
-
-
-def is_journal_on() -> Plan[bool]:
-    """Returns whether jobs are copied to Postgres, those of new queues too."""
-    return _read_setting((yield from _system_setting_call()))[1] > 0
-
-
 def journal_state(unchanged: Collection[QueueJournal] = ()) -> Plan[JournalState]:
     """Reads whether the journal is on, and how many entries of each queue wait for Postgres.
 
     The queues in `unchanged` are not read again.
     """
-    when_full, max_entries = _read_setting((yield from _system_setting_call()))
+    when_full, max_entries = parse_setting((yield from system_setting_call()))
     names = yield from list_queue_names()
     queues = {queue.queue: queue for queue in unchanged}
     for queue in (yield from Pipeline([read_journal_call(name) for name in names if name not in queues])):
@@ -262,27 +212,12 @@ def queues_to_copy(state: JournalState, known: Collection[str]) -> Plan[list[Que
     new = [queue.queue for queue in state.queues if not queue.is_on and queue.queue not in known]
     if not new:
         return list(state.queues)
-    setting = yield from _system_setting_call()  # read again: it may have been turned off since
-    if _read_setting(setting)[1] == 0:
+    setting = yield from system_setting_call()  # read again: it may have been turned off since
+    if parse_setting(setting)[1] == 0:
         return list(state.queues)
     answers = yield from Pipeline([queue_setting_call(name, setting, is_new=True) for name in new])
     unused = {name for name, answer in zip(new, answers, strict=True) if answer is not ResultCode.OK}
     return [queue for queue in state.queues if queue.queue not in unused]
-
-
-def read_journal_call(queue: str) -> Call[QueueJournal]:
-    """Reads the state of one queue's journal.
-
-    To wait until Postgres has a job: call it after the enqueue, remember `last`, and repeat it until
-    `has_copied(last)`.
-    """
-
-    def read(raw: Sequence[Any]) -> QueueJournal:
-        setting, last, copied, waiting, age_ms = raw
-        is_on = _read_setting(setting.decode())[1] > 0
-        return QueueJournal(queue, is_on, last.decode(), copied.decode(), waiting, age_ms / 1000)
-
-    return script_call("read_journal", queue, (), read)
 
 
 def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
@@ -321,35 +256,6 @@ def _unpack_fields(packed: bytes) -> dict[str, bytes]:
 def _without_length(packed: bytes) -> bytes:
     """The bytes of one msgpack string."""
     return packed[_LENGTH_BYTES.get(packed[0], 1) :]
-
-
-def _set_everywhere(setting: str) -> Plan[None]:
-    # New queues read the setting after they are in the list, so none is missed.
-    yield from script_call("set_journal", SYSTEM, (("setting", setting),), read_result_code)
-    names = yield from list_queue_names()
-    yield from Pipeline([queue_setting_call(name, setting) for name in names])
-
-
-def _system_setting_call() -> Call[str]:
-    return script_call("read_journal_setting", SYSTEM, (), lambda raw: raw.decode(errors="replace"))
-
-
-def queue_setting_call(queue: str, setting: str, *, is_known: bool = False, is_new: bool = False) -> Call[ResultCode]:
-    """Changes the journal of one queue: ok, or not_found if it never had a job and is not `is_known`."""
-    args = (("setting", setting), ("is_known", int(is_known)), ("is_new", int(is_new)))
-    return script_call("set_queue_journal", queue, args, read_result_code)
-
-
-def _read_setting(setting: str) -> tuple[str, int]:
-    """Splits `refuse:1000000`. The number is 0 if the journal is off."""
-    when_full, _, max_entries = setting.partition(":")
-    return when_full, int_or_zero(max_entries)
-
-
-def entry_number(entry: str) -> tuple[int, int]:
-    """Ids of stream entries are compared as two numbers."""
-    ms, _, number = entry.partition("-")
-    return int_or_zero(ms), int_or_zero(number)
 
 
 def _pack_strings(values: Any) -> bytes:

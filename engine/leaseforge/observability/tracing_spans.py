@@ -28,13 +28,12 @@ from opentelemetry.trace import (
 )
 from opentelemetry.trace.span import TraceState
 
-from leaseforge.core.transitions.fingerprints import first_line
 from leaseforge.model import limits
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.text import first_line, truncate
 from leaseforge.model.trace_context import TraceContext, is_traceparent
-from leaseforge.model.validation import truncate
 
 SCOPE: Final = "leaseforge"
 MAX_LINKS = 128

@@ -1,0 +1,173 @@
+"""Actions of operators on queues: pause, resume, purge and configure.
+
+A function that ends in `_call` runs one script. The others check their arguments and raise errors.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import register_queue
+from leaseforge.core.transitions.job_actions import RESTORABLE, DeleteOptions
+from leaseforge.model import limits
+from leaseforge.model.errors import (
+    BadInput,
+    FieldProblem,
+    QueueNotFound,
+)
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
+from leaseforge.model.schedule import to_unix_ms
+from leaseforge.model.validation import check_queue_name
+from leaseforge.store.call import Call, Plan, read_result_code, script_call
+
+
+def pause_call(queue: str, until_ms: int = 0, user: str = "") -> Call[ResultCode]:
+    """Pauses a queue: ok, already_done or not_found."""
+    args = (("until_ms", until_ms), ("user", user))
+    return script_call("pause", queue, args, read_result_code)
+
+
+def resume_call(queue: str) -> Call[ResultCode]:
+    """Resumes a queue: ok, already_done or not_found."""
+    return script_call("resume", queue, (), read_result_code)
+
+
+@dataclass(frozen=True, slots=True)
+class PurgedChunk:
+    """The number of removed jobs, and the position of the next chunk. `score` is '' after the last one."""
+
+    removed: int
+    score: str
+    skip: int
+    restorable: int
+
+
+def purge_call(
+    queue: str,
+    *,
+    sequence: int,
+    as_of_ms: int,
+    score: str = "-inf",
+    skip: int = 0,
+    options: DeleteOptions = RESTORABLE,
+) -> Call[PurgedChunk]:
+    """Deletes up to 200 of the jobs that were ready or held at `as_of_ms` (Redis time)."""
+    return script_call(
+        "purge",
+        queue,
+        (("sequence", sequence), ("as_of_ms", as_of_ms), ("score", score), ("skip", skip), *options.args()),
+        lambda raw: PurgedChunk(raw[0], raw[1].decode(), raw[2], raw[3]),
+    )
+
+
+def purge_dead_call(queue: str, *, before_ms: int, options: DeleteOptions = RESTORABLE) -> Call[tuple[int, int, int]]:
+    """Deletes up to 200 jobs that died before `before_ms` (Redis time).
+
+    Returns the number of deleted jobs, of removed entries and of restorable jobs. Some entries may belong to jobs that
+    are not dead.
+    """
+    return script_call(
+        "purge_dead",
+        queue,
+        (("before_ms", before_ms), ("limit", limits.CHUNK), *options.args()),
+        lambda raw: (raw[0], raw[1], raw[2]),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Purged:
+    """The number of jobs a purge deleted, and how many of them can be restored."""
+
+    removed: int
+    restorable: int
+
+
+def pause_queue(queue: str, *, until: datetime | None = None, user: str = "") -> Plan[ResultCode]:
+    """Stops all claims from a queue, until a time if given: ok or already_done. Raises BadInput, QueueNotFound."""
+    until_ms = 0
+    if until is not None:
+        until_ms = to_unix_ms(until, "until")
+        if not 0 < until_ms - (yield from get_queue(queue)).as_of_ms <= limits.MAX_PAUSE_MS:
+            raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
+    result = yield from pause_call(check_queue_name(queue), until_ms, user)
+    return _check_found(queue, result)
+
+
+def resume_queue(queue: str) -> Plan[ResultCode]:
+    """Allows claims again: ok or already_done. Raises QueueNotFound."""
+    result = yield from resume_call(check_queue_name(queue))
+    return _check_found(queue, result)
+
+
+def purge_queue(queue: str, *, sequence: int, as_of_ms: int, options: DeleteOptions = RESTORABLE) -> Plan[Purged]:
+    """Deletes the jobs that were ready or held when the operator read `QueueInfo.sequence` and `QueueInfo.as_of_ms`.
+
+    Newer jobs stay. Safe to repeat.
+    """
+    check_queue_name(queue)
+    total = restorable = 0
+    # Claims shift the entries while a pass runs, so it may miss some. Repeat until a pass finds none.
+    while True:
+        purged = yield from _purge_pass(queue, sequence, as_of_ms, options)
+        total += purged.removed
+        restorable += purged.restorable
+        if not purged.removed:
+            return Purged(total, restorable)
+
+
+def purge_dead_jobs(queue: str, *, before_ms: int, options: DeleteOptions = RESTORABLE) -> Plan[Purged]:
+    """Deletes the jobs that died before `before_ms` (Redis time). Safe to repeat. Raises QueueNotFound."""
+    yield from get_queue(queue)
+    total = restorable = 0
+    while True:
+        removed, entries, kept = yield from purge_dead_call(queue, before_ms=before_ms, options=options)
+        restorable += kept
+        total += removed
+        if entries < limits.CHUNK:
+            return Purged(total, restorable)
+
+
+def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[ResultCode]:
+    """Changes a queue's limits. `changes` maps fields of `QueueLimits` to a new value, or to None to clear the limit.
+
+    Creates an unknown queue, so that the limits apply from its first job on. Raises BadInput, TooManyQueues.
+    """
+    call = configure_call(queue, changes)
+    yield from register_queue(queue)
+    result = yield from call
+    # A queue takes the setting of the journal only when it exists.
+    yield from register_queue(queue, anew=True)
+    return result
+
+
+def configure_call(queue: str, changes: Mapping[str, float | None]) -> Call[ResultCode]:
+    """Stores the limits of a registered queue: ok. Raises BadInput."""
+    checked_changes = check_limits(changes)
+    values = [_format_limit(checked_changes[name]) if name in checked_changes else "~" for name in LIMIT_NAMES]
+    return script_call(
+        "configure", check_queue_name(queue), tuple(zip(LIMIT_NAMES, values, strict=True)), read_result_code
+    )
+
+
+def _purge_pass(queue: str, sequence: int, as_of_ms: int, options: DeleteOptions) -> Plan[Purged]:
+    removed, restorable, score, skip = 0, 0, "-inf", 0
+    while score:
+        chunk = yield from purge_call(
+            queue, sequence=sequence, as_of_ms=as_of_ms, score=score, skip=skip, options=options
+        )
+        restorable += chunk.restorable
+        removed += chunk.removed
+        score, skip = chunk.score, chunk.skip
+    return Purged(removed, restorable)
+
+
+def _check_found(queue: str, result: ResultCode) -> ResultCode:
+    if result is ResultCode.NOT_FOUND:
+        raise QueueNotFound(queue)
+    return result
+
+
+def _format_limit(value: float | None) -> str:
+    return "" if value is None else f"{value:.6f}".rstrip("0").rstrip(".")

@@ -1,0 +1,38 @@
+"""A job that a worker has claimed."""
+
+import msgspec
+
+from leaseforge.model.jobs import NO_OPTIONS, Members, Options
+from leaseforge.model.validation import JSON
+
+
+class Claim(msgspec.Struct, frozen=True, gc=False):
+    """A claimed job. `token` identifies the claim, `fence` is its rising integer part, for handlers.
+
+    `attempt` is 1 for the first attempt and is never reset. Times are Redis time in ms.
+    """
+
+    id: str
+    queue: str
+    token: str
+    fence: int
+    type: str
+    payload: bytes
+    attempt: int
+    created_at_ms: int
+    ready_at_ms: int
+    content_type: str = JSON
+    failures: int = 0
+    recoveries: int = 0
+    replays: int = 0
+    priority: int = 0
+    options: Options = NO_OPTIONS
+    tags: tuple[str, ...] = ()
+    traceparent: str | None = None
+    tracestate: str | None = None
+    scheduled_at_ms: int | None = None
+    root: str | None = None
+    batch: str | None = None
+    batch_queue: str | None = None
+    members: Members | None = None
+    has_key_limit: bool = False

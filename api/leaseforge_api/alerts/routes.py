@@ -10,6 +10,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -48,7 +49,7 @@ class AlertTestResponse(Struct, frozen=True):
 @get("/", summary="List alert rules", **permission(Permission.SYSTEM_READ))
 async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[AlertRuleResponse]:
     """All rules, sorted by name."""
-    rules = await store.run(list_rules())
+    rules = await store.run(list_rules(with_damaged=True))
     return page.listed([_response(rule) for rule in page.part_of(rules)], len(rules))
 
 
@@ -65,7 +66,8 @@ async def save(
     alert_sender: NamedDependency[AlertSender],
 ) -> AlertRuleResponse:
     """Creates or replaces a rule. A new URL also gets the incidents that are already open."""
-    return _response(await actions.save_rule(context, alert_sender, alert, data.url, data.filter))
+    response = _response(await actions.save_rule(context, alert_sender, alert, data.url, data.filter))
+    return redact(response, context.identity, Permission.SYSTEM_READ, keep=("name", "filter"))
 
 
 @post(

@@ -11,6 +11,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.incidents.schemas import AssignRequest, IncidentShown, MuteRequest, incident_shown
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -18,6 +19,7 @@ from leaseforge_auth.accounts.users import Users
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.incidents.model import IncidentRecord
 from leaseforge_control.incidents.store import list_incidents
 
 InState = Annotated[Literal["open", "closed"], QueryParameter(name="state", description="Which incidents to list.")]
@@ -45,7 +47,7 @@ async def acknowledge(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
 ) -> IncidentShown:
     """Shows others that you have seen the incident. It stays open."""
-    return incident_shown(await actions.acknowledge(context, incident_id))
+    return _changed(context, await actions.acknowledge(context, incident_id))
 
 
 @post(
@@ -59,7 +61,7 @@ async def mute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[MuteRequest | None] = None
 ) -> IncidentShown:
     """Hides the incident from the overview and the bell, for a time or until its count doubles."""
-    return incident_shown(await actions.mute(context, incident_id, data.seconds if data else None))
+    return _changed(context, await actions.mute(context, incident_id, data.seconds if data else None))
 
 
 @post(
@@ -73,7 +75,7 @@ async def unmute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
 ) -> IncidentShown:
     """Ends a mute."""
-    return incident_shown(await actions.unmute(context, incident_id))
+    return _changed(context, await actions.unmute(context, incident_id))
 
 
 @post(
@@ -90,7 +92,11 @@ async def assign(
     data: JSONBody[AssignRequest],
 ) -> IncidentShown:
     """Names the user who handles the incident."""
-    return incident_shown(await actions.assign(context, users, incident_id, data.assignee))
+    return _changed(context, await actions.assign(context, users, incident_id, data.assignee))
+
+
+def _changed(context: ActionContext, record: IncidentRecord) -> IncidentShown:
+    return redact(incident_shown(record), context.identity, Permission.SYSTEM_READ, keep=("id", "muted_until"))
 
 
 incidents_router = Router("/", route_handlers=[index, acknowledge, mute, unmute, assign], tags=["incidents"])

@@ -28,6 +28,7 @@ from leaseforge_api.queues.schemas import (
     QueuePauseRequest,
     queue,
 )
+from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -98,12 +99,11 @@ async def held_keys(
 async def configure(
     name: FromPath[str],
     data: JSONBody[ConfigureRequest],
-    store: NamedDependency[Store],
     context: NamedDependency[ActionContext],
 ) -> Queue:
     """Changes the queue's concurrency limit, rate limit and retention. Changes apply at once."""
     await configure_queue(context, name, data.changes())
-    return await _shown(store, name)
+    return await _changed(context, name)
 
 
 @post(
@@ -115,13 +115,12 @@ async def configure(
 )
 async def pause(
     name: FromPath[str],
-    store: NamedDependency[Store],
     context: NamedDependency[ActionContext],
     data: JSONBody[QueuePauseRequest | None] = None,
 ) -> Queue:
     """Stops claims from the queue. Running jobs continue. On a paused queue it only replaces the end."""
     await pause_queue(context, name, data.until if data else None)
-    return await _shown(store, name)
+    return await _changed(context, name)
 
 
 @post(
@@ -133,13 +132,12 @@ async def pause(
 )
 async def resume(
     name: FromPath[str],
-    store: NamedDependency[Store],
     context: NamedDependency[ActionContext],
     data: JSONBody[QueueAction | None] = None,
 ) -> Queue:
     """Lets workers claim jobs of the queue again."""
     await resume_queue(context, name)
-    return await _shown(store, name)
+    return await _changed(context, name)
 
 
 @post(
@@ -161,6 +159,11 @@ async def purge(
     erase = data is not None and data.erase
     purged = await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
     return PurgeAnswer(purged.removed, purged.restorable, purged.operation)
+
+
+async def _changed(context: ActionContext, name: str) -> Queue:
+    response = await _shown(context.store, name)
+    return redact(response, context.identity, Permission.QUEUES_READ, keep=("name", "paused", "paused_until"))
 
 
 async def _shown(store: Store, name: str) -> Queue:

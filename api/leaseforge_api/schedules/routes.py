@@ -20,6 +20,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
 from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
+from leaseforge_api.redaction import redact
 from leaseforge_api.schedules.schemas import (
     PauseScheduleRequest,
     RunShown,
@@ -198,7 +199,8 @@ def _action_id(context: ActionContext, key: str | None) -> str | None:
 
 async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleShown:
     with_payload = identity.can(Permission.PAYLOADS_READ)
-    return await run_sized(len(info.job.payload), schedule_shown, info, with_payload=with_payload)
+    response = await run_sized(len(info.job.payload), schedule_shown, info, with_payload=with_payload)
+    return redact(response, identity, Permission.SCHEDULES_READ, keep=("name", "queue", "paused", "paused_until"))
 
 
 schedules_router = Router(

@@ -9,6 +9,7 @@ from msgspec import UNSET
 
 from leaseforge_api.action_access import performs
 from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
 from leaseforge_auth.access.identity import Identity
@@ -69,7 +70,8 @@ async def change(
         password=None if data.password is UNSET else data.password,
         ends_at=data.ends_at,
     )
-    return account(await users.show(username))
+    response = account(await users.show(username))
+    return redact(response, context.identity, Permission.USERS_READ, keep=("username", "disabled"))
 
 
 @delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE))

@@ -10,6 +10,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.workers.schemas import Worker, worker
 from leaseforge_auth.access.permissions import Permission
@@ -83,7 +84,8 @@ async def stop(
 async def _command(context: ActionContext, worker_id: str, command: Command) -> Worker:
     """Sends the command. Returns the worker as it is until it has read the command."""
     await send_command(context, worker_id, command)
-    return worker(await context.store.run(get_worker(worker_id)))
+    response = worker(await context.store.run(get_worker(worker_id)))
+    return redact(response, context.identity, Permission.WORKERS_READ, keep=("id", "state"))
 
 
 workers_router = Router("/workers", route_handlers=[index, show, quiet, resume, stop], tags=["workers"])

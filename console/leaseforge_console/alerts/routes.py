@@ -23,7 +23,7 @@ from leaseforge_control.actions import alerts as actions
 from leaseforge_control.actions import catalog
 from leaseforge_control.alerts.model import AlertFilter, QuietHours
 from leaseforge_control.alerts.sender import AlertSender
-from leaseforge_control.alerts.store import get_rule, list_rules
+from leaseforge_control.alerts.store import check_rule_exists, get_rule, list_rules
 
 ALERTS = f"{HOME}/alerts"
 
@@ -48,7 +48,8 @@ class RuleForm:
 @get("/alerts", **permission(Permission.SYSTEM_READ))
 async def list_alerts(ctx: NamedDependency[RequestContext], store: NamedDependency[Store]) -> Response[str]:
     """Lists all rules with the result of their last message."""
-    return await ctx.render("alerts/index.html", await store.run(list_rules()), PageInfo("Alerts", "alerts"))
+    rules = await store.run(list_rules(with_damaged=True))
+    return await ctx.render("alerts/index.html", rules, PageInfo("Alerts", "alerts"))
 
 
 @get("/alerts/new", **confirms(catalog.ALERT_SAVE))
@@ -97,8 +98,8 @@ async def confirm_delete_alert(
     ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
 ) -> Response[str]:
     """Asks before deleting."""
-    rule = await store.run(get_rule(alert))
-    return await ctx.render_dialog("alerts/confirm_delete.html", rule.name, PageInfo("Delete alert rule", "alerts"))
+    await store.run(check_rule_exists(alert))
+    return await ctx.render_dialog("alerts/confirm_delete.html", alert, PageInfo("Delete alert rule", "alerts"))
 
 
 @post("/alerts/rules/{alert:str}/delete", **performs(catalog.ALERT_DELETE))

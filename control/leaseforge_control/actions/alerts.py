@@ -14,7 +14,7 @@ from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.destinations import DestinationError
 from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message, find_problems
 from leaseforge_control.alerts.sender import AlertSender
-from leaseforge_control.alerts.store import change_rule, get_rule
+from leaseforge_control.alerts.store import change_rule, check_rule_exists, get_rule
 
 
 async def save_rule(
@@ -49,7 +49,7 @@ async def save_rule(
 
 async def delete_rule(context: ActionContext, name: str) -> None:
     """Deletes a rule. Raises AlertNotFound."""
-    await context.store.run(get_rule(name))
+    await context.store.run(check_rule_exists(name))
     await context.store.run(change_rule(name, lambda _: None))
     context.finish(log_events.ALERT_RULE_CHANGED, rule=name, action="delete")
 

@@ -9,16 +9,30 @@ from leaseforge.features.alerts.calls import MAX_RULES, rules_call, save_rule_ca
 from leaseforge.model.errors import AlertNotFound, BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Plan
-from leaseforge_control.alerts.model import AlertRule
+from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.records import decode_record
 
 R = TypeVar("R", bound=AlertRule | None)
 
 
-def list_rules() -> Plan[list[AlertRule]]:
-    """Returns all rules, sorted by name."""
+def list_rules(*, with_damaged: bool = False) -> Plan[list[AlertRule]]:
+    """Returns all rules, sorted by name. A damaged rule has only its name and an error."""
     stored = yield from rules_call()
-    return [rule for name in sorted(stored) if (rule := decode_record(stored[name], AlertRule))]
+    rules = []
+    for name in sorted(stored):
+        if rule := decode_record(stored[name], AlertRule):
+            rules.append(rule)
+        elif with_damaged:
+            rules.append(
+                AlertRule(name, "", b"", AlertFilter(), error="the rule is damaged: delete it and create it again")
+            )
+    return rules
+
+
+def check_rule_exists(name: str) -> Plan[None]:
+    """Raises AlertNotFound. A damaged rule exists."""
+    if name not in (yield from rules_call()):
+        raise AlertNotFound(name)
 
 
 def get_rule(name: str) -> Plan[AlertRule]:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from leaseforge.model.keys import system_key
 from leaseforge.store.async_store import Store
 from leaseforge_control.alerts.store import change_rule, get_rule
 from tests.api.conftest import Client, serving
@@ -74,3 +75,12 @@ async def test_the_time_zone_may_be_in_lower_case(client: Client, admin: dict[st
         saved = await client.put(RULE, json={"url": webhook.url, "filter": filter}, headers=admin)
         await client.delete(RULE, headers=admin)
     assert saved.json()["filter"]["quiet_hours"]["timezone"] == "Europe/Berlin"
+
+
+async def test_a_damaged_rule_is_listed_and_can_be_deleted(client, admin, redis_client):
+    redis_client.hset(system_key("alerts"), "ops", b"not a rule")
+
+    [rule] = (await client.get("/api/alerts", headers=admin)).json()["items"]
+
+    assert (rule["name"], "damaged" in rule["error"]) == ("ops", True)
+    assert [(await client.delete(RULE, headers=admin)).status_code for _ in range(2)] == [204, 404]

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 
 import pytest
 
+from leaseforge.model.keys import system_key
 from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.console.browsing import Visitor, hidden_fields, words
+from tests.support.raw_client import raw_client
 from tests.support.webhook import serve_webhook
 
 NEW, RULE = "/console/alerts/new", "/console/alerts/rules/ops"
@@ -50,3 +52,14 @@ async def test_edit_does_not_replace_a_change_made_meanwhile(admin: Visitor) -> 
         assert "Someone changed this rule in the meantime." in refused.text
         assert "All incidents in mail" in await admin.text("/console/alerts")
         assert (await admin.post(f"{RULE}/edit", hidden_fields(refused.text, f"{RULE}/edit"), types="echo")).is_redirect
+
+
+async def test_a_damaged_rule_is_listed_and_can_be_deleted(admin, redis_url):
+    with raw_client(redis_url) as raw:
+        raw.hset(system_key("alerts"), "ops", b"damaged")
+
+    page = await admin.text("/console/alerts")
+
+    assert "the rule is damaged" in page
+    assert "Send test" not in page
+    assert "No alert rules" in (await admin.submit(f"{RULE}/delete")).text

@@ -129,7 +129,7 @@ def test_declared_keys_are_the_ones_a_script_touches(subtests: pytest.Subtests) 
             touched = keys_touched(library, name)
 
             assert touched <= declared
-            by_state = set(JobState) if "K[" in code_of(library, name) else set()
+            by_state = set(JobState) if "K[" in library.load(name).text else set()
             assert declared - {"guard"} - by_state <= touched
 
 
@@ -145,11 +145,20 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
     for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             code = code_of(library, name)
-            names_jobs = re.search(r"\b(changed|count_member|quarantine)\(", code) is not None
+            names_jobs = re.search(r"\b(changed|change_state|update_job|count_member|quarantine)\(", code) is not None
 
-            assert names_jobs == library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
+            is_flushed = library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
+            assert is_flushed == (names_jobs and name not in WITHOUT_ENTRY)
             if library is SCRIPTS and name not in WITHOUT_ENTRY:
                 assert names_jobs or not re.search(r"\bdelete_jobs\(|\badd_to_history\(", code)
+
+
+def test_only_change_state_and_the_batched_transitions_write_the_state_of_a_job() -> None:
+    writes = re.compile(r"'HSET', (?!K\.operation)[^\n]*'state'|\bfields\.state\b[^=\n~]* = ")
+
+    writers = {name for name in SCRIPTS.names() + SCRIPTS.parts() if writes.search(body(SCRIPTS.source(name)))}
+
+    assert writers == {"state", "enqueue", "claim", "fairness", "promote", "settle"}
 
 
 def test_a_composed_script_declares_every_key_of_its_parts(subtests: pytest.Subtests) -> None:

@@ -12,37 +12,21 @@
 -- uses queue
 local function cancel(K, A)
   check_sets(K)
-  local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'seq', 'rev', 'holds', 'cancel_requested', 'type')
-  if not values then
+  local job, action_id, allowed_states = load_job(A[1]), A[2], A[3] or ''
+  if not job then
     return { 'not_found', '' }
   end
-  local state = values[1]
-  if values[2] == action_id then
-    return { 'already_done', state }
+  if job.last_op == action_id then
+    return { 'already_done', job.state }
   end
-  local allowed_states = A[3] or ''
-  if allowed_states ~= '' and not string.find(' ' .. allowed_states .. ' ', ' ' .. state .. ' ', 1, true) then
-    return { 'conflict', state }
+  if ENDED[job.state] or not is_in_state(job, allowed_states) then
+    return { 'conflict', job.state }
   end
-  local key = record_key(id)
-  local rev = plus_one(values[4])
-  if state == 'running' then
-    changed(id)
-    redis.call('HSET', key, 'cancel_requested', '1', 'last_op', action_id, 'rev', rev)
-    return { 'ok', state }
+  if job.state == 'running' then
+    update_job(job, { cancel_requested = '1', last_op = action_id })
+  else
+    change_state(job, 'cancelled', { last_op = action_id })
+    count('cancelled')
   end
-  if ENDED[state] then
-    return { 'conflict', state }
-  end
-  changed(id)
-  redis.call('ZREM', K[state], state == 'ready' and ready_member(values[3], id) or id)
-  redis.call('HSET', key, 'state', 'cancelled', 'finished_at', text(NOW), 'last_op', action_id, 'rev', rev)
-  redis.call('ZADD', K.cancelled, NOW, id)
-  if values[5] then
-    release_holds(id, state, 'cancelled')
-  end
-  count_state(values[7], state, 'cancelled')
-  count('cancelled')
-  return { 'ok', 'cancelled' }
+  return { 'ok', job.state }
 end

@@ -46,8 +46,7 @@ local function add_optional(job, name, value)
   end
 end
 
--- Returns a job, or nil and the reason why the record cannot be read. HGETALL of a short record is faster than HMGET of
--- many fields.
+-- Like `load_job`, but returns the job in the form of the reply.
 local function read_job(id)
   local key = RECORDS .. id
   local flat = redis.pcall('HGETALL', key)
@@ -68,7 +67,7 @@ end
 
 -- Answers a repeated claim: returns the jobs of the last claim that still run under their tokens, with new leases.
 -- The first of `ids` got the fencing number `fence`.
-local function adopt(K, run_id, fence, ids, lease)
+local function repeat_last_claim(K, run_id, fence, ids, lease)
   local jobs, scores = {}, {}
   for i, id in ipairs(ids) do
     local job = read_job(id)
@@ -86,7 +85,7 @@ local function adopt(K, run_id, fence, ids, lease)
     redis.call('ZADD', K.running, 'XX', unpack(scores))
   end
   -- The exchange that called this has settled and promoted jobs without waking a worker: see `wakes_later`.
-  local more = redis.call('ZCARD', K.ready) > 0 and allowance(K, 1) > 0
+  local more = redis.call('ZCARD', K.ready) > 0 and claim_limit(K, 1) > 0
   if more then
     wake(K)
   end
@@ -95,7 +94,7 @@ end
 
 -- Reads from the front of `ready`. Returns up to `limit` jobs with their payloads, id and fault of each unreadable job,
 -- and the number of entries that the caller must remove.
-local function select_jobs(K, counters, limit)
+local function select_jobs(K, meta, limit)
   local entries = limit > 0 and redis.call('ZRANGE', K.ready, '0', text(limit - 1)) or {}
   local jobs, payload_keys, corrupt = {}, {}, {}
   local n, used, bytes = 0, 0, 0
@@ -114,7 +113,7 @@ local function select_jobs(K, counters, limit)
         break
       end
       if job.key then
-        used_slots, job.key_limit = used_slots or {}, key_limit_of(counters, job.key_limit)
+        used_slots, job.key_limit = used_slots or {}, key_limit_of(meta, job.key_limit)
       end
       if job.key and not take_slot(K, used_slots, id, job.key, job.key_limit) then
         hold_job(K, entry, job.key, job[TYPE])
@@ -157,10 +156,10 @@ local function select_jobs(K, counters, limit)
   return jobs, corrupt, used
 end
 
--- Gives each job a token and a lease, and saves the claim for `adopt`.
-local function start_jobs(K, counters, jobs, run_id, number, lease)
+-- Gives each job a token and a lease, and saves the claim for `repeat_last_claim`.
+local function start_jobs(K, meta, jobs, run_id, number, lease)
   -- Fencing numbers must rise even if Redis lost its last writes in a restart, so they are at least the time in us.
-  local fence = math.max(int_or_zero(counters.fence) + 1, NOW_US)
+  local fence = math.max(int_or_zero(meta.fence) + 1, NOW_US)
   local suffix, expiry, scores, ids, waits = '.' .. run_id, text(NOW + lease), {}, {}, {}
   for i = 1, #jobs do
     local job = jobs[i]
@@ -176,7 +175,7 @@ local function start_jobs(K, counters, jobs, run_id, number, lease)
   redis.call('ZADD', K.running, unpack(scores))
   redis.call('SET', K.claim, cmsgpack.pack({ number, fence, ids }), 'PX', text(2 * lease))
   redis.call('HSET', K.meta, 'fence', text(fence + #jobs))
-  if lease > int_or_zero(counters.lease_ms) then
+  if lease > int_or_zero(meta.lease_ms) then
     redis.call('HSET', K.meta, 'lease_ms', text(lease))
   end
   count('claimed', #jobs)
@@ -188,37 +187,37 @@ end
 local function claim(K, A)
   check_sets(K)
   local run_id, number, lease, want = A[1], tonumber(A[2]), tonumber(A[3]), tonumber(A[4])
-  local counters = read_meta()
-  if counters.fault then
-    error(counters.fault)
+  local meta = read_meta()
+  if meta.fault then
+    error(meta.fault)
   end
   local last = want > 0 and redis.call('GET', K.claim)
   if last then
     local last_number, fence, ids = unpack((cmsgpack.unpack(last)))
     if last_number >= number then
       -- A lower number is a late copy of an earlier request. No worker waits for its reply, so it must not get jobs.
-      return adopt(K, run_id, fence, last_number == number and ids or {}, lease)
+      return repeat_last_claim(K, run_id, fence, last_number == number and ids or {}, lease)
     end
   end
   local first_lane = PREFIX .. 'claim:' .. run_id
   local other_lane = want > 0 and redis.call('GET', K.claim == first_lane and first_lane .. ':1' or first_lane)
   if other_lane and cmsgpack.unpack(other_lane)[1] > number then
-    return adopt(K, run_id, 0, {}, lease)
+    return repeat_last_claim(K, run_id, 0, {}, lease)
   end
-  if counters.held then
-    return_held_jobs(K, counters)
+  if meta.held then
+    return_held_jobs(K, meta)
   end
-  local allowed, paused, bucket, rate = allowance(K, want + 1)
+  local allowed, paused, bucket, rate = claim_limit(K, want + 1)
   if paused then
     return { 'paused', false, 0, {} }
   end
 
-  local jobs, corrupt, used_entries = select_jobs(K, counters, math.min(want, allowed))
+  local jobs, corrupt, used_entries = select_jobs(K, meta, math.min(want, allowed))
   if used_entries > 0 then
     redis.call('ZREMRANGEBYRANK', K.ready, '0', text(used_entries - 1))
   end
   if #jobs > 0 then
-    start_jobs(K, counters, jobs, run_id, number, lease)
+    start_jobs(K, meta, jobs, run_id, number, lease)
     if bucket then
       redis.call('HSET', K.meta, 'tokens', string.format('%.6f', bucket - #jobs), 'tokens_at', NOW_TEXT)
     end

@@ -14,36 +14,21 @@
 -- uses queue, deletion
 local function delete(K, A)
   check_sets(K)
-  local id = A[1]
-  local values = read_record(id, 'seq', 'fp', 'holds')
-  if not values or (values[1] == 'deleted' and A[5] ~= '1') then
+  local id, allowed_states, action_id, user, erase = A[1], A[2], A[3], A[4], A[5]
+  local job = load_job(id)
+  if not job or (job.state == 'deleted' and erase ~= '1') then
     return { 'not_found', '' }
   end
-  local state = values[1]
-  local allowed_states = A[2] or ''
-  if state == 'running' and redis.call('ZSCORE', K.running, id) then
-    return { 'conflict', state }
+  local from = job.state
+  if (from == 'running' and redis.call('ZSCORE', K.running, id)) or not is_in_state(job, allowed_states) then
+    return { 'conflict', from }
   end
-  if allowed_states ~= '' and not string.find(' ' .. allowed_states .. ' ', ' ' .. state .. ' ', 1, true) then
-    return { 'conflict', state }
-  end
-  local entry = state == 'ready' and ready_member(values[2], id) or id
-  local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], id)
-  if K[state] then
-    redis.call('ZREM', K[state], entry)
-  end
-  if state == 'dead' then
-    leave_group(id, values[3])
-  end
-  if values[4] then
-    release_holds(id, state, 'deleted')
-  end
-  if discard(K, { id }, A[3], A[4], A[5]) == 1 and due then
+  local due = (from == 'scheduled' or from == 'retrying') and redis.call('ZSCORE', K[from], id)
+  if discard(job, action_id, user, erase) and due then
     redis.call('HSET', record_key(id), 'due', due)
   end
-  changed(id)
-  if state ~= 'deleted' then
+  if from ~= 'deleted' then
     count('deleted')
   end
-  return { 'ok', state }
+  return { 'ok', from }
 end

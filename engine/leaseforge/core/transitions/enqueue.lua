@@ -5,8 +5,6 @@
 -- then names the first job. An idempotency key that was used for another request is refused. A deleted job with the
 -- same id is erased.
 --
--- enqueue_plain.lua writes the same records for jobs without options. Change both scripts together.
---
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
 -- keys guard, meta, counts, ready, running, scheduled, wake
@@ -19,9 +17,6 @@
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from' }
 local NO_FIELDS = {}
--- Larger payloads have their size in the record. A claim uses it to limit its reply before it reads any payload.
--- enqueue.py has the same number.
-local LARGE_PAYLOAD = 16384
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,
 -- because Redis does not undo writes.
@@ -93,6 +88,21 @@ local function store_payload(key, payload, fields)
   end
   redis.call('SET', key .. ':in', payload)
   return unpack(fields)
+end
+
+-- Writes the record of a ready job, and returns its member for `ready`.
+local function store_ready_job(key, id, job_type, payload, fields, place)
+  redis.call('HSET', key, 'state', 'ready', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
+    'seq', text(place), 'ready_at', NOW_TEXT, store_payload(key, payload, fields))
+  return ready_member(place, id)
+end
+
+-- Adds scores and members to `ready`, and wakes a worker.
+local function add_to_ready(K, entries)
+  redis.call('ZADD', K.ready, unpack(entries))
+  if not wakes_later and claim_limit(K, 1) > 0 then
+    wake(K)
+  end
 end
 
 -- Returns whether a request equals the one that used its idempotency key first. idempotency.py explains the hashes.
@@ -208,17 +218,13 @@ local function enqueue(K, A)
       else
         seq = seq + 1
         local place = (extra.key or meta.turns_from) and take_turn(K, meta, id, seq, priority, extra.key) or seq
-        redis.call('HSET', key, 'state', 'ready', 'type', job_type, 'rev', '1', 'created_at', NOW_TEXT,
-          'seq', text(place), 'ready_at', NOW_TEXT, store_payload(key, payload, fields))
-        entries[last + 1], entries[last + 2], last = ready_score(priority), ready_member(place, id), last + 2
+        local member = store_ready_job(key, id, job_type, payload, fields, place)
+        entries[last + 1], entries[last + 2], last = ready_score(priority), member, last + 2
       end
     end
   end
   if to_ready > 0 then
-    redis.call('ZADD', K.ready, unpack(entries))
-    if not wakes_later and allowance(K, 1) > 0 then
-      wake(K)
-    end
+    add_to_ready(K, entries)
   end
   count('enqueued', created)
   return { meta.seq and 0 or 1, NOW, unpack(exceptions) }

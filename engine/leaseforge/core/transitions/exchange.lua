@@ -15,7 +15,7 @@
 -- flags allow-oom
 -- uses queue, crash_budget, enqueue, settle, promote, claim
 -- defers settle_unsuccessful, read_follow_ups, store_follow_ups, record_fault
--- defers release_holds, promote_due, adopt, quarantine, make_place_for_type, flush_batches, flush_index
+-- defers free_resources, promote_due, repeat_last_claim, quarantine, make_place_for_type, flush_batches, flush_index
 -- defers return_held_jobs, key_limit_of, take_slot, hold_job, count_held, flush_changes
 
 local function part(transition, K, A)
@@ -36,5 +36,5 @@ local function exchange(K, A)
   local promoted = part(promote, K, { '200' })
   wakes_later = false
   local claimed = part(claim, K, { A[1], A[2], A[3], A[4] })
-  return { settled, promoted, claimed, moves }
+  return { settled, promoted, claimed, traced_transitions }
 end

@@ -13,17 +13,15 @@
 -- uses queue
 
 local function correct_reason(K, id, kind, message)
-  local record = read_record(id, 'reason', 'fp', 'type', 'rev')
-  if not record or record[1] ~= 'dead' or record[2] ~= 'poison' then
+  local job = load_job(id)
+  if not job or job.state ~= 'dead' or job.reason ~= 'poison' then
     return
   end
-  local job_type = record[4] or 'unknown'
-  changed(id)
-  leave_group(id, record[3])
+  local job_type = job.type or 'unknown'
+  leave_group(id, job.fp)
   local group = record_error(K, kind .. ':' .. job_type, { type = job_type, kind = kind, message = message })
-  join_group(K, id, group)
-  redis.call('HSET', record_key(id), 'reason', kind, 'fp', group, 'error_kind', kind,
-    'error', string.sub(message, 1, 60), 'rev', plus_one(record[5]))
+  join_group(id, group, NOW_TEXT)
+  update_job(job, { reason = kind, fp = group, error_kind = kind, error = string.sub(message, 1, 60) })
 end
 
 local function explain_loss(K, A)

@@ -12,13 +12,13 @@
 -- uses queue
 local function log(K, A)
   local id, token, first = A[1], A[2], tonumber(A[3])
-  local values = read_record(id, 'token', 'cancel_requested', 'logged')
-  if not values or values[1] ~= 'running' or values[2] ~= token then
+  local job = load_job(id)
+  if not job or job.state ~= 'running' or job.token ~= token then
     count('fenced')
     return 'fenced'
   end
   local fence = string.match(token, '^%d+')
-  local logged_fence, logged = string.match(values[4] or '', '^(%d+):(%d+)$')
+  local logged_fence, logged = string.match(job.logged or '', '^(%d+):(%d+)$')
   local last = logged_fence == fence and tonumber(logged) or 0
   local key = record_key(id) .. ':log'
   for i = 4, #A do
@@ -30,5 +30,5 @@ local function log(K, A)
   end
   redis.call('LTRIM', key, -200, -1)
   redis.call('HSET', record_key(id), 'logged', fence .. ':' .. text(last))
-  return values[3] == '1' and 'cancelled' or 'ok'
+  return job.cancel_requested == '1' and 'cancelled' or 'ok'
 end

@@ -8,11 +8,11 @@
 -- flags allow-oom
 -- uses queue
 local function progress(K, A)
-  local values = read_record(A[1], 'token', 'cancel_requested')
-  if not values or values[1] ~= 'running' or values[2] ~= A[2] then
+  local job = load_job(A[1])
+  if not job or job.state ~= 'running' or job.token ~= A[2] then
     count('fenced')
     return 'fenced'
   end
   redis.call('HSET', record_key(A[1]), 'progress', A[3], 'progress_at', NOW_TEXT)
-  return values[3] == '1' and 'cancelled' or 'ok'
+  return job.cancel_requested == '1' and 'cancelled' or 'ok'
 end

@@ -8,32 +8,22 @@
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
 -- returns answer (ok, already_done, not_found, conflict), the job's state, empty; traced transitions, if any
 -- flags allow-oom
--- uses queue
+-- uses queue, waiting
 local function promote_job(K, A)
-  check_sets(K)
   local id, action_id = A[1], A[2]
-  local values = read_record(id, 'last_op', 'priority', 'rev', 'traceparent', 'attempts', 'type', 'key', 'seq')
-  if not values then
-    return { 'not_found', '' }
+  local job, reply = load_waiting_job(K, id, action_id)
+  if not job then
+    return reply
   end
-  local state = values[1]
-  if values[2] == action_id then
-    return { 'already_done', state }
-  end
-  if state ~= 'scheduled' and state ~= 'retrying' then
-    return { 'conflict', state }
+  local from = job.state
+  if from == 'ready' then
+    return { 'conflict', from }
   end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
-  seq = values[8] and leave_key(id) and int_or_zero(values[9]) or take_turn(K, read_meta(), id, seq, values[3], values[8])
-  redis.call('ZREM', K[state], id)
-  redis.call('HSET', record_key(id), 'state', 'ready', 'seq', text(seq), 'ready_at', text(NOW), 'last_op', action_id,
-    'rev', plus_one(values[4]))
-  redis.call('ZADD', K.ready, ready_score(values[3]), ready_member(seq, id))
-  redis.call('HDEL', record_key(id), 'waits')
-  changed(id)
-  count_state(values[7], state, 'ready')
-  trace_transition(state, id, values[5], values[6])
+  local place = job.waits == 'key' and int_or_zero(job.seq) or take_turn(K, read_meta(), id, seq, job.priority, job.key)
+  change_state(job, 'ready', { seq = text(place), last_op = action_id })
+  trace_transition(from, id, job.traceparent, job.attempts)
   count('promoted')
   wake_if_claimable(K)
-  return { 'ok', 'ready', '', moves }
+  return { 'ok', 'ready', '', traced_transitions }
 end

@@ -15,29 +15,25 @@
 local function purge_dead(K, A)
   check_sets(K)
   local entries = redis.call('ZRANGE', K.dead, '-inf', '(' .. A[1], 'BYSCORE', 'LIMIT', 0, tonumber(A[2]))
-  local ids, restorable = {}, 0
+  local purged, restorable = 0, 0
   for _, id in ipairs(entries) do
-    local values = read_record(id, 'fp', 'holds')
-    if values and values[1] ~= 'dead' then
+    local job = load_job(id)
+    if job and job.state ~= 'dead' then
       -- The job is in another state, so only this wrong entry is removed, never the job.
+      redis.call('ZREM', K.dead, id)
       count('dropped')
     else
-      if values then
-        leave_group(id, values[2])
-        if values[3] then
-          release_holds(id, 'dead', 'deleted')
-        end
+      purged = purged + 1
+      if not job then
+        redis.call('ZREM', K.dead, id)
+        erase_unreadable(id)
+      elseif discard(job, A[3], A[4], A[5]) then
+        restorable = restorable + 1
       end
-      ids[#ids + 1] = id
-      changed(id)
     end
   end
-  if #entries > 0 then
-    redis.call('ZREM', K.dead, unpack(entries))
-    restorable = discard(K, ids, A[3], A[4], A[5])
+  if purged > 0 then
+    count('purged', purged)
   end
-  if #ids > 0 then
-    count('purged', #ids)
-  end
-  return { #ids, #entries, restorable }
+  return { purged, #entries, restorable }
 end

@@ -53,6 +53,16 @@ local function may_recover(K, lease_cap)
   return not from or NOW >= from
 end
 
+-- Ends the attempt of a job whose lease has expired.
+local function recover_job(K, job, max_recoveries, base, cap, spread)
+  local before = int_or_zero(job.recoveries)
+  local pause = before > 0 and spread_pause(job.id, before, math.min(cap, base * 2 ^ (before - 1)), spread) or nil
+  add_to_history(job, { o = 'lost', k = 'lease_lost', m = 'the worker stopped renewing its lease' })
+  charge_crash(K, job, max_recoveries, pause, { token = '' })
+  trace_transition('lost:' .. job.state, job.id, job.traceparent, job.attempts)
+  note_lost(job.worker, job.id)
+end
+
 local function recover(K, A)
   check_sets(K)
   local limit, max_recoveries = tonumber(A[1]), tonumber(A[2])
@@ -61,60 +71,28 @@ local function recover(K, A)
     return { 0, 0, 0 }
   end
   local expired = redis.call('ZRANGE', K.running, '-inf', text(NOW), 'BYSCORE', 'LIMIT', 0, limit)
-  local lost, corrupt = {}, {}
+  local recovered, dead = 0, 0
   for _, id in ipairs(expired) do
-    local values, fault = read_record(id, 'token', 'started_at', 'worker', 'attempts', 'recoveries', 'rev',
-      'priority', 'seq', 'cancel_requested', 'type', 'holds', 'traceparent')
-    if not values then
-      corrupt[#corrupt + 1] = { id, fault }
-    elseif values[1] ~= 'running' then
+    local job, fault = load_job(id)
+    if not job then
+      redis.call('ZREM', K.running, id)
+      quarantine(K, id, fault)
+      dead = dead + 1
+    elseif job.state ~= 'running' then
+      redis.call('ZREM', K.running, id)
       count('dropped')
     else
-      lost[#lost + 1] = { id, values }
+      recover_job(K, job, max_recoveries, base, cap, spread)
+      if job.state == 'dead' then
+        dead = dead + 1
+      elseif job.state ~= 'cancelled' then
+        count('recovered')
+        recovered = recovered + 1
+      end
     end
-  end
-
-  local recovered, dead = 0, 0
-  for _, job in ipairs(lost) do
-    local id, values = job[1], job[2]
-    changed(id)
-    local fields = { 'token', '', 'rev', plus_one(values[7]) }
-    local function set(name, value)
-      fields[#fields + 1] = name
-      fields[#fields + 1] = value
-    end
-    local before = int_or_zero(values[6])
-    local pause = before > 0 and spread_pause(id, before, math.min(cap, base * 2 ^ (before - 1)), spread) or nil
-    local state = charge_crash(K, id, { recoveries = values[6], cancel_requested = values[10], type = values[11],
-      priority = values[8], seq = values[9] }, max_recoveries, pause, set)
-    set('state', state)
-    count_state(values[11], 'running', state)
-    if values[10] then
-      redis.call('HDEL', record_key(id), 'cancel_requested')
-    end
-    if values[12] then
-      release_holds(id, 'running', state)
-    end
-    if state == 'dead' then
-      dead = dead + 1
-    elseif state ~= 'cancelled' then
-      count('recovered')
-      recovered = recovered + 1
-    end
-    redis.call('HSET', record_key(id), unpack(fields))
-    trace_transition('lost:' .. state, id, values[13], values[5])
-    add_to_history(id, { n = int_or_zero(values[5]), o = 'lost', w = values[4] or '', f = string.match(values[2] or '', '^%d*'),
-      s = tonumber(values[3]) or NOW, e = NOW, k = 'lease_lost', m = 'the worker stopped renewing its lease', t = '' })
-    note_lost(values[4], id)
-  end
-  if #expired > 0 then
-    redis.call('ZREM', K.running, unpack(expired))
-  end
-  for _, fault in ipairs(corrupt) do
-    quarantine(K, fault[1], fault[2])
   end
   if #expired > 0 then
     wake_if_claimable(K)
   end
-  return { recovered, dead + #corrupt, #expired == limit and 1 or 0 }
+  return { recovered, dead, #expired == limit and 1 or 0 }
 end

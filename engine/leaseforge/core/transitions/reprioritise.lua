@@ -12,25 +12,15 @@
 -- uses waiting
 local function reprioritise(K, A)
   local id, action_id, priority = A[1], A[2], A[3]
-  local job, reply = read_waiting(K, id, action_id)
+  local job, reply = load_waiting_job(K, id, action_id)
   if not job then
     return reply
   end
-  local state = job.state
-  if job.holds then
-    release_holds(id, state, state)
-  end
-  if job.waits == 'key' then
-    state = 'ready'
-    redis.call('ZREM', K.scheduled, id)
-    redis.call('HDEL', record_key(id), 'waits')
-    count_state(job.type, job.state, state)
-  end
-  redis.call('HSET', record_key(id), 'state', state, 'priority', priority, 'last_op', action_id, 'rev', job.next_rev)
-  if state == 'ready' then
-    redis.call('ZADD', K.ready, ready_score(priority), ready_member(job.seq, id))
+  if job.state == 'ready' or job.waits == 'key' then
+    change_state(job, 'ready', { priority = priority, last_op = action_id, ready_at = job.ready_at })
     wake_if_claimable(K)
+  else
+    update_job(job, { priority = priority, last_op = action_id })
   end
-  changed(id)
-  return { 'ok', state }
+  return { 'ok', job.state }
 end

@@ -13,25 +13,16 @@
 -- uses waiting
 local function reschedule(K, A)
   local id, action_id, due = A[1], A[2], text(math.max(tonumber(A[3]), NOW + tonumber(A[4])))
-  local job, reply = read_waiting(K, id, action_id)
+  local job, reply = load_waiting_job(K, id, action_id)
   if not job then
     return reply
   end
   if job.waits == 'batch' then
     return { 'conflict', WAITS_FOR_BATCH }
   end
-  redis.call('ZREM', K[job.state], job.entry)
-  if job.holds then
-    release_holds(id, job.state, 'scheduled')
-    local unique_key, unique_ttl = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl'))
-    if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
-      take_unique(id, unique_key, unique_ttl, due)
-    end
+  change_state(job, 'scheduled', { scheduled_at = due, last_op = action_id }, due)
+  if job.unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. job.unique_key) == id then
+    take_unique(id, job.unique_key, job.unique_ttl, due)
   end
-  redis.call('HDEL', record_key(id), 'waits')
-  redis.call('HSET', record_key(id), 'state', 'scheduled', 'scheduled_at', due, 'last_op', action_id, 'rev', job.next_rev)
-  redis.call('ZADD', K.scheduled, due, id)
-  changed(id)
-  count_state(job.type, job.state, 'scheduled')
   return { 'ok', 'scheduled' }
 end

@@ -13,40 +13,24 @@
 -- uses queue
 local function restart(K, A)
   check_sets(K)
-  local id, action_id, attempt = A[1], A[2], tonumber(A[3])
-  local values = read_record(id, 'last_op', 'token', 'attempts', 'worker', 'started_at', 'cancel_requested', 'type',
-    'priority', 'seq', 'releases', 'holds', 'rev')
-  if not values then
+  local job, action_id, attempt = load_job(A[1]), A[2], tonumber(A[3])
+  if not job then
     return { 'not_found', '' }
   end
-  local before, last_op, token, attempts, worker, started_at, cancel_requested, job_type, priority, seq, releases, holds,
-    rev = unpack(values)
-  if last_op == action_id then
-    return { 'already_done', before }
+  if job.last_op == action_id then
+    return { 'already_done', job.state }
   end
-  if before ~= 'running' or (attempt > 0 and attempt ~= int_or_zero(attempts)) then
-    return { 'conflict', before }
+  if job.state ~= 'running' or (attempt > 0 and attempt ~= int_or_zero(job.attempts)) then
+    return { 'conflict', job.state }
   end
-  local key, state = record_key(id), cancel_requested and 'cancelled' or 'ready'
-  changed(id)
-  redis.call('ZREM', K.running, id)
-  redis.call('HSET', key, 'state', state, 'token', '', 'last_op', action_id, 'rev', plus_one(rev))
-  if cancel_requested then
-    redis.call('HDEL', key, 'cancel_requested')
-    redis.call('HSET', key, 'finished_at', NOW_TEXT)
-    redis.call('ZADD', K.cancelled, NOW_TEXT, id)
+  add_to_history(job, { o = 'restarted' })
+  if job.cancel_requested then
+    change_state(job, 'cancelled', { token = '', last_op = action_id })
     count('cancelled')
   else
-    redis.call('HSET', key, 'ready_at', NOW_TEXT, 'releases', plus_one(releases))
-    redis.call('ZADD', K.ready, ready_score(priority), ready_member(seq, id))
+    change_state(job, 'ready', { token = '', last_op = action_id, releases = plus_one(job.releases) })
     count('released')
   end
-  add_to_history(id, { n = int_or_zero(attempts), o = 'restarted', w = worker or '',
-    f = string.match(token or '', '^%d*'), s = tonumber(started_at) or NOW, e = NOW, k = '', m = '', t = '' })
-  if holds then
-    release_holds(id, 'running', state)
-  end
-  count_state(job_type, 'running', state)
   wake_if_claimable(K)
-  return { 'ok', state }
+  return { 'ok', job.state }
 end

@@ -11,51 +11,31 @@
 -- uses queue
 local RESTORABLE = { ready = true, scheduled = true, retrying = true, completed = true, cancelled = true, dead = true }
 
--- Puts a dead job back into its error group, which may have been removed meanwhile.
-local function rejoin_group(K, id, died_at)
-  local values = read_record(id, 'fp', 'type', 'error_kind', 'reason', 'error')
-  local cause = { type = values[3], kind = values[4] or values[5], message = values[6] }
-  redis.call('HSET', record_key(id), 'fp', join_group(K, id, values[2] or 'unknown', cause, died_at))
-end
-
 local function restore(K, A)
   check_sets(K)
-  local id, action_id = A[1], A[2]
-  local values = read_record(id, 'was', 'last_op', 'type', 'rev', 'priority', 'seq', 'due', 'finished_at', 'unique_key',
-    'holds')
-  if not values then
+  local job, action_id = load_job(A[1]), A[2]
+  if not job then
     return { 'not_found', '', '' }
   end
-  local state, was, last_op, job_type, rev, priority, seq, due, finished_at, unique_key, holds = unpack(values)
-  if state ~= 'deleted' then
-    return { last_op == action_id and 'already_done' or 'conflict', state, '' }
+  if job.state ~= 'deleted' then
+    return { job.last_op == action_id and 'already_done' or 'conflict', job.state, '' }
   end
-  if not RESTORABLE[was] then
-    return { 'conflict', state, '' }
+  if not RESTORABLE[job.was] then
+    return { 'conflict', job.state, '' }
   end
-  if holds and not ENDED[was] then
-    local holder = unique_key and unique_holder(id, unique_key)
-    if holder then
-      return { 'conflict', state, holder }
-    end
-    retake_holds(id, 'deleted')
-    if redis.call('HGET', record_key(id), 'waits') == 'key' then
-      -- Its key may have a free slot by now. The next claim decides.
-      was = 'ready'
-      redis.call('HDEL', record_key(id), 'waits')
-    end
+  local holder = not ENDED[job.was] and job.unique_key and unique_holder(job.id, job.unique_key)
+  if holder then
+    return { 'conflict', job.state, holder }
   end
-  local score = was == 'ready' and ready_score(priority) or text(int_or_zero(due or finished_at))
-  if was == 'dead' then
-    rejoin_group(K, id, score)
+  -- The key of a held job may have a free slot by now. The next claim decides.
+  local to = job.waits == 'key' and 'ready' or job.was
+  local fields = { last_op = action_id, was = false, due = false, deleted_at = false, deleted_by = false,
+    ready_at = job.ready_at or false, finished_at = job.finished_at or false, waits = to == 'scheduled' and job.waits }
+  if to == 'dead' then
+    fields.fp = restore_group(K, job)
   end
-  redis.call('ZREM', K.deleted, id)
-  redis.call('ZADD', K[was], score, was == 'ready' and ready_member(seq, id) or id)
-  redis.call('HDEL', record_key(id), 'was', 'due', 'deleted_at', 'deleted_by')
-  redis.call('HSET', record_key(id), 'state', was, 'last_op', action_id, 'rev', plus_one(rev))
-  changed(id)
-  count_state(job_type, 'deleted', was)
+  change_state(job, to, fields, text(int_or_zero(job.due or job.finished_at)))
   count('restored')
   wake_if_claimable(K)
-  return { 'ok', was, '' }
+  return { 'ok', to, '' }
 end

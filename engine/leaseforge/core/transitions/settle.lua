@@ -24,86 +24,60 @@
 -- Names of the outcomes in a job's history.
 local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled' }
 
--- Ends one attempt that did not complete, and returns the new state. `values` holds the fields that `settle` has read.
-local function settle_unsuccessful(K, id, values, outcome, detail)
-  local key = record_key(id)
-  local _, token, started_at, rev, job_type, cancel_requested = unpack(values)
-  local worker, attempts, failures = unpack(redis.call('HMGET', key, 'worker', 'attempts', 'failures'))
-  local fields = { 'settled', token, 'rev', plus_one(rev) }
-  local function set(name, value)
-    fields[#fields + 1] = name
-    fields[#fields + 1] = value
+-- Ends one attempt that did not complete, and returns the new state.
+local function settle_unsuccessful(K, id, outcome, detail)
+  local job = load_job(id)
+  local fields = { settled = job.token }
+  local spared, failures = int_or_zero(job.spared) + 1, int_or_zero(job.failures) + 1
+  if outcome == 'fail' and detail.spare and spared <= detail.spare then
+    fields.spared = text(spared)
+    outcome, detail.delay = 'snooze', math.min(spared * detail.spare_step, detail.spare_delay)
   end
-  local state, group
-  if outcome == 'fail' and detail.spare then
-    local spared = int_or_zero(redis.call('HGET', key, 'spared')) + 1
-    if spared <= detail.spare then
-      set('spared', text(spared))
-      outcome, detail.delay = 'snooze', math.min(spared * detail.spare_step, detail.spare_delay)
-    end
-  end
+  add_to_history(job, { o = detail.outcome or ENDED_AS[outcome], k = detail.kind, m = detail.message,
+    t = detail.traceback, r = detail.release, a = detail.abandoned })
+  local group
   if outcome == 'fail' then
-    failures = int_or_zero(failures) + 1
-    set('failures', text(failures))
-    set('error_kind', detail.kind or '')
-    set('error', detail.head or '')
+    fields.failures, fields.error_kind, fields.error = text(failures), detail.kind or '', detail.head or ''
     group = record_error(K, detail.group or 'unknown',
-      { type = job_type, kind = detail.kind, message = detail.title, frame = detail.frame, release = detail.release })
+      { type = job.type, kind = detail.kind, message = detail.title, frame = detail.frame, release = detail.release })
     count('failed')
-    count_type(K, 'failed', job_type)
-  end
-  if outcome == 'snooze' then
+    count_type(K, 'failed', job.type)
+  elseif outcome == 'snooze' then
     count('snoozed')
   end
+
   if outcome == 'crash' then
-    set('error_kind', detail.kind or '')
-    set('error', detail.head or '')
+    fields.error_kind, fields.error = detail.kind or '', detail.head or ''
+    charge_crash(K, job, int_or_zero(detail.max), int_or_zero(detail.delay), fields)
     count('crashed')
-    local recoveries, priority, seq = unpack(redis.call('HMGET', key, 'recoveries', 'priority', 'seq'))
-    state = charge_crash(K, id, { recoveries = recoveries, cancel_requested = cancel_requested, type = job_type,
-      priority = priority, seq = seq }, int_or_zero(detail.max), int_or_zero(detail.delay), set)
   elseif outcome == 'fail' and (detail.permanent or ((detail.max or 0) > 0 and failures >= detail.max)) then
-    state = 'dead'
-    set('reason', detail.permanent or 'attempts_exhausted')
-    set('finished_at', NOW_TEXT)
-    set('fp', join_group(K, id, group))
-    redis.call('ZADD', K.dead, NOW_TEXT, id)
+    fields.reason, fields.fp = detail.permanent or 'attempts_exhausted', group
+    change_state(job, 'dead', fields)
     count('dead')
-    count_type(K, 'dead', job_type)
-  elseif outcome == 'cancelled' or cancel_requested == '1' then
-    state = 'cancelled'
-    set('finished_at', NOW_TEXT)
-    redis.call('ZADD', K.cancelled, NOW_TEXT, id)
+    count_type(K, 'dead', job.type)
+  elseif outcome == 'cancelled' or job.cancel_requested == '1' then
+    change_state(job, 'cancelled', fields)
     count('cancelled')
   elseif outcome == 'fail' or outcome == 'snooze' then
-    state = 'retrying'
-    redis.call('ZADD', K.retrying, text(NOW + (detail.delay or 0)), id)
+    change_state(job, 'retrying', fields, text(NOW + (detail.delay or 0)))
     if outcome == 'fail' then
       count('retried')
     end
   else
     -- release: with its old sequence the job returns to its old place.
-    local releases, priority, seq = unpack(redis.call('HMGET', key, 'releases', 'priority', 'seq'))
-    state = 'ready'
-    set('ready_at', NOW_TEXT)
-    set('releases', plus_one(releases))
-    redis.call('ZADD', K.ready, ready_score(priority), ready_member(seq, id))
+    fields.releases = plus_one(job.releases)
+    change_state(job, 'ready', fields)
     count('released')
   end
-  add_to_history(id, { n = int_or_zero(attempts), o = detail.outcome or ENDED_AS[outcome],
-    w = worker or '', f = string.match(token, '^%d+'), s = tonumber(started_at) or NOW, e = NOW,
-    k = detail.kind or '', m = detail.message or '', t = detail.traceback or '', r = detail.release, a = detail.abandoned })
-  redis.call('HSET', key, 'state', state, unpack(fields))
-  count_state(job_type, nil, state)
-  return state
+  return job.state
 end
 
 -- Unpacks the follow-ups of one job: strings with their lengths in front, first the queue, then the arguments of
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
 -- cannot be stored. Returns nil if the token is stale.
 local function read_follow_ups(K, parent, token, packed)
-  local record = read_record(parent, 'token')
-  if not record or record[1] ~= 'running' or record[2] ~= token then
+  local job = load_job(parent)
+  if not job or job.state ~= 'running' or job.token ~= token then
     return nil
   end
   local at, fields, own, outgoing = 1, {}, {}, {}
@@ -194,21 +168,21 @@ local function settle(K, A)
         completed[#completed + 1] = NOW_TEXT
         completed[#completed + 1] = id
         completed_types[job_type] = (completed_types[job_type] or 0) + 1
+        leaving[#leaving + 1] = id
+        changed(id)
+        if holds then
+          free_resources(id, 'completed')
+        end
+        if cancel_requested then
+          redis.call('HDEL', key, 'cancel_requested')
+        end
         if follow_ups[i] then
           families[#families + 1] = follow_ups[i]
         end
       else
-        reply = settle_unsuccessful(K, id, values, A[i + 2], detail or {})
+        reply = settle_unsuccessful(K, id, A[i + 2], detail or {})
       end
-      leaving[#leaving + 1] = id
-      changed(id)
       add_start(runs, job_type, started_at)
-      if holds then
-        release_holds(id, 'running', reply)
-      end
-      if cancel_requested then
-        redis.call('HDEL', key, 'cancel_requested')
-      end
     elseif ignore_damage(values)[1] and redis.call('HGET', key, 'settled') == token then
       reply = 'already_done'
     else
@@ -217,19 +191,19 @@ local function settle(K, A)
     end
     replies[(i + 5) / 6] = reply
   end
-  if #leaving == 0 then
+  if not next(runs) then
     return replies
   end
 
-  redis.call('ZREM', K.running, unpack(leaving))
-  if #completed > 0 then
+  if #leaving > 0 then
+    redis.call('ZREM', K.running, unpack(leaving))
     redis.call('ZADD', K.completed, unpack(completed))
-    count('completed', #completed / 2)
+    count('completed', #leaving)
   end
   for job_type, times in pairs(runs) do
-    count_state(job_type, 'running', nil, count_durations(K, 'run', job_type, times))
+    count_durations(K, 'run', job_type, times)
     if completed_types[job_type] then
-      count_state(job_type, nil, 'completed', completed_types[job_type])
+      count_state(job_type, 'running', 'completed', completed_types[job_type])
       count_type(K, 'completed', job_type, completed_types[job_type])
     end
   end

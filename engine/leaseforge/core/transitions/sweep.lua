@@ -21,7 +21,7 @@
 -- returns recovered, dead, promoted, trimmed, ms until the next due job or schedule or -1, 1 to call again at once, outbox size plus due reports of batches, due schedules; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
--- defers spread_pause, charge_crash, release_holds, add_to_history, note_lost, trace_transition, quarantine
+-- defers load_job, recover_job, quarantine
 -- defers promote_due, return_held_jobs, read_indexed, unlist_job, leave_group, delete_jobs, delete_job_keys
 -- defers flush_batches, flush_index
 
@@ -67,5 +67,5 @@ local function sweep(K, A)
   local left = ignore_damage(redis.pcall('HLEN', K.outbox))
   local reports = int_or_zero(ignore_damage(redis.pcall('ZCOUNT', PREFIX .. 'reports', '-inf', NOW_TEXT)))
   return { recovered[1], recovered[2], promoted, trimmed[1], math.ceil(due), full and 1 or 0,
-    (type(left) == 'number' and left or 1) + reports, schedules, moves }
+    (type(left) == 'number' and left or 1) + reports, schedules, traced_transitions }
 end

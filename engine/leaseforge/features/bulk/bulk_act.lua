@@ -16,7 +16,7 @@
 -- ARGV[8] keep_ms   int  retention of the progress
 -- ARGV[9] user      text the user who runs the operation
 -- ARGV[10] value     text the new queue, priority or due time in ms; empty for other actions
--- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; moves if any
+-- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule
 local function perform(K, action, id, operation, user, value)
@@ -46,12 +46,12 @@ end
 -- Applies the action to one job. Returns the name of the counter, and stores the text of an error in `faults`.
 local function act(K, entry, action, operation, user, value, faults)
   local id, version = string.match(entry, '^(.*) (%S+)$')
-  local values = read_record(id, 'rev', 'created_at')
-  if not values then
+  local job = load_job(id)
+  if not job then
     return 'gone', id
   end
-  if version_of(values[2], values[3]) ~= version then
-    return values[1] == 'deleted' and 'gone' or 'changed', id
+  if version_of(job.rev, job.created_at) ~= version then
+    return job.state == 'deleted' and 'gone' or 'changed', id
   end
   local is_ok, reply = pcall(perform, K, action, id, operation, user, value)
   if not is_ok then
@@ -113,6 +113,6 @@ local function bulk_act(K, A)
   end
   wake_if_claimable(K)
   local answer = progress_reply(K, 'ok')
-  answer[3] = moves
+  answer[3] = traced_transitions
   return answer
 end

@@ -25,29 +25,13 @@ local function unpack_strings(packed)
   return values
 end
 
-local function read_fields(packed)
-  local flat, fields = unpack_strings(packed), {}
-  for i = 1, #flat, 2 do
-    fields[flat[i]] = flat[i + 1]
-  end
-  return fields
-end
-
 -- Removes an older record from its place. Its payload stays, because the copy may have none.
-local function remove_older(K, id, state, seq, group)
-  if K[state] then
-    redis.call('ZREM', K[state], state == 'ready' and ready_member(seq, id) or id)
-  end
-  if state == 'dead' then
-    leave_group(id, group)
-  end
-  release_holds(id, state, 'moved')
-  persist_job(id)
-  unlist_job(id)
-  local payload = redis.call('HGET', record_key(id), 'payload')
-  redis.call('UNLINK', record_key(id), record_key(id) .. ':out')
-  if payload then
-    replace_payload(id, payload)
+local function remove_older(job)
+  leave_state(job, 'moved')
+  unlist_job(job.id)
+  redis.call('UNLINK', record_key(job.id), record_key(job.id) .. ':out')
+  if job.payload then
+    replace_payload(job.id, job.payload)
   end
 end
 
@@ -60,26 +44,6 @@ local function next_state(fields, due)
     return 'cancelled'
   end
   return (fields.state == 'scheduled' or fields.state == 'retrying') and due > NOW and fields.state or 'ready'
-end
-
--- Adds the job to the set of its state.
-local function add_to_set(K, id, state, due, fields)
-  if state == 'ready' then
-    if not fields.seq then
-      fields.seq = text(redis.call('HINCRBY', K.meta, 'seq', 1))
-    end
-    fields.ready_at = NOW_TEXT
-    redis.call('ZADD', K.ready, ready_score(fields.priority), ready_member(fields.seq, id))
-  elseif ENDED[state] then
-    fields.finished_at = text(int_or_zero(fields.finished_at) > 0 and int_or_zero(fields.finished_at) or NOW)
-    redis.call('ZADD', K[state], fields.finished_at, id)
-    if state == 'dead' then
-      fields.fp = join_group(K, id, fields.fp or 'unknown',
-        { type = fields.type, kind = fields.error_kind or fields.reason, message = fields.error }, fields.finished_at)
-    end
-  else
-    redis.call('ZADD', K[state], text(due), id)
-  end
 end
 
 -- The members of a restored batch return in any order, so it does not end within this time.
@@ -109,24 +73,24 @@ local function store(K, id, rev, due, fields, content)
   for name in pairs(DROPPED) do
     fields[name] = nil
   end
-  fields.state, fields.rev = state, text(rev + 1)
   if state ~= 'scheduled' and state ~= 'deleted' then
     fields.waits = nil
   end
-  add_to_set(K, id, state, due, fields)
-  local flat = {}
-  for name, value in pairs(fields) do
-    flat[#flat + 1] = name
-    flat[#flat + 1] = value
+  if state == 'ready' then
+    fields.seq = fields.seq or text(redis.call('HINCRBY', K.meta, 'seq', 1))
+  elseif ENDED[state] then
+    fields.finished_at = text(int_or_zero(fields.finished_at) > 0 and int_or_zero(fields.finished_at) or NOW)
   end
-  local key = record_key(id)
-  redis.call('HSET', key, unpack(flat))
-  list_job(id)
+  if state == 'dead' then
+    fields.fp = restore_group(K, fields)
+  end
+  change_state({ id = id, rev = rev }, state, fields, ENDED[state] and fields.finished_at or text(due))
+  index_job(id, fields, text(int_or_zero(fields.created_at)))
   if string.sub(content[1] or '', 1, 1) == '1' then
     replace_payload(id, string.sub(content[1], 2))
   end
   if string.sub(content[2] or '', 1, 1) == '1' then
-    redis.call('SET', key .. ':out', string.sub(content[2], 2))
+    redis.call('SET', record_key(id) .. ':out', string.sub(content[2], 2))
   end
   if fields.unique_key and not ENDED[state] and not unique_holder(id, fields.unique_key) then
     take_unique(id, fields.unique_key, fields.unique_ttl, due)
@@ -135,7 +99,6 @@ local function store(K, id, rev, due, fields, content)
   if int_or_zero(fields.seq) > int_or_zero(redis.call('HGET', K.meta, 'seq')) then
     redis.call('HSET', K.meta, 'seq', fields.seq)
   end
-  changed(id)
 end
 
 local function restore_jobs(K, A)
@@ -143,14 +106,14 @@ local function restore_jobs(K, A)
   redis.call('HINCRBY', K.meta, 'seq', 0)
   local replies = {}
   for i = 1, #A, 5 do
-    local id, rev, due, fields = A[i], tonumber(A[i + 1]), int_or_zero(A[i + 2]), read_fields(A[i + 3])
-    local content = unpack_strings(A[i + 4])
-    local record, fault = read_record(id, 'rev', 'seq', 'fp')
-    local state = record and record[1]
+    local id, rev, due = A[i], tonumber(A[i + 1]), int_or_zero(A[i + 2])
+    local fields, content = by_name(unpack_strings(A[i + 3])), unpack_strings(A[i + 4])
+    local older, fault = load_job(id)
+    local state = older and older.state
     local reply = 'restored'
     if fault == 'record_of_wrong_type' then
       reply = 'exists'
-    elseif state and int_or_zero(record[2]) >= rev then
+    elseif state and int_or_zero(older.rev) >= rev then
       reply = ENDED[state] and 'ended' or 'exists'
     elseif not state and ENDED[fields.state] then
       reply = 'ended'
@@ -160,7 +123,7 @@ local function restore_jobs(K, A)
       reply = 'exists'
     else
       if state then
-        remove_older(K, id, state, record[3], record[4])
+        remove_older(older)
       end
       store(K, id, rev, due, fields, content)
       restore_batch(id, fields, state)

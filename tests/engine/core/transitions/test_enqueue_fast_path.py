@@ -1,4 +1,4 @@
-"""enqueue_plain.lua writes the same data as enqueue.lua, with and without its fast path."""
+"""enqueue_plain.lua writes the same data as enqueue.lua."""
 
 import re
 from dataclasses import replace
@@ -13,7 +13,6 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call
 from tests.support.live_queue import LiveQueue
 
-ATTEMPT = "if reply then return reply end end"
 READS = {
     b"hash": ("HGETALL",),
     b"string": ("GET",),
@@ -25,21 +24,19 @@ JOB = new_job("work")
 
 def contents(live_queue: LiveQueue) -> dict[bytes, Any]:
     """Returns the value of each key, and whether it expires."""
-    found = {}
+    found: dict[bytes, Any] = {}
     for key in live_queue.raw.keys(live_queue.key("*")):
+        if live_queue.raw.type(key) == b"stream":
+            found[key] = [fields for _, fields in live_queue.raw.xrange(key)]
+            continue
         command, *arguments = READS[live_queue.raw.type(key)]
         found[key] = live_queue.raw.execute_command(command, key, *arguments), live_queue.raw.ttl(key) > 0
     return found
 
 
-def run_on_empty_queue(
-    live_queue: LiveQueue, call: Call[Any], meta: dict[str, str], *, is_fast_only: bool = False
-) -> tuple[Any, Any]:
+def run_on_empty_queue(live_queue: LiveQueue, call: Call[Any], meta: dict[str, str]) -> tuple[Any, Any]:
     """Runs a call at a fixed time. Returns the reply and the keys of the queue, and deletes them."""
     script = call.script.text.replace("redis.call('TIME')", "{ '1800000012', '345678' }")
-    if is_fast_only:
-        assert ATTEMPT in script
-        script = script.replace(ATTEMPT, "return reply end")
     live_queue.raw.hset(live_queue.key("meta"), mapping={"seq": "8", **meta})
     reply = live_queue.raw.eval(script, *call.command())
     written = contents(live_queue)
@@ -52,7 +49,7 @@ def run_on_empty_queue(
 def test_the_fast_path_writes_the_same_data(live_queue: LiveQueue, sizes: list[int], creator: str | None) -> None:
     jobs = [replace(new_job("work", created_by=creator), payload=b"1" * size) for size in sizes]
 
-    fast = run_on_empty_queue(live_queue, enqueue_call(live_queue.name, jobs), {}, is_fast_only=True)
+    fast = run_on_empty_queue(live_queue, enqueue_call(live_queue.name, jobs), {})
 
     assert fast == run_on_empty_queue(live_queue, enqueue_packed_call(live_queue.name, map(pack_job, jobs)), {})
 
@@ -61,38 +58,25 @@ def test_the_fast_path_writes_the_same_data(live_queue: LiveQueue, sizes: list[i
 def test_the_fast_path_ignores_a_damaged_counter_or_index(live_queue: LiveQueue, name: str) -> None:
     job = new_job("work", created_by="ada")
     live_queue.raw.set(live_queue.key(name), "foreign")
-    fast = run_on_empty_queue(live_queue, enqueue_call(live_queue.name, [job]), {}, is_fast_only=True)
+    fast = run_on_empty_queue(live_queue, enqueue_call(live_queue.name, [job]), {})
     live_queue.raw.set(live_queue.key(name), "foreign")
 
     assert fast == run_on_empty_queue(live_queue, enqueue_packed_call(live_queue.name, [pack_job(job)]), {})
 
 
-@pytest.mark.parametrize("setting", ["paused", "rate", "max_running", "journal"])
+@pytest.mark.parametrize("setting", ["paused", "rate", "max_running", "turns_from", "journal"])
 @pytest.mark.parametrize("creator", [None, "ada"])
-def test_a_queue_with_a_setting_takes_the_general_path(
+def test_the_fast_path_follows_the_settings_of_the_queue(
     live_queue: LiveQueue, setting: str, creator: str | None
 ) -> None:
-    jobs, meta = [new_job("work", "x" * size, created_by=creator) for size in (1, 100)], {setting: "1"}
+    jobs, meta = (
+        [new_job("work", "x" * size, created_by=creator) for size in (1, 100)],
+        {setting: "refuse:5" if setting == "journal" else "1"},
+    )
     call = enqueue_call(live_queue.name, jobs)
     general = run_on_empty_queue(live_queue, enqueue_packed_call(live_queue.name, map(pack_job, jobs)), meta)
 
     assert run_on_empty_queue(live_queue, call, meta) == general
-
-
-@pytest.mark.parametrize(
-    "meta",
-    [
-        *({name: "1"} for name in ("paused", "rate", "max_running", "turns_from", "journal")),
-        *({"seq": damaged} for damaged in ("", "many", "1.5", "-1", "007", "9" * 16)),
-    ],
-    ids=str,
-)
-def test_the_fast_path_writes_nothing_in_other_queues(live_queue: LiveQueue, meta: dict[str, str]) -> None:
-    reply, written = run_on_empty_queue(live_queue, enqueue_call(live_queue.name, [JOB]), meta, is_fast_only=True)
-
-    [(stored_meta, _)] = written.values()
-    assert reply is None
-    assert stored_meta[b"seq"] == meta.get("seq", "8").encode()
 
 
 @pytest.mark.parametrize(

@@ -15,39 +15,26 @@ local function is_memory_high()
   return memory_is_high
 end
 
--- Moves jobs to `deleted`, or erases them. Returns how many can be restored. The caller removes them from their set and
--- their error group, and calls `release_holds`.
-local function discard(K, ids, action_id, user, erase)
+-- Moves a job to `deleted`, or erases it. Returns whether it can be restored.
+local function discard(job, action_id, user, erase)
   if erase == '1' or is_memory_high() then
-    delete_jobs(ids)
-    return 0
+    leave_state(job, 'deleted')
+    delete_jobs({ job.id })
+    changed(job.id)
+    return false
   end
-  local entries, unreadable = {}, {}
-  for _, id in ipairs(ids) do
-    local values = read_record(id, 'type', 'rev', 'keep_until')
-    if values then
-      local key, was = record_key(id), values[1]
-      if values[4] then
-        persist_job(id)
-        redis.call('HSET', key, 'keep_until', values[4])
-      end
-      if was == 'running' then
-        -- It has no lease, so it can only return as a ready job.
-        was = 'ready'
-        redis.call('HDEL', key, 'token', 'cancel_requested')
-      end
-      redis.call('HSET', key, 'state', 'deleted', 'was', was, 'deleted_at', NOW_TEXT, 'deleted_by', user,
-        'last_op', action_id, 'rev', plus_one(values[3]))
-      count_state(values[2], values[1], 'deleted')
-      entries[#entries + 1] = NOW_TEXT
-      entries[#entries + 1] = id
-    else
-      unreadable[#unreadable + 1] = id
-    end
+  local fields = { was = job.state, deleted_at = NOW_TEXT, deleted_by = user, last_op = action_id,
+    keep_until = job.keep_until }
+  if job.state == 'running' then
+    -- It has no lease, so it can only return as a ready job.
+    fields.was, fields.token = 'ready', false
   end
-  if #entries > 0 then
-    redis.call('ZADD', K.deleted, unpack(entries))
-  end
-  delete_jobs(unreadable)
-  return #entries / 2
+  change_state(job, 'deleted', fields)
+  return true
+end
+
+-- Erases what is left of a job whose record cannot be read. The caller removes it from the set that named it.
+local function erase_unreadable(id)
+  delete_job_keys({ id })
+  changed(id)
 end

@@ -99,14 +99,17 @@ local function record_error(K, fingerprint, cause)
   return group.name
 end
 
--- Adds a dead job to an error group and returns the group's key. For a restored job the group may be gone: then `cause`
--- creates it again.
-local function join_group(K, id, group, cause, died_at)
-  if cause and ignore_damage(redis.pcall('HEXISTS', K.groups, group)) == 0 then
-    group = record_error(K, group, cause)
+-- Returns the error group of a dead job that is restored. If the group is gone, the job's error creates it again.
+local function restore_group(K, job)
+  local group = job.fp or 'unknown'
+  if ignore_damage(redis.pcall('HEXISTS', K.groups, group)) ~= 0 then
+    return group
   end
-  ignore_damage(redis.pcall('ZADD', PREFIX .. 'index:error:' .. group, died_at or NOW_TEXT, id))
-  return group
+  return record_error(K, group, { type = job.type, kind = job.error_kind or job.reason, message = job.error })
+end
+
+local function join_group(id, group, died_at)
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'index:error:' .. group, died_at, id))
 end
 
 -- The group stays when its last job leaves, so that "first seen" survives a retry.

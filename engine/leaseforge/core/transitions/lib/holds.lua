@@ -25,36 +25,33 @@ end
 -- A record has the flag `holds` if the job occupies something until it ends, such as a unique key. Scripts call the next
 -- two functions only for these jobs, so other jobs cost nothing.
 
--- Call it when a job ends, is deleted, is `moved` to another queue or leaves `running`, while its record still exists.
-local function release_holds(id, from, to)
+-- Call it before a job that has not ended changes to the state `to`, or is `moved` to another queue.
+local function free_resources(id, to)
   leave_key(id)
-  local unique_key, waits, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'waits',
-    'schedule', 'batch', 'batch_queue'))
   if not ENDED[to] and to ~= 'moved' then
     return
   end
+  local unique_key, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'schedule', 'batch',
+    'batch_queue'))
   if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
     redis.call('DEL', PREFIX .. 'unique:' .. unique_key)
   end
   -- A moved member stays open until it leaves the outbox.
-  if batch and home and not ENDED[from] and to ~= 'moved' then
+  if batch and home and to ~= 'moved' then
     count_member(home .. '/' .. batch, 'open', to == 'deleted' and 'removed' or to)
   end
   -- A schedule keeps the results of its last runs, because their jobs are trimmed sooner.
-  if schedule and ENDED[to] and not ENDED[from] then
+  if schedule and ENDED[to] then
     local schedule_key = PREFIX .. 'schedule:' .. schedule
     if redis.pcall('HEXISTS', schedule_key, 'run:' .. id) == 1 then
       local started_at = redis.call('HGET', record_key(id), 'started_at')
       redis.call('HSET', schedule_key, 'result:' .. id, cmsgpack.pack({ to, started_at, NOW_TEXT }))
     end
   end
-  if waits and to ~= 'deleted' then
-    redis.call('HDEL', record_key(id), 'waits')
-  end
 end
 
 -- Call it when an ended or deleted job is to run again. The caller checks `unique_holder` first.
-local function retake_holds(id, from)
+local function retake_resources(id, from)
   local unique_key, unique_ttl, batch, home, due = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl',
     'batch', 'batch_queue', 'due'))
   if batch and home and ENDED[from] then

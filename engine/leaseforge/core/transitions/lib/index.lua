@@ -10,7 +10,7 @@
 -- job type -> state -> change of the number
 local state_changes = {}
 
--- Call it wherever a record's `state` changes. `from` is nil for a new job, `to` for a removed one.
+-- Counts a change of `state`. `from` is nil for a new job, `to` for a removed one.
 local function count_state(job_type, from, to, n)
   job_type, n = job_type or 'unknown', n or 1
   local states = state_changes[job_type]
@@ -88,6 +88,10 @@ local function index_tags(id, json, score)
   end
 end
 
+local function index_creator(id, created_by, score)
+  index_add('creator:' .. created_by, id, score)
+end
+
 -- Adds the entries that a job keeps for life, made from the fields of its record. The score is its `created_at`;
 -- false removes them.
 local function index_job(id, job, score)
@@ -98,7 +102,7 @@ local function index_job(id, job, score)
     index_tags(id, job.search, score)
   end
   if job.created_by then
-    index_add('creator:' .. job.created_by, id, score)
+    index_creator(id, job.created_by, score)
   end
   if job.root then
     index_add('family:' .. job.root, id, score)

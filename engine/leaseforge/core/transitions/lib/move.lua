@@ -4,14 +4,13 @@
 -- uses waiting, enqueue, outbox
 
 -- Returns the optional arguments of `enqueue` for a job. `digest` identifies this move.
-local function moved_fields(id, digest)
-  local extra, key = {}, record_key(id)
-  for i, value in ipairs(redis.call('HMGET', key, unpack(OPTIONAL))) do
-    extra[OPTIONAL[i]] = value or nil
+local function moved_fields(job, digest)
+  local extra = {}
+  for _, name in ipairs(OPTIONAL) do
+    extra[name] = job[name]
   end
-  local unique_key, unique_ttl = unpack(redis.call('HMGET', key, 'unique_key', 'unique_ttl'))
-  if unique_key then
-    extra.unique, extra.unique_ttl = unique_key, int_or_zero(unique_ttl)
+  if job.unique_key then
+    extra.unique, extra.unique_ttl = job.unique_key, int_or_zero(job.unique_ttl)
   end
   local queue, earlier = string.match(PREFIX, '{(.-)}'), extra.moved_from or ' '
   if not string.find(earlier, ' ' .. queue .. ' ', 1, true) then
@@ -24,12 +23,11 @@ end
 
 -- Returns ok, not_found or conflict, and the state that the job had.
 local function move(K, id, action_id, to_queue)
-  local job, reply = read_waiting(K, id, action_id)
+  local job, reply = load_waiting_job(K, id, action_id)
   if not job then
     return reply
   end
-  local priority, members = unpack(redis.call('HMGET', record_key(id), 'priority', 'members'))
-  if members then
+  if job.members then
     return { 'conflict', WAITS_FOR_BATCH }
   end
   local payload = read_payload(id)
@@ -37,21 +35,18 @@ local function move(K, id, action_id, to_queue)
     return { 'conflict', job.state }
   end
   local digest = redis.sha1hex(record_key(id) .. action_id)
-  local extra = moved_fields(id, digest)
+  local extra = moved_fields(job, digest)
   if job.state ~= 'ready' and not job.waits then
     extra.at_ms = int_or_zero(redis.call('ZSCORE', K[job.state], id))
   end
   local position = string.format('move:%016d:%03d', NOW_US, totals.moved or 0)
-  local entry = { position, to_queue, id, job.type or 'unknown', payload, text(int_or_zero(priority)), '0',
+  local entry = { position, to_queue, id, job.type or 'unknown', payload, text(int_or_zero(job.priority)), '0',
     cmsgpack.pack(extra) }
   for i, value in ipairs(entry) do
     entry[i] = struct.pack('>I4', #value) .. value
   end
   add_to_outbox(K, id, table.concat(entry))
-  redis.call('ZREM', K[job.state], job.entry)
-  if job.holds then
-    release_holds(id, job.state, 'moved')
-  end
+  leave_state(job, 'moved')
   delete_jobs({ id })
   count('moved')
   return { 'ok', job.state }

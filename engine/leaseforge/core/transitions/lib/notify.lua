@@ -1,19 +1,20 @@
--- Notifies other processes of changes: the writer of the journal, and idle workers.
--- uses records
-
--- The journal's stream `changes` names the jobs that a script changed, so that they are copied to Postgres. A script
--- calls `changed` for a job that it accepts, ends, deletes or runs again, and for one that failed, lost its lease or got
--- another due time. Other changes need no copy: a restored job starts in `ready`.
-local changes = {}
-
-local function changed(id)
-  changes[#changes + 1] = id
-end
+-- Wakes idle workers.
+-- uses settings
 
 -- Wakes one idle worker: idle workers block on this list. It never holds more than one token. A wrong type is ignored
 -- here; the waiting workers report it.
 local function wake(K)
   if ignore_damage(redis.pcall('LLEN', K.wake)) == 0 then
     redis.call('RPUSH', K.wake, '1')
+  end
+end
+
+-- Set by `exchange` while it settles and promotes: its claim wakes a worker if jobs are left.
+local wakes_later = false
+
+-- Wakes one idle worker if a job can be claimed now.
+local function wake_if_claimable(K)
+  if not wakes_later and redis.call('ZCARD', K.ready) > 0 and claim_limit(K, 1) > 0 then
+    wake(K)
   end
 end

@@ -8,12 +8,9 @@ do
   NOW = math.floor(NOW_US / 1000)
 end
 
--- Most numbers that scripts write are small, and formatting is slow.
-local SMALL_NUMBERS = { [-1] = '-1', [0] = '0', '1', '2', '3', '4' }
-
 -- Formats a whole number. Lua's own conversion would write a large one, such as a time, in scientific notation.
 local function text(n)
-  return SMALL_NUMBERS[n] or string.format('%d', n)
+  return string.format('%d', n)
 end
 
 local NOW_TEXT = text(NOW)

@@ -13,12 +13,9 @@ local function int_or_zero(value)
   return n and n > -9e15 and n < 9e15 and n or 0
 end
 
--- Most counters of a record are small, and converting between text and numbers is slow.
-local SUCCESSORS = { ['0'] = '1', ['1'] = '2', ['2'] = '3', ['3'] = '4' }
-
 -- Adds 1 to a counter from a record and returns it as text.
 local function plus_one(value)
-  return SUCCESSORS[value or '0'] or text(int_or_zero(value) + 1)
+  return value and text(int_or_zero(value) + 1) or '1'
 end
 
 -- Members of `ready` start with the sequence, so that jobs of equal priority are sorted by age.
@@ -57,7 +54,27 @@ local function record_fault(reply)
   return reply.err and 'record_of_wrong_type' or 'record_missing'
 end
 
--- Returns the state and the named fields of a job, or nil and the reason why the record cannot be read.
+-- Turns the reply of HGETALL into a table by field name.
+local function by_name(flat)
+  local fields = {}
+  for i = 1, #flat, 2 do
+    fields[flat[i]] = flat[i + 1]
+  end
+  return fields
+end
+
+-- Returns a job's `id` and all fields of its record by name, or nil and the reason why the record cannot be read.
+local function load_job(id)
+  local flat = redis.pcall('HGETALL', RECORDS .. id)
+  local job = by_name(flat)
+  if not job.state then
+    return nil, record_fault(flat)
+  end
+  job.id = id
+  return job
+end
+
+-- Like `load_job`, but returns a list of the state and the named fields. For scripts that read a few fields of many jobs.
 local function read_record(id, ...)
   local values = redis.pcall('HMGET', RECORDS .. id, 'state', ...)
   if not values[1] then
@@ -69,6 +86,9 @@ end
 -- A payload up to this size is a field of the record, which saves a key. Redis stores a hash compactly only if no value
 -- is longer, so other payloads are in the key `job:<id>:in`.
 local SMALL_PAYLOAD = 64
+-- Larger payloads have their size in the record. A claim uses it to limit its reply before it reads any payload.
+-- enqueue.py has the same number.
+local LARGE_PAYLOAD = 16384
 
 -- Returns false if the payload is missing.
 local function read_payload(id)

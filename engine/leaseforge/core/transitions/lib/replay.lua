@@ -1,60 +1,58 @@
--- Runs an ended job again, for `retry` and `requeue`. It goes behind the jobs that are already ready at its priority.
---
+-- Runs an ended job again, for `retry` and `requeue`.
+local FIELDS_OF_LAST_RUN = { 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
+  'progress_at' }
+
+-- Replaces a payload, with its size and its search tags.
+local function edit_payload(id, payload, search)
+  local key = record_key(id)
+  replace_payload(id, payload)
+  unlist_job(id)
+  redis.call('HDEL', key, 'search', 'size')
+  if search ~= '' then
+    redis.call('HSET', key, 'search', search)
+  end
+  if #payload > LARGE_PAYLOAD then
+    redis.call('HSET', key, 'size', text(#payload))
+  end
+  list_job(id)
+end
+
+-- The job goes behind the jobs that are already ready at its priority.
 -- Returns ok, already_done (the same action was repeated), not_found, or conflict: the state does not allow it, the
 -- payload is missing, or another live job holds its unique key.
 local function replay(K, id, action_id, may_replay, payload, search)
-  local key = record_key(id)
-  local values = read_record(id, 'last_op', 'priority', 'attempts', 'replays', 'rev', 'fp', 'unique_key', 'holds',
-    'traceparent', 'type', 'key', 'payload')
-  if not values then
+  local job = load_job(id)
+  if not job then
     return { 'not_found', '', '' }
   end
-  if values[2] == action_id then
-    return { 'already_done', values[1], '' }
+  local key, from = record_key(id), job.state
+  if job.last_op == action_id then
+    return { 'already_done', from, '' }
   end
-  if not may_replay[values[1]] or not (payload or values[13] or redis.call('EXISTS', key .. ':in') == 1) then
-    return { 'conflict', values[1], '' }
+  if not may_replay[from] or not (payload or job.payload or redis.call('EXISTS', key .. ':in') == 1) then
+    return { 'conflict', from, '' }
   end
-  local holder = values[8] and unique_holder(id, values[8])
+  local holder = job.unique_key and unique_holder(id, job.unique_key)
   if holder then
-    return { 'conflict', values[1], holder }
+    return { 'conflict', from, holder }
   end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
-  seq = take_turn(K, read_meta(), id, seq, values[3], values[12])
-  persist_job(id)
-  redis.call('ZREM', K[values[1]], id)
-  if values[1] == 'dead' then
-    leave_group(id, values[7])
+  local fields = { seq = text(take_turn(K, read_meta(), id, seq, job.priority, job.key)), last_op = action_id,
+    attempts_base = text(int_or_zero(job.attempts)), replays = plus_one(job.replays) }
+  for _, name in ipairs(FIELDS_OF_LAST_RUN) do
+    fields[name] = false
   end
-  if values[9] then
-    retake_holds(id, values[1])
+  change_state(job, 'ready', fields)
+  if from == 'running' and job.unique_key then
+    -- It may have been without a lease for longer than its unique key lasts.
+    take_unique(id, job.unique_key, job.unique_ttl)
   end
-  redis.call('HDEL', key, 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
-    'progress_at', 'cancel_requested')
   redis.call('UNLINK', key .. ':out')
-  redis.call('HSET', key, 'state', 'ready', 'seq', text(seq), 'ready_at', text(NOW), 'last_op', action_id,
-    'attempts_base', text(int_or_zero(values[4])), 'replays', plus_one(values[5]),
-    'rev', plus_one(values[6]))
   if payload then
-    replace_payload(id, payload)
-    unlist_job(id)
-    if search == '' then
-      redis.call('HDEL', key, 'search')
-    else
-      redis.call('HSET', key, 'search', search)
-    end
-    list_job(id)
-    if #payload > 16384 then
-      redis.call('HSET', key, 'size', #payload)
-    else
-      redis.call('HDEL', key, 'size')
-    end
+    edit_payload(id, payload, search)
   end
-  redis.call('ZADD', K.ready, ready_score(values[3]), ready_member(seq, id))
-  changed(id)
-  count_state(values[11], values[1], 'ready')
-  trace_transition('replayed:' .. values[1], id, values[10], values[4])
+  trace_transition('replayed:' .. from, id, job.traceparent, job.attempts)
   count('replayed')
   wake_if_claimable(K)
-  return { 'ok', 'ready', '', moves }
+  return { 'ok', 'ready', '', traced_transitions }
 end

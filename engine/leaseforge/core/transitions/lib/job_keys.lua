@@ -1,0 +1,35 @@
+-- Keeps or deletes all keys of a job.
+-- uses records, index
+
+local JOB_KEY_SUFFIXES = { '', ':in', ':out', ':log', ':history', ':corrupt' }
+
+-- Removes the expiry that trim.lua may have set, and lists the job again.
+local function persist_job(id)
+  if redis.call('HDEL', record_key(id), 'keep_until') == 1 and redis.call('PTTL', record_key(id)) >= 0 then
+    list_job(id)
+    for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+      redis.call('PERSIST', record_key(id) .. suffix)
+    end
+  end
+end
+
+local function delete_job_keys(ids)
+  local keys, n = {}, 0
+  for _, id in ipairs(ids) do
+    for i = 1, #JOB_KEY_SUFFIXES do
+      n = n + 1
+      keys[n] = RECORDS .. id .. JOB_KEY_SUFFIXES[i]
+    end
+  end
+  if n > 0 then
+    redis.call('UNLINK', unpack(keys))
+  end
+end
+
+-- Deletes all keys, counts and index entries of the given jobs. The caller removes them from the queue's sets.
+local function delete_jobs(ids)
+  for _, id in ipairs(ids) do
+    unlist_job(id)
+  end
+  delete_job_keys(ids)
+end

@@ -1,0 +1,36 @@
+-- Reads the settings of a queue, and applies its limits.
+-- uses records
+
+-- Settings and counters of the queue. Read once a script, because several functions need them.
+local meta
+
+-- `fault` is the error if another program has overwritten the key.
+local function read_meta()
+  if not meta then
+    local flat = ignore_damage(redis.pcall('HGETALL', PREFIX .. 'meta'))
+    meta = by_name(flat)
+    meta.fault = flat.err
+  end
+  return meta
+end
+
+-- Returns how many of `want` jobs may be claimed now and whether the queue is paused. For a queue with a rate limit it
+-- also returns the tokens in its bucket and the rate per second. The limit for running jobs uses the size of `running`,
+-- not a counter, so it stays right after any crash.
+local function claim_limit(K, want)
+  local limits = read_meta()
+  if limits.paused == '1' then
+    return 0, true
+  end
+  local allowed, bucket, rate = want, nil, limits.rate and tonumber(limits.rate)
+  if limits.max_running then
+    allowed = math.min(allowed, int_or_zero(limits.max_running) - redis.call('ZCARD', K.running))
+  end
+  if rate then
+    local burst = tonumber(limits.burst or '') or math.max(1, rate / 10)
+    local since = math.max(0, NOW - (tonumber(limits.tokens_at or '') or 0))
+    bucket = math.min(burst, (tonumber(limits.tokens or '') or burst) + since * rate / 1000)
+    allowed = math.min(allowed, math.floor(bucket))
+  end
+  return math.max(0, allowed), false, bucket, rate
+end

@@ -125,7 +125,7 @@ class RequestContext:
             return self._render_text(template, live_page.build(current, data), self._layout(live_page.info, current))
 
         if is_event_stream(self.request):
-            return stream_updates(self.live.take(topic, user=self.user, session=self.request.auth), render_update)
+            return stream_updates(self.live.subscribe(topic, user=self.user, session=self.request.auth), render_update)
         snapshot = snapshot or await self.snapshot()
         page = live_page.build(snapshot, await topic.load(self.store, snapshot, *topic.args))
         layout = self._layout(live_page.info, snapshot, is_live=self.request.method == "GET")

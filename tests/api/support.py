@@ -12,7 +12,7 @@ from leaseforge.model.claim import Claim
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_control.background.incident_evaluator import IncidentEvaluator
-from leaseforge_control.live.poller import read_snapshot
+from leaseforge_control.live.snapshot_cache import read_snapshot
 
 RUN_ID = "tester"
 NUMBERS = count(1)

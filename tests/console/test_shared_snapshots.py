@@ -17,8 +17,9 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.store import declare_account
-from leaseforge_control.live import poller
-from leaseforge_control.live.poller import Live, read_snapshot
+from leaseforge_control.live import snapshot_cache
+from leaseforge_control.live.poller import Live
+from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.console.browsing import Visitor
 from tests.console.conftest import PASSWORD, PASSWORD_HASH, SECRET
 from tests.support import Process, eventually, free_port
@@ -107,8 +108,8 @@ async def test_a_reader_who_leaves_takes_nothing_from_the_others(store: Store, g
 
 @pytest.fixture
 async def caching(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(poller, "MIN_CACHED_SIZE", 1)
-    monkeypatch.setattr(poller, "CACHE_S", 3600)
+    monkeypatch.setattr(snapshot_cache, "MIN_CACHED_SIZE", 1)
+    monkeypatch.setattr(snapshot_cache, "CACHE_S", 3600)
     await store.run(enqueue_job(new_job("echo", queue="mail")))
 
 
@@ -117,8 +118,8 @@ async def caching(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_only_a_large_and_recent_snapshot_is_reused(
     store: Store, gate: Gate, monkeypatch: pytest.MonkeyPatch, min_size: int, cache_s: int, reads: int
 ) -> None:
-    monkeypatch.setattr(poller, "MIN_CACHED_SIZE", min_size)
-    monkeypatch.setattr(poller, "CACHE_S", cache_s)
+    monkeypatch.setattr(snapshot_cache, "MIN_CACHED_SIZE", min_size)
+    monkeypatch.setattr(snapshot_cache, "CACHE_S", cache_s)
     live = Live(store)
 
     await live.cached_snapshot()
@@ -166,7 +167,7 @@ async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_
     processes: Callable[..., Process], redis_url: str, store: Store
 ) -> None:
     await store.run(declare_account("chief", password_hash=PASSWORD_HASH, roles=[Role.ADMIN]))
-    for queue in ("mail", *(f"other-{number}" for number in range(poller.MIN_CACHED_SIZE))):
+    for queue in ("mail", *(f"other-{number}" for number in range(snapshot_cache.MIN_CACHED_SIZE))):
         await store.run(enqueue_job(new_job("echo", queue=queue)))
     ports = [free_port() for _ in range(2)]
     for port in ports:

@@ -64,11 +64,11 @@ async def watch(
     content: AsyncIterator[bytes]
     if job is None:
         wanted = _wanted(topics, identity)
-        listener = live.take(event_feed.topic, user=identity.username)
+        listener = live.subscribe(event_feed.topic, user=identity.username)
         content = stream_events(event_feed, listener, token_validity, _bearer(request), wanted, last_event_id)
     else:
         followed = await _followed(store, job, topics, identity)
-        listener = live.take(topic_of(followed), user=identity.username)
+        listener = live.subscribe(topic_of(followed), user=identity.username)
         content = follow_job(listener, token_validity, _bearer(request), followed)
     # The second header stops proxies from buffering events.
     headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}

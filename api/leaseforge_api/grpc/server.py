@@ -21,7 +21,6 @@ from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.observability.metrics import render_metrics
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.inspection import check_at_start
-from leaseforge_api.app import STORE_RETRY_S
 from leaseforge_api.grpc.access import Access
 from leaseforge_api.grpc.calls import CallInterceptor
 from leaseforge_api.grpc.health import HealthService
@@ -30,6 +29,7 @@ from leaseforge_api.grpc.queue_pb2 import DESCRIPTOR
 from leaseforge_api.grpc.queue_pb2_grpc import add_QueueServiceServicer_to_server
 from leaseforge_api.grpc.service import QueueService
 from leaseforge_api.grpc.settings import GatewaySettings
+from leaseforge_api.runtime import STORE_RETRY_S
 from leaseforge_api.server.serve import GRACE_S, CannotServe
 from leaseforge_auth.redis_users import gateway_permissions
 from leaseforge_auth.tokens.access_tokens import AccessTokens

@@ -24,7 +24,7 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.leases import inspect_job, restart_job
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
-from leaseforge_control.live.poller import read_snapshot
+from leaseforge_control.live.snapshot_cache import read_snapshot
 
 TypeFilter = Annotated[str | None, QueryParameter(name="type", max_length=256, description="Only this job type.")]
 WorkerFilter = Annotated[str | None, QueryParameter(max_length=256, description="A worker's id, host or `host:pid`.")]

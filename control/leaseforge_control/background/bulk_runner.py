@@ -96,12 +96,12 @@ class BulkRunner:
         trail: AuditTrail,
         *,
         clock: Callable[[], float] = time.monotonic,
-        most: int = limits.MAX_OPERATION_JOBS,
+        max_jobs: int = limits.MAX_OPERATION_JOBS,
     ) -> None:
         self._store = store
         self._trail = trail
         self._clock = clock
-        self._max_jobs = most
+        self._max_jobs = max_jobs
         self._holder = secrets.token_hex(8)
         self._term = 0
         self._active: dict[str, _ActiveOperation] = {}
@@ -170,12 +170,12 @@ class BulkRunner:
             plan = collect_jobs(
                 work, term=self._term, max_jobs=self._max_jobs, entries_per_step=active.collect_throttle.chunk
             )
-            word = await self._store.run(plan)
+            status = await self._store.run(plan)
             active.collect_throttle.record_call((now := self._clock()) - asked_at, now)
-            if word == FINISHED:
+            if status == FINISHED:
                 await self._finish_collecting(active)
                 return BUSY_S
-            if word == ResultCode.FENCED:
+            if status == ResultCode.FENCED:
                 return BUSY_S
         await self._save(active, BulkState.COLLECTING)
         return 0.0
@@ -213,15 +213,15 @@ class BulkRunner:
                 return wait_s
             await asyncio.sleep(active.throttle.wait_s(now))
             asked_at, chunk = self._clock(), min(active.pace.chunk, active.throttle.chunk, allowed)
-            word, taken = await self._store.run(act_on_jobs(work, queue, term=self._term, limit=chunk))
+            status, taken = await self._store.run(act_on_jobs(work, queue, term=self._term, limit=chunk))
             active.pace.record_jobs(taken, asked_at)
             active.throttle.record_call((answered_at := self._clock()) - asked_at, answered_at)
-            if word == NOT_FOUND:
+            if status == NOT_FOUND:
                 await self._save(
                     active, BulkState.RUNNING, BulkState.FAILED, error="its list of jobs was deleted from Redis"
                 )
                 return 0.0
-            if word in ("halted", "fenced"):
+            if status in ("halted", "fenced"):
                 return BUSY_S
         await self._save_periodically(active, now)
         return 0.0

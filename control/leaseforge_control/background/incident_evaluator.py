@@ -17,8 +17,8 @@ from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import sync_incidents
-from leaseforge_control.live.poller import read_snapshot
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import read_snapshot
 
 EVERY_S = 10.0
 LEADER_TTL_MS = 30_000

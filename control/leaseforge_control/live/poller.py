@@ -11,39 +11,28 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 import structlog
 
-from leaseforge.core.queries.queues import list_queues
-from leaseforge.features.bulk.actions import count_open_operations
-from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.errors import (
     BulkNotFound,
     JobNotFound,
     LeaseforgeError,
     QueueNotFound,
     WorkerNotFound,
-    WrongKeyType,
 )
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
-from leaseforge.store.shared_reads import SharedReads
 from leaseforge_control.incidents.failovers import FailoverWatcher
-from leaseforge_control.incidents.model import IncidentRecord
 from leaseforge_control.incidents.monitor import IncidentMonitor
-from leaseforge_control.incidents.store import list_open
 from leaseforge_control.live.reservation import Reservation
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import SnapshotCache
 
 EVERY_S = 2.0
-CACHE_S = 3.0
-"""Longer than `EVERY_S`, so that the poller keeps the cached snapshot valid while any page is open."""
-MIN_CACHED_SIZE = 50
-"""Queues plus workers. A smaller snapshot takes a few milliseconds to read and is not cached."""
 LOOP = "live"
 """The poller's name in `LoopHeartbeats`."""
 MAX_TOPICS = 500
@@ -113,39 +102,10 @@ class TooManyStreams(LeaseforgeError):
     """This process or this account has reached its limit of live streams."""
 
 
-async def read_snapshot(store: Store) -> Snapshot:
-    """All queues, workers, open bulk operations and stored incidents.
-
-    Concurrent requests share a read. No request gets a read that started before it, because that might lack the
-    user's last change.
-    """
-    return await _SHARED.get(store)
-
-
-async def _read_snapshot(store: Store) -> Snapshot:
-    queues, workers, operations, records = await asyncio.gather(
-        store.run(list_queues()),
-        store.run(list_all_workers()),
-        store.run(count_open_operations()),
-        _read_records(store),
-    )
-    return replace(Snapshot.of(queues, workers, operations), incident_records=records)
-
-
-async def _read_records(store: Store) -> dict[str, IncidentRecord]:
-    try:
-        return {record.incident.key: record for record in await store.run(list_open())}
-    except WrongKeyType:  # one damaged key must not break every page
-        return {}
-
-
-_SHARED: SharedReads[Store, Snapshot] = SharedReads(_read_snapshot, is_alone=lambda: False)
-
-
 class Live:
     """The poller and its listeners. The application's lifespan calls `run`.
 
-    `standing` are the topics with their own heartbeat. They are reported as healthy while they have no listeners.
+    The topics in `always_polled` have their own heartbeat. They count as healthy while they have no listeners.
     """
 
     def __init__(
@@ -155,16 +115,17 @@ class Live:
         every_s: float = EVERY_S,
         ended: SessionsEnded | None = None,
         heartbeats: LoopHeartbeats | None = None,
-        standing: Sequence[Topic] = (),
+        always_polled: Sequence[Topic] = (),
         journal_error: Callable[[], str] = lambda: "",
         failovers: FailoverWatcher | None = None,
     ) -> None:
-        self._monitor = IncidentMonitor(store, ttl_s=5 * every_s, journal_error=journal_error, failovers=failovers)
+        monitor = IncidentMonitor(store, ttl_s=5 * every_s, journal_error=journal_error, failovers=failovers)
+        self._snapshots = SnapshotCache(store, monitor)
         self._store = store
         self._sessions_ended = ended
         self._every_s = every_s
         self._heartbeats = heartbeats or LoopHeartbeats()
-        self._standing = standing
+        self._always_polled = always_polled
         self._feeds: dict[Topic, _Feed] = {}
         self._streams: Counter[str] = Counter()
         self._sessions: Counter[str] = Counter()
@@ -172,8 +133,6 @@ class Live:
         self._over: frozenset[str] = frozenset()
         self._wake = asyncio.Event()
         self._closed = False
-        self._cached: Snapshot | None = None
-        self._cache_changed_at = 0.0
 
     @property
     def topics(self) -> int:
@@ -186,20 +145,11 @@ class Live:
 
     async def snapshot(self) -> Snapshot:
         """Reads all queues and workers, with the open incidents."""
-        started_at = time.monotonic()
-        snapshot = await self._monitor.check(await read_snapshot(self._store))
-        if started_at > self._cache_changed_at:  # a read that began before `refresh` may lack the change
-            is_large = len(snapshot.queues) + len(snapshot.workers) >= MIN_CACHED_SIZE
-            self._cached, self._cache_changed_at = snapshot if is_large else None, started_at
-        return snapshot
+        return await self._snapshots.read()
 
     async def cached_snapshot(self) -> Snapshot:
-        """Returns a snapshot that is at most `CACHE_S` old and was read after the last `refresh`."""
-        age_s = time.monotonic() - self._cache_changed_at
-        if self._cached is None or age_s >= CACHE_S:
-            return await self.snapshot()
-        # Pages compare `now` with the times of jobs that they have just read.
-        return replace(self._cached, now=self._cached.now + timedelta(seconds=age_s))
+        """Returns a recent snapshot that was read after the last `refresh`."""
+        return await self._snapshots.get()
 
     async def run(self, stop: asyncio.Event) -> None:
         """Polls until `stop` is set, then ends all streams."""
@@ -216,7 +166,7 @@ class Live:
 
     def _beat(self) -> None:
         self._heartbeats.beat(LOOP)
-        for topic in self._standing:
+        for topic in self._always_polled:
             if topic not in self._feeds:
                 self._heartbeats.beat(topic.loop)
 
@@ -225,13 +175,12 @@ class Live:
 
         The session that made the change gets no older data, which would not show it.
         """
-        self._monitor.expire()
-        self._cached, self._cache_changed_at = None, time.monotonic()
+        self._snapshots.clear()
         if session in self._sessions:
             self._acted[session] = time.monotonic()
         self._wake.set()
 
-    def take(self, topic: Topic, *, user: str = "", session: str = "") -> "Listener":
+    def subscribe(self, topic: Topic, *, user: str = "", session: str = "") -> "Listener":
         """Registers one more stream for this account until the stream ends. Raises TooManyStreams."""
         if topic not in self._feeds and len(self._feeds) >= MAX_TOPICS:
             raise TooManyStreams(f"this server already updates {MAX_TOPICS} different pages")

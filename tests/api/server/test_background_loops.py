@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from leaseforge.model.keys import system_key
 from leaseforge.observability import heartbeats
-from leaseforge_api import app as server_app
+from leaseforge_api import runtime
 from leaseforge_api.server import query_check
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Incident
@@ -18,13 +18,13 @@ from tests.api.conftest import PASSWORD, serving
 from tests.support import eventually
 
 LOOPS = {
-    "alerts": (server_app, "run_alert_dispatcher"),
-    "bulk": (server_app, "run_bulk_operations"),
-    "failovers": (server_app.FailoverWatcher, "run"),
-    "incidents": (server_app.IncidentEvaluator, "run"),
-    "journal": (server_app, "_copy_to_postgres"),
-    "live": (server_app.Live, "run"),
-    "statistics": (server_app, "run_statistics_rollup"),
+    "alerts": (runtime, "run_alert_dispatcher"),
+    "bulk": (runtime, "run_bulk_operations"),
+    "failovers": (runtime.FailoverWatcher, "run"),
+    "incidents": (runtime.IncidentEvaluator, "run"),
+    "journal": (runtime, "_copy_to_postgres"),
+    "live": (runtime.Live, "run"),
+    "statistics": (runtime, "run_statistics_rollup"),
 }
 
 

@@ -12,6 +12,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge_control.live import poller as live_module
+from leaseforge_control.live import snapshot_cache
 from leaseforge_control.live.poller import Live, TooManyStreams, Topic, Update
 from leaseforge_control.live.snapshot import Snapshot
 from tests.support import eventually
@@ -58,7 +59,7 @@ async def next_update(updates: AsyncIterator[Update | None]) -> Update:
 async def test_many_listeners_of_a_page_cost_one_reading(store: Store) -> None:
     counted = Counted()
     async with polling(store, every_s=60) as (live, _):
-        listeners = [live.take(Topic(counted)).updates() for _ in range(50)]
+        listeners = [live.subscribe(Topic(counted)).updates() for _ in range(50)]
         waiting = [asyncio.create_task(next_update(updates)) for updates in listeners]
 
         seen = await asyncio.gather(*waiting)
@@ -78,9 +79,9 @@ async def test_with_nobody_listening_nothing_is_read(store: Store, monkeypatch: 
         polls += 1
         return Snapshot.of([], [])
 
-    monkeypatch.setattr(live_module, "read_snapshot", count_polls)
+    monkeypatch.setattr(snapshot_cache, "read_snapshot", count_polls)
     async with polling(store) as (live, _):
-        async with aclosing(live.take(Topic(Counted())).updates()) as updates:  # type: ignore[type-var]
+        async with aclosing(live.subscribe(Topic(Counted())).updates()) as updates:  # type: ignore[type-var]
             await next_update(updates)
             await next_update(updates)
         after = polls
@@ -92,7 +93,7 @@ async def test_with_nobody_listening_nothing_is_read(store: Store, monkeypatch: 
 async def test_a_change_is_seen_at_once_when_nudged(store: Store) -> None:
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     async with polling(store, every_s=60) as (live, _):
-        updates = live.take(Topic(Counted())).updates()
+        updates = live.subscribe(Topic(Counted())).updates()
         first = await next_update(updates)
         assert first.snapshot is not None
         assert not first.snapshot.queues[0].paused
@@ -119,7 +120,7 @@ async def test_a_reading_under_way_when_somebody_acts_does_not_undo_it_on_their_
     paused = asyncio.Event()
     async with polling(store, every_s=60) as (live, _):
         topic = Topic(slow)
-        own, others = (live.take(topic, session=session).updates() for session in ("own", "other"))
+        own, others = (live.subscribe(topic, session=session).updates() for session in ("own", "other"))
         first_of_others = asyncio.create_task(next_update(others))
         first_of_own = asyncio.create_task(next_update(own))
         await reading.wait()
@@ -137,10 +138,10 @@ async def test_trouble_of_redis_is_told_and_over_when_it_is(store: Store, monkey
         raise StoreUnavailable("Redis is away")
 
     async with polling(store) as (live, _):
-        updates = live.take(Topic(Counted())).updates()
+        updates = live.subscribe(Topic(Counted())).updates()
         await next_update(updates)
         with monkeypatch.context() as patch:
-            patch.setattr(live_module, "read_snapshot", unavailable)
+            patch.setattr(snapshot_cache, "read_snapshot", unavailable)
 
             async def told() -> bool:
                 return (await next_update(updates)).trouble == "Redis is away"
@@ -157,8 +158,8 @@ async def test_what_is_gone_is_told_and_others_go_on(store: Store) -> None:
     lost, fine = Counted(), Counted()
     lost.fails_with = JobNotFound("x")
     async with polling(store) as (live, _):
-        gone = await next_update(live.take(Topic(lost)).updates())
-        still = await next_update(live.take(Topic(fine)).updates())
+        gone = await next_update(live.subscribe(Topic(lost)).updates())
+        still = await next_update(live.subscribe(Topic(fine)).updates())
 
     assert gone.gone
     assert not still.gone
@@ -168,18 +169,18 @@ async def test_a_defect_in_one_page_does_not_end_live_updates(store: Store) -> N
     broken, fine = Counted(), Counted()
     broken.fails_with = RuntimeError("a defect")
     async with polling(store) as (live, _):
-        failing = live.take(Topic(broken)).updates(keepalive_s=0.1)
+        failing = live.subscribe(Topic(broken)).updates(keepalive_s=0.1)
         assert await asyncio.wait_for(anext(failing), 5) is None
         broken.fails_with = None
 
-        update = await next_update(live.take(Topic(fine)).updates())
+        update = await next_update(live.subscribe(Topic(fine)).updates())
 
         assert update.data == (1,) or update.data[0] > 1
 
 
 async def test_listeners_end_when_the_server_stops(store: Store) -> None:
     async with polling(store) as (live, stop):
-        updates = live.take(Topic(Counted())).updates()
+        updates = live.subscribe(Topic(Counted())).updates()
         await next_update(updates)
 
         async def drain() -> None:
@@ -194,7 +195,7 @@ async def test_listeners_end_when_the_server_stops(store: Store) -> None:
 
 async def test_silence_is_broken_by_keepalives(store: Store) -> None:
     async with polling(store, every_s=60) as (live, _):
-        updates = live.take(Topic(Counted())).updates(keepalive_s=0.05)
+        updates = live.subscribe(Topic(Counted())).updates(keepalive_s=0.05)
         async with asyncio.timeout(5):
             while await anext(updates) is None:  # keepalives can precede the first update
                 pass
@@ -205,10 +206,10 @@ async def test_silence_is_broken_by_keepalives(store: Store) -> None:
 async def test_a_page_that_is_opened_never_shows_what_was_read_before(store: Store) -> None:
     topic = Topic(Counted())
     async with polling(store, every_s=60) as (live, _):
-        early = live.take(topic).updates()
+        early = live.subscribe(topic).updates()
         before = await next_update(early)
 
-        late = await next_update(live.take(topic).updates())
+        late = await next_update(live.subscribe(topic).updates())
 
         assert late.at > before.at
         assert late.data > before.data
@@ -218,14 +219,14 @@ async def test_different_pages_have_a_bound(store: Store, monkeypatch: pytest.Mo
     monkeypatch.setattr(live_module, "MAX_TOPICS", 2)
     live = Live(store)
     counted = Counted()
-    taken = [live.take(Topic(counted, (number,))) for number in range(2)]
+    taken = [live.subscribe(Topic(counted, (number,))) for number in range(2)]
 
     with pytest.raises(TooManyStreams):
-        live.take(Topic(counted, (3,)), user="ada")
-    taken.append(live.take(Topic(counted, (1,)), user="ada"))
+        live.subscribe(Topic(counted, (3,)), user="ada")
+    taken.append(live.subscribe(Topic(counted, (1,)), user="ada"))
     taken.pop(0)
 
-    taken.append(live.take(Topic(counted, (3,)), user="ada"))
+    taken.append(live.subscribe(Topic(counted, (3,)), user="ada"))
     assert live.topics == 2
 
 
@@ -233,14 +234,14 @@ async def test_tabs_of_one_account_have_a_bound(store: Store, monkeypatch: pytes
     monkeypatch.setattr(live_module, "MAX_STREAMS_PER_USER", 2)
     topic = Topic(Counted())
     async with polling(store) as (live, _):
-        tabs = [live.take(topic, user="ada").updates() for _ in range(2)]
+        tabs = [live.subscribe(topic, user="ada").updates() for _ in range(2)]
 
         with pytest.raises(TooManyStreams):
-            live.take(topic, user="ada")
-        bob = live.take(topic, user="bob")
+            live.subscribe(topic, user="ada")
+        bob = live.subscribe(topic, user="bob")
         await next_update(tabs[0])
         await tabs[0].aclose()  # type: ignore[attr-defined]  # it is a generator
-        ada = live.take(topic, user="ada")
+        ada = live.subscribe(topic, user="ada")
 
         assert (live.streams_of("ada"), live.streams_of("bob")) == (2, 1)
         del tabs, bob, ada  # none of these ever began
@@ -257,7 +258,7 @@ class Clock:
 async def test_a_poller_with_nobody_to_read_for_does_not_look_stalled(store: Store) -> None:
     clock, idle = Clock(), Topic(Counted(), loop="events")
     heartbeats = LoopHeartbeats(clock)
-    async with running(Live(store, every_s=0.02, heartbeats=heartbeats, standing=[idle])):
+    async with running(Live(store, every_s=0.02, heartbeats=heartbeats, always_polled=[idle])):
         for _ in range(3):
             clock.now += 100
             await eventually(lambda: heartbeats.ages_s() == {"live": 0, "events": 0})
@@ -271,10 +272,10 @@ async def test_a_reading_that_does_not_come_back_shows_in_the_age_of_its_loops(s
         await go_on.wait()
 
     stuck = Topic(wait, loop="events")
-    live = Live(store, every_s=0.02, heartbeats=heartbeats, standing=[stuck])
+    live = Live(store, every_s=0.02, heartbeats=heartbeats, always_polled=[stuck])
     async with running(live):
         await eventually(lambda: "events" in heartbeats.ages_s())
-        updates = live.take(stuck).updates(keepalive_s=0.1)
+        updates = live.subscribe(stuck).updates(keepalive_s=0.1)
         assert await asyncio.wait_for(anext(updates), 5) is None
         clock.now += 100
         assert await asyncio.wait_for(anext(updates), 5) is None
@@ -289,10 +290,10 @@ async def test_a_reading_that_fails_again_and_again_shows_in_the_age_of_its_loop
     clock, broken, fine = Clock(), Counted(), Counted()
     broken.fails_with = RuntimeError("a defect")
     heartbeats, topic = LoopHeartbeats(clock), Topic(broken, loop="events")
-    live = Live(store, every_s=0.02, heartbeats=heartbeats, standing=[topic])
+    live = Live(store, every_s=0.02, heartbeats=heartbeats, always_polled=[topic])
     async with running(live):
         await eventually(lambda: "events" in heartbeats.ages_s())
-        broken_updates, fine_updates = live.take(topic).updates(), live.take(Topic(fine)).updates()
+        broken_updates, fine_updates = live.subscribe(topic).updates(), live.subscribe(Topic(fine)).updates()
         waiting = asyncio.create_task(next_update(broken_updates))
         await next_update(fine_updates)
         clock.now += 100

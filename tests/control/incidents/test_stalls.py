@@ -18,7 +18,7 @@ from leaseforge.features.schedules.firing import record_run, run_id
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge_control.incidents.stall_rules import check_stalls
-from leaseforge_control.live.poller import read_snapshot
+from leaseforge_control.live.snapshot_cache import read_snapshot
 from tests.api.support import claim_job, claim_next, evaluate_incidents, settle
 
 DAY_S = 86_400

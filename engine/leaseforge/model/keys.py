@@ -1,7 +1,5 @@
 """Names of all Redis keys. The keys of a queue share a hash tag, so that one script can use them in Redis Cluster."""
 
-from functools import lru_cache
-
 QUEUE_KEYS = frozenset(
     {
         "guard",
@@ -47,10 +45,9 @@ MIGRATING = "-migrating"
 """Follows the old version while a migration is unfinished, so that no release uses the data."""
 
 
-@lru_cache(maxsize=65_536)
 def queue_key(queue: str, name: str) -> str:
     """The key `name` of a queue, such as lf:{mail}:ready."""
-    # An f-string would write the name of an Enum member, and the cache would return that key for its value too.
+    # An f-string would write the name of an Enum member, not its value.
     return "".join(("lf:{", queue, "}:", name))
 
 

@@ -11,14 +11,14 @@ from redis.exceptions import NoScriptError
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
-from leaseforge.store.call_timeouts import CallTimeouts
+from leaseforge.store.base_store import BaseStore
+from leaseforge.store.call import PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
+from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
-from leaseforge.store.server_check import check_confirmed, check_report, layout_call, read_replicated
+from leaseforge.store.server_check import check_report, layout_call
 from leaseforge.store.server_report import SendCommand, ServerReport, read_report
-from leaseforge.store.wrong_types import is_wrong_type, wrong_type_error
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -31,22 +31,13 @@ _CLOSING_S = 0.1
 """Longest wait for connections to close. Over TLS a dead one takes long; it closes in the background."""
 
 
-class Store:
-    """Redis for asyncio programs.
-
-    Temporary errors (no connection, loading, failover, a moving slot) are retried for up to `retry_s` seconds, then
-    StoreUnavailable is raised. A call without a reply after `timeout_s` seconds is sent once more on a new connection.
-    Retries are safe, because repeating a script changes nothing. With `retry_s` 0 nothing is retried.
-    """
+class Store(BaseStore):
+    """Redis for asyncio programs. `BaseStore` describes the options."""
 
     def __init__(
         self, address: RedisUrl, *, retry_s: float = 5.0, timeout_s: float = 2.5, connections: int = 64
     ) -> None:
-        self.address = address
-        self.retry_s = retry_s
-        self.timeout_s = timeout_s
-        self._known_queues: dict[str, tuple[float, Any]] = {}
-        self._max_connections = connections
+        super().__init__(address, retry_s, timeout_s, connections)
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @overload
@@ -102,9 +93,8 @@ class Store:
         sender = self._kept_waiting if self.address.kind == "single" else self._waiting
         try:
             # This timeout ends the wait if the connection is dead.
-            popped = await self._timeouts.wait_for(
-                sender.execute_command("BLPOP", *names, timeout_s), timeout_s + self.timeout_s
-            )
+            async with asyncio.timeout(timeout_s + self.timeout_s):
+                popped = await sender.execute_command("BLPOP", *names, timeout_s)
         except CLIENT_ERRORS as error:
             if isinstance(error, TimeoutError):
                 await self._refresh_slots(self._waiting, queue_key(queues[0], "wake"))
@@ -137,8 +127,7 @@ class Store:
 
     def node_address(self, key: str) -> RedisUrl:
         """The address of the cluster node that held a key at the last call."""
-        node = self._client.get_node_from_key(key)
-        return RedisUrl("single", ((node.host, node.port),), **self.address.credentials())
+        return self._node_address(self._client, key)
 
     async def check(self) -> None:
         """Checks that the server is safe for jobs. In a cluster it checks every primary.
@@ -174,7 +163,6 @@ class Store:
             raise LeaseforgeError("an AsyncClient or Store works in one event loop at a time: create one for each loop")
         self._loop = loop
         self._slots = asyncio.Semaphore(self._max_connections)
-        self._timeouts = CallTimeouts(loop)
         self._client = self._open_client(self.address)
         self._kept = KeptConnections(self._client)
         self._waiting = self._open_client(self.address)
@@ -197,9 +185,7 @@ class Store:
         return None
 
     async def _replicated(self, step: Replicated[T]) -> T:
-        reply, confirmed = await self._retry(self._send_replicated, step)
-        check_confirmed(step, confirmed)
-        return step.call.read(reply)
+        return read_confirmed(step, *await self._retry(self._send_replicated, step))
 
     async def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
@@ -207,7 +193,7 @@ class Store:
             pipeline = (await self._node_of(step.call)).pipeline(transaction=False)
             for command in step.commands():
                 pipeline.execute_command(*command)
-            return read_replicated(await pipeline.execute(raise_on_error=False))
+            return split_replicated(await pipeline.execute(raise_on_error=False))
 
     async def _node_of(self, call: Call[Any]) -> Client:
         if self.address.kind != "cluster":
@@ -221,17 +207,10 @@ class Store:
         return self._nodes[address]
 
     async def _call(self, call: Call[T]) -> T:
-        result: T
-        if call.registers in self._known_queues:
-            expires_at, result = self._known_queues[call.registers]
-            if time.monotonic() < expires_at:
-                return result
+        if call.registers and (registration := self._recent_registration(call)):
+            return registration.result
         try:
-            reply = await self._retry(self._send, call)
-            result = call.read(reply)
-            if call.registers:
-                self._known_queues[call.registers] = (time.monotonic() + KNOWN_QUEUE_S, result)
-            return result
+            return self._read_reply(call, await self._retry(self._send, call))
         except ScriptFault as fault:
             if not is_wrong_type(fault):
                 raise
@@ -296,25 +275,20 @@ class Store:
             await self._client.connection_pool.disconnect(inuse_connections=False)
 
     async def _send(self, call: Call[Any]) -> Any:
+        """Does not use `_connection`, which returns the kept connections to the pool."""
         self._open()
-        # Repeats `_connection`, to save the cost of that context manager in every script call.
-        slots = self._slots
-        await slots.acquire()
-        try:
-            return await self._timeouts.wait_for(self._evaluate(call), self.timeout_s)
-        except TimeoutError:
-            await self._reset_after_timeout(call.keys[0][1] if call.keys else None)
-            raise
-        finally:
-            slots.release()
-
-    async def _evaluate(self, call: Call[Any]) -> Any:
         command = call.command()
         sender = self._kept if self.address.kind == "single" else self._client
-        try:
-            return await sender.execute_command("EVALSHA", call.script.sha, *command)
-        except NoScriptError:
-            return await sender.execute_command("EVAL", call.script.text, *command)
+        async with self._slots:
+            try:
+                async with asyncio.timeout(self.timeout_s):
+                    try:
+                        return await sender.execute_command("EVALSHA", call.script.sha, *command)
+                    except NoScriptError:
+                        return await sender.execute_command("EVAL", call.script.text, *command)
+            except TimeoutError:
+                await self._reset_after_timeout(call.keys[0][1] if call.keys else None)
+                raise
 
     async def _pipeline(self, calls: Sequence[Call[T]]) -> list[T]:
         try:

@@ -1,16 +1,15 @@
 """Checks that a Redis server is safe: version, eviction, role, persistence, replicas, timing, layout version."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
 import structlog
 
-from leaseforge.model.errors import ReplicasUnavailable, StoreUnsuitable
+from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION, SYSTEM, layout_fix, layout_problem
 from leaseforge.observability.log_events import STORE_UNSAFE
-from leaseforge.store.call import Call, Replicated, script_call
-from leaseforge.store.retry import is_retryable
+from leaseforge.store.call import Call, script_call
 from leaseforge.store.server_report import software_name
 
 MIN_VERSION = (7, 0)
@@ -125,35 +124,6 @@ def check_layout(stored: bytes | None) -> Finding:
     if problem := layout_problem(stored):
         return Finding("layout", "error", problem, layout_fix(stored))
     return Finding("layout", "ok", f"version {LAYOUT_VERSION}" if stored else "no version is stored yet")
-
-
-def read_replicated(replies: Sequence[Any]) -> tuple[Any, int]:
-    """Returns the reply of a `Replicated` call and the number of confirmations.
-
-    Raises errors unchanged. redis-py would put a text before the error code, which decides about a retry.
-    Raises StoreUnsuitable if the server blocks WAIT, as some managed services do.
-    """
-    *writes, confirmed = replies
-    for reply in writes:
-        if isinstance(reply, Exception):
-            raise reply
-    if isinstance(confirmed, Exception):
-        if is_retryable(confirmed):
-            raise confirmed
-        raise StoreUnsuitable(
-            'Redis refuses the command WAIT, which durability "replicated" needs. The primary has the job, '
-            'but no replica confirmed it. Allow WAIT, or use durability "journal" or "local"'
-        ) from confirmed
-    return writes[0], confirmed
-
-
-def check_confirmed(step: Replicated[Any], confirmed: int) -> None:
-    """Raises ReplicasUnavailable if too few replicas confirmed the writes."""
-    if confirmed < step.replicas:
-        raise ReplicasUnavailable(
-            f"{confirmed} of {step.replicas} replicas confirmed the write within {step.timeout_ms} ms. Its outcome is "
-            "unknown. Repeat the same request: it takes effect once"
-        )
 
 
 def layout_call() -> Call[None]:

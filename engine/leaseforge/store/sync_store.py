@@ -9,33 +9,25 @@ from redis.exceptions import NoScriptError
 
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
-from leaseforge.store.call import KNOWN_QUEUE_S, PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
+from leaseforge.store.base_store import BaseStore
+from leaseforge.store.call import PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
+from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
-from leaseforge.store.server_check import check_confirmed, check_report, layout_call, read_replicated
-from leaseforge.store.wrong_types import is_wrong_type, wrong_type_error
+from leaseforge.store.server_check import check_report, layout_call
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 
-class SyncStore:
-    """Redis for programs without an event loop; safe to share between threads.
-
-    Temporary errors (no connection, loading, failover, a moving slot) are retried for up to `retry_s` seconds, then
-    StoreUnavailable is raised. A call without a reply after `timeout_s` seconds is sent once more on a new connection.
-    Retries are safe, because repeating a script changes nothing. With `retry_s` 0 nothing is retried.
-    """
+class SyncStore(BaseStore):
+    """Redis for programs without an event loop; safe to share between threads. `BaseStore` describes the options."""
 
     def __init__(
         self, address: RedisUrl, *, retry_s: float = 5.0, timeout_s: float = 2.5, connections: int = 64
     ) -> None:
-        self.address = address
-        self.retry_s = retry_s
-        self.timeout_s = timeout_s
-        self._known_queues: dict[str, tuple[float, Any]] = {}
-        self._connections = connections
+        super().__init__(address, retry_s, timeout_s, connections)
         self._opening = threading.Lock()
         self._nodes: dict[tuple[RedisUrl, float], Client] = {}
         self._opened: Client | None = None
@@ -113,16 +105,14 @@ class SyncStore:
         return None
 
     def _replicated(self, step: Replicated[T]) -> T:
-        reply, confirmed = self._retry(self._send_replicated, step)
-        check_confirmed(step, confirmed)
-        return step.call.read(reply)
+        return read_confirmed(step, *self._retry(self._send_replicated, step))
 
     def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
         pipeline = self._replicating_client(step).pipeline(transaction=False)
         for command in step.commands():
             pipeline.execute_command(*command)
-        return read_replicated(pipeline.execute(raise_on_error=False))
+        return split_replicated(pipeline.execute(raise_on_error=False))
 
     def _replicating_client(self, step: Replicated[Any]) -> Client:
         """Returns a client for the call's server that also waits as long as WAIT does."""
@@ -138,25 +128,17 @@ class SyncStore:
         key = call.keys[0][1]
         # The client follows redirects and so updates its map of slots.
         self._client.exists(key)
-        node = self._client.get_node_from_key(key)
-        return RedisUrl("single", ((node.host, node.port),), **self.address.credentials())
+        return self._node_address(self._client, key)
 
     def _open(self, address: RedisUrl, timeout_s: float) -> Client:
         # One more for the kept connection, which never returns to the pool.
-        return open_client(BLOCKING, address, timeout_s=timeout_s, connections=self._connections + 1)
+        return open_client(BLOCKING, address, timeout_s=timeout_s, connections=self._max_connections + 1)
 
     def _call(self, call: Call[T]) -> T:
-        result: T
-        if call.registers in self._known_queues:
-            expires_at, result = self._known_queues[call.registers]
-            if time.monotonic() < expires_at:
-                return result
+        if call.registers and (registration := self._recent_registration(call)):
+            return registration.result
         try:
-            reply = self._retry(self._send, call)
-            result = call.read(reply)
-            if call.registers:
-                self._known_queues[call.registers] = (time.monotonic() + KNOWN_QUEUE_S, result)
-            return result
+            return self._read_reply(call, self._retry(self._send, call))
         except ScriptFault as fault:
             if not is_wrong_type(fault):
                 raise

@@ -1,0 +1,47 @@
+"""The part of `Store` and `SyncStore` that sends nothing."""
+
+import time
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from leaseforge.model.redis_url import RedisUrl
+from leaseforge.store.call import KNOWN_QUEUE_S, Call
+from leaseforge.store.connections import Client
+
+T = TypeVar("T")
+
+
+class Registration(NamedTuple, Generic[T]):
+    """The result of the call that registered a queue, and the monotonic time until which it is reused."""
+
+    result: T
+    expires_at: float
+
+
+class BaseStore:
+    """The options of a store, and the queues that it has registered.
+
+    Temporary errors (no connection, loading, failover, a moving slot) are retried for up to `retry_s` seconds, then
+    StoreUnavailable is raised. A call without a reply after `timeout_s` seconds is sent once more on a new connection.
+    Retries are safe, because repeating a script changes nothing. With `retry_s` 0 nothing is retried.
+    """
+
+    def __init__(self, address: RedisUrl, retry_s: float, timeout_s: float, connections: int) -> None:
+        self.address = address
+        self.retry_s = retry_s
+        self.timeout_s = timeout_s
+        self._max_connections = connections
+        self._registrations: dict[str, Registration[Any]] = {}
+
+    def _recent_registration(self, call: Call[T]) -> Registration[T] | None:
+        registration = self._registrations.get(call.registers)
+        return registration if registration and time.monotonic() < registration.expires_at else None
+
+    def _read_reply(self, call: Call[T], reply: Any) -> T:
+        result = call.read(reply)
+        if call.registers:
+            self._registrations[call.registers] = Registration(result, time.monotonic() + KNOWN_QUEUE_S)
+        return result
+
+    def _node_address(self, client: Client, key: str) -> RedisUrl:
+        node = client.get_node_from_key(key)
+        return RedisUrl("single", ((node.host, node.port),), **self.address.credentials())

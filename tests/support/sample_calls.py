@@ -7,11 +7,11 @@ from leaseforge.core.queries.due_times import due_call
 from leaseforge.core.queries.error_groups import error_groups_call, list_error_groups
 from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.jobs import get_job_log, job_call, list_jobs
-from leaseforge.core.queries.journal import is_journal_on, read_journal_call
+from leaseforge.core.queries.journal import read_journal_call
 from leaseforge.core.queries.moves import read_move_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.queries.restorable import DeletionPeriod, restorable_call
-from leaseforge.core.queries.search_fields import list_search_fields, publish_search_fields
+from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.core.transitions.batch_reports import (
     Report,
     mark_reported_call,
@@ -64,7 +64,6 @@ from leaseforge.features.bulk.calls import (
     drop_progress_call,
     halt_call,
     list_operations_call,
-    read_operation_call,
     read_progress_call,
     save_progress_call,
 )
@@ -98,12 +97,12 @@ from leaseforge.features.statistics.history import (
     sample_waiting_call,
 )
 from leaseforge.features.statistics.memory import job_sizes_call
-from leaseforge.features.statistics.releases import Release, list_releases, record_releases
+from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.features.workers.leases import leases_call, lost_call
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
-from leaseforge.features.workers.stacks import read_stack_call, request_stack_call, save_stack_call
+from leaseforge.features.workers.stacks import request_stack_call, save_stack_call
 from leaseforge.features.workers.task_info import payload_schema_call, publish_payload_schemas
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query
@@ -180,9 +179,7 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "record_releases": record_releases([Release(datetime(2026, 1, 1, tzinfo=UTC), "4f2a")]),
         "sample_job_sizes": job_sizes_call(queue),
         "find_restorable": restorable_call(queue, [DeletionPeriod("op", datetime.now(UTC), datetime.now(UTC))]),
-        "read_releases": list_releases(),
         "save_incident": incidents.save_incident_call("eviction", b"", b"{}"),
-        "read_open_incidents": incidents.open_incidents_call(),
         "read_closed_incidents": incidents.closed_incidents_call(0, 10),
         "roll_up": roll_up_call(queue),
         "add_statistics": add_statistics_call(BucketSize.TEN_SECONDS, 1, [(10_000, [[1] * len(SERIES)] * 2)]),
@@ -230,12 +227,9 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "publish_search_fields": publish_search_fields({"work": ["order"]}),
         "read_held_keys": held_keys_call(queue, 0, 10),
         "read_composition": composition_call(queue, JobState.READY),
-        "read_search_fields": list_search_fields(),
         "publish_task_info": publish_payload_schemas({"work": b"{}"}),
-        "read_task_info": payload_schema_call("work"),
+        "read_key": payload_schema_call("work"),
         "save_alert_rule": alerts.save_rule_call("on-call", b"", b"{}"),
-        "read_alert_rules": alerts.rules_call(),
-        "read_stack": read_stack_call("w1", job_id),
         "read_worker": _first(get_worker("w1")),
         "read_workers": _first(list_workers()),
     }
@@ -264,7 +258,6 @@ def bulk_samples(queue: str, job_id: str) -> dict[str, Call[Any]]:
         "bulk_create": create_call(operation, {"action": "retry"}, user="ada"),
         "bulk_change_state": change_state_call(operation, "run", user="ada", reason="why", fields={"rate": "7"}),
         "bulk_save_progress": save_progress_call(operation, {"done": "1"}, term=1, before="running", after="done"),
-        "bulk_read": read_operation_call(operation),
         "bulk_list": list_operations_call(ALL, offset=0, limit=50, states=["done"]),
     }
 
@@ -280,7 +273,6 @@ def journal_samples(queue: str, job_id: str) -> dict[str, Call[Any]]:
         "prune_index": _first(prune_index(queue, "tag:vip")),
         "list_unfinished": _first(list_unfinished_ids(queue)),
         "restore_jobs": _first(restore_jobs(queue, [lost], [1])),
-        "read_journal_setting": _first(is_journal_on()),
         "set_journal": _first(disable_journal()),
         "set_queue_journal": queue_setting_call(queue, "refuse:1000"),
         "read_journal": read_journal_call(queue),

@@ -8,10 +8,10 @@ from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from operator import itemgetter
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.keys import queue_key
+from leaseforge.model.keys import SYSTEM, queue_key
 from leaseforge.store.script_keys import FIXED_KEYS, STORED_NAMES
 from leaseforge.store.scripts import SCRIPTS, Script
 
@@ -128,9 +128,21 @@ def script_call(
     return Call(script, keys, args, read, rest)
 
 
+def read_key_call(
+    command: Literal["GET", "HGET", "HGETALL", "ZRANGE"], key: str, *arguments: Arg, read: Callable[[Any], T]
+) -> Call[T]:
+    """A call that reads one key with one command. A missing value is b"", and a hash is a flat list."""
+    return script_call("read_key", SYSTEM, (("command", command),), read, arguments, any=key)
+
+
+def fixed_key(queue: str, name: str) -> str:
+    """The Redis key that Lua calls `name`, for a queue or for SYSTEM."""
+    return queue_key(queue, STORED_NAMES.get(name, name))
+
+
 def fixed_keys(script: Script, queue: str) -> tuple[tuple[str, str], ...]:
     """The keys of a script that follow from the queue, each with its name in Lua."""
-    return tuple((key, queue_key(queue, STORED_NAMES.get(key, key))) for key in script.header.keys if key in FIXED_KEYS)
+    return tuple((key, fixed_key(queue, key)) for key in script.header.keys if key in FIXED_KEYS)
 
 
 @lru_cache(maxsize=16_384)

@@ -45,6 +45,7 @@ STORED_NAMES = {
 """Fixed keys that have another name in Redis than in Lua."""
 
 PASSED_KEYS = {
+    "any": "none",  # the only key of read_key, so an error about a wrong type always names it
     "set": "zset",  # the jobs of one state, or an index
     "claim": "string",  # a lane's last claim: number, first fencing number, ids
     "lost": "list",  # ids of the jobs whose lease a worker lost

@@ -6,7 +6,7 @@ from typing import Any
 
 from leaseforge.model.decoding import int_or_zero
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Call, Plan, script_call
+from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ def read_journal_call(queue: str) -> Call[QueueJournal]:
 
 def system_setting_call() -> Call[str]:
     """Reads the journal setting that new queues adopt."""
-    return script_call("read_journal_setting", SYSTEM, (), lambda raw: raw.decode(errors="replace"))
+    return read_key_call("GET", fixed_key(SYSTEM, "journal"), read=lambda raw: raw.decode(errors="replace"))
 
 
 def parse_setting(setting: str) -> tuple[str, int]:

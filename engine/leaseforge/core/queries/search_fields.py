@@ -18,7 +18,7 @@ from leaseforge.model.keys import SYSTEM
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.query import RESERVED_NAMES, WORD, JobQuery
 from leaseforge.model.redaction import is_secret
-from leaseforge.store.call import Call, Plan, script_call
+from leaseforge.store.call import Call, Plan, fixed_key, read_key_call, script_call
 
 FieldsByType = Mapping[str, Sequence[str]]
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,23}")
@@ -58,7 +58,7 @@ def list_search_fields() -> Call[list[SearchField]]:
     def read(raw: Sequence[bytes]) -> list[SearchField]:
         return sorted(_read_fields(raw), key=lambda field: (field.name, field.type))
 
-    return script_call("read_search_fields", SYSTEM, (), read)
+    return read_key_call("ZRANGE", fixed_key(SYSTEM, "fields"), 0, -1, "WITHSCORES", read=read)
 
 
 def read_declared_fields(query: JobQuery) -> Plan[tuple[str, ...]]:

@@ -2,7 +2,7 @@
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Call, read_result_code, script_call
+from leaseforge.store.call import Call, fixed_key, read_key_call, read_result_code, script_call
 
 MAX_RULES = 30
 
@@ -15,7 +15,7 @@ def save_rule_call(name: str, before: bytes, after: bytes) -> Call[ResultCode]:
 
 def rules_call() -> Call[dict[str, bytes]]:
     """Reads all rules by name."""
-    return script_call("read_alert_rules", SYSTEM, (), _by_name)
+    return read_key_call("HGETALL", fixed_key(SYSTEM, "rules"), read=_by_name)
 
 
 def _by_name(reply: list[bytes]) -> dict[str, bytes]:

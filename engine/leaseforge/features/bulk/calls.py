@@ -10,7 +10,7 @@ from leaseforge.model.decoding import Fields, TracedTransition, int_or_zero, rea
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM, bulk_key, system_key
 from leaseforge.model.limits import KEEP_OPERATION_MS, MAX_OPERATIONS, MAX_OPERATIONS_ALIVE, MAX_OPERATIONS_OF_ONE
-from leaseforge.store.call import Arg, Call, script_call
+from leaseforge.store.call import Arg, Call, read_key_call, script_call
 
 LEADER_ROLE = "bulk"
 """The process that is the leader for this role runs all bulk operations."""
@@ -236,12 +236,8 @@ def save_progress_call(
 
 def read_operation_call(operation_id: str) -> Call[Raw | None]:
     """Reads an operation, or None."""
-    return script_call(
-        "bulk_read",
-        SYSTEM,
-        (),
-        lambda raw: (operation_id, read_fields(raw)) if raw else None,
-        operation=_operation_key(operation_id),
+    return read_key_call(
+        "HGETALL", _operation_key(operation_id), read=lambda raw: (operation_id, read_fields(raw)) if raw else None
     )
 
 

@@ -1,7 +1,7 @@
 """Calls of the incident scripts. They do not look into the records."""
 
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Call, script_call
+from leaseforge.store.call import Call, fixed_key, read_key_call, script_call
 
 
 def save_incident_call(key: str, before: bytes, after: bytes, *, is_closed: bool = False) -> Call[bool]:
@@ -12,7 +12,7 @@ def save_incident_call(key: str, before: bytes, after: bytes, *, is_closed: bool
 
 def open_incidents_call() -> Call[list[bytes]]:
     """Reads the records of all open incidents."""
-    return script_call("read_open_incidents", SYSTEM, (), lambda reply: reply[1::2])
+    return read_key_call("HGETALL", fixed_key(SYSTEM, "open"), read=lambda reply: reply[1::2])
 
 
 def closed_incidents_call(offset: int, limit: int) -> Call[tuple[int, list[bytes]]]:

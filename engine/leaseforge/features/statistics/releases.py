@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from leaseforge.model.decoding import int_or_zero, read_fields
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Arg, Call, script_call
+from leaseforge.store.call import Arg, Call, fixed_key, read_key_call, script_call
 
 
 class Release(NamedTuple):
@@ -31,4 +31,4 @@ def list_releases() -> Call[list[Release]]:
         starts = read_fields(raw)
         return [Release(datetime.fromtimestamp(int_or_zero(ms) / 1000, UTC), name) for name, ms in starts.items()]
 
-    return script_call("read_releases", SYSTEM, (), read)
+    return read_key_call("ZRANGE", fixed_key(SYSTEM, "releases"), -500, -1, "WITHSCORES", read=read)

@@ -15,7 +15,7 @@ from leaseforge.model.limits import MAX_LEASE_MS
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Call, read_result_code, script_call
+from leaseforge.store.call import Call, read_key_call, read_result_code, script_call
 
 MAX_STACK_BYTES = 16 * 1024
 _KEEP_ANSWER_MS = 10 * 60_000
@@ -122,4 +122,4 @@ def read_stack_call(worker_id: str, job_id: str) -> Call[JobStack]:
         at, _, text = raw.decode(errors="replace").partition(" ")
         return JobStack(StackStatus.OK if text else StackStatus.NOT_RUNNING, text, datetime_or_none(at))
 
-    return script_call("read_stack", SYSTEM, (), read, stack=_stack_key(worker_id, job_id))
+    return read_key_call("GET", _stack_key(worker_id, job_id), read=read)

@@ -18,7 +18,7 @@ from leaseforge.model.keys import (
     system_key,
 )
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge.store.call import Call, script_call
+from leaseforge.store.call import Call, read_key_call, script_call
 
 
 def publish_payload_schemas(forms: Mapping[str, bytes]) -> Call[int]:
@@ -39,13 +39,7 @@ def publish_payload_schemas(forms: Mapping[str, bytes]) -> Call[int]:
 
 def payload_schema_call(job_type: str) -> Call[bytes | None]:
     """The JSON Schema for the payloads of a job type, or None."""
-    return script_call(
-        "read_task_info",
-        SYSTEM,
-        (("type", job_type),),
-        lambda raw: bytes(raw) or None,
-        values=system_key(PAYLOAD_SCHEMAS),
-    )
+    return read_key_call("HGET", system_key(PAYLOAD_SCHEMAS), job_type, read=lambda raw: bytes(raw) or None)
 
 
 def publish_task_defaults(policies: Mapping[str, RetryPolicy]) -> Call[int]:
@@ -64,10 +58,9 @@ def publish_task_defaults(policies: Mapping[str, RetryPolicy]) -> Call[int]:
 
 def task_defaults_call(job_type: str) -> Call[RetryPolicy | None]:
     """The default options of a job type, or None if no worker has published them."""
-    return script_call(
-        "read_task_info",
-        SYSTEM,
-        (("type", job_type),),
-        lambda raw: RetryPolicy().with_options(Options.decode(raw)) if raw else None,
-        values=system_key(TASK_DEFAULTS),
+    return read_key_call(
+        "HGET",
+        system_key(TASK_DEFAULTS),
+        job_type,
+        read=lambda raw: RetryPolicy().with_options(Options.decode(raw)) if raw else None,
     )

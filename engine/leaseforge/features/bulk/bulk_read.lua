@@ -1,9 +1,0 @@
--- bulk_read: returns a bulk operation
---
--- keys guard, operation
--- returns fields and values, or empty
--- flags no-writes
--- uses queue
-local function bulk_read(K, A)
-  return redis.call('HGETALL', K.operation)
-end

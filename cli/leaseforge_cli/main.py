@@ -33,6 +33,7 @@ COMMANDS = {
     "queues": ("leaseforge_cli.commands.queues:queues", "List, show, limit, pause, resume and purge queues."),
     "reindex": ("leaseforge_cli.commands.reindex:reindex", "Repair the search index and the counts by job type."),
     "schedules": ("leaseforge_cli.commands.schedules:schedules", "List, create, pause, run and delete schedules."),
+    "script": ("leaseforge_cli.commands.script:script", "Print a Lua script as Redis gets it."),
     "server": ("leaseforge_cli.commands.server:server", "Serve the API and the console."),
     "users": ("leaseforge_cli.commands.users:users", "List, create and change accounts."),
     "version": ("leaseforge_cli.commands.version:version", "Print the versions of Leaseforge and its dependencies."),

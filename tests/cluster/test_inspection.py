@@ -9,9 +9,9 @@ import pytest
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store, connect
-from leaseforge.store.inspection import check_at_start, inspect_store
+from leaseforge.store.checks.inspection import check_at_start, inspect_store
+from leaseforge.store.checks.probe import scratch_queues
 from leaseforge.store.permissions import worker_permissions
-from leaseforge.store.probe import scratch_queues
 from leaseforge.store.server_report import SendCommand
 from tests.cluster.redis_cluster import SLOTS, Node, OwnCluster, running_node, slot_of
 from tests.cluster.topologies import Topology, sentinel_topology

@@ -11,7 +11,7 @@ import redis
 from leaseforge import Client
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.async_store import connect
-from leaseforge.store.inspection import check_at_start
+from leaseforge.store.checks.inspection import check_at_start
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.sync_store import connect_sync
 from tests.console.browsing import Visitor

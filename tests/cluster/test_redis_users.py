@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge import Client
 from leaseforge.store.async_store import connect
-from leaseforge.store.inspection import inspect_store
+from leaseforge.store.checks.inspection import inspect_store
 from leaseforge.store.permissions import worker_permissions
 from leaseforge_cli.commands.acl import user_rules
 from tests.cluster.redis_cluster import OwnCluster

@@ -20,7 +20,7 @@ from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.logging import level_of
 from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.store.async_store import Store, connect
-from leaseforge.store.inspection import check_at_start
+from leaseforge.store.checks.inspection import check_at_start
 from leaseforge.store.permissions import worker_permissions
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.tasks.registry import Registry

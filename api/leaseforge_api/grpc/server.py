@@ -20,7 +20,7 @@ from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.loop_supervisor import supervise
 from leaseforge.observability.metrics import render_metrics
 from leaseforge.store.async_store import Store, connect
-from leaseforge.store.inspection import check_at_start
+from leaseforge.store.checks.inspection import check_at_start
 from leaseforge_api.grpc.access import Access
 from leaseforge_api.grpc.calls import CallInterceptor
 from leaseforge_api.grpc.health import HealthService

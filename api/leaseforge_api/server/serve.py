@@ -17,7 +17,7 @@ from leaseforge.model.sockets import format_address, open_listener
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
 from leaseforge.store.async_store import Store, connect
-from leaseforge.store.inspection import check_at_start
+from leaseforge.store.checks.inspection import check_at_start
 from leaseforge_api.runtime import STORE_RETRY_S
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.addresses import is_loopback

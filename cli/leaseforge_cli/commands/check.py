@@ -9,7 +9,7 @@ import click
 from leaseforge.client.url import find_redis_url
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.store.async_store import connect
-from leaseforge.store.inspection import inspect_store
+from leaseforge.store.checks.inspection import inspect_store
 from leaseforge.store.retry import advise_on_certificate
 from leaseforge.store.server_check import Finding
 from leaseforge_cli.commands.acl import ROLES

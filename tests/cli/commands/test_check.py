@@ -12,7 +12,7 @@ from leaseforge.client.url import DEV_REDIS_FOLDER
 from leaseforge.features.embedded.server import EmbeddedServer
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.async_store import connect
-from leaseforge.store.inspection import check_at_start
+from leaseforge.store.checks.inspection import check_at_start
 from leaseforge_cli.commands.acl import ROLES, user_rules
 from leaseforge_cli.commands.check import check
 from tests.support import free_port

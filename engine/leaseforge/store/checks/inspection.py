@@ -9,12 +9,12 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.keys import queue_key, system_key
 from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
+from leaseforge.store.checks.probe import APPLY_ACL, probe_job, probe_lua, probe_scripts, scratch_queues
+from leaseforge.store.checks.topology import check_password, check_sentinels, check_slots, find_missing_slots
 from leaseforge.store.permissions import Permissions, find_missing
-from leaseforge.store.probe import APPLY_ACL, probe_job, probe_lua, probe_scripts, scratch_queues
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable, to_store_error
 from leaseforge.store.server_check import Finding, check_info, check_layout, check_timing, enforce, layout_call
 from leaseforge.store.server_report import SendCommand
-from leaseforge.store.topology_check import check_password, check_sentinels, check_slots, find_missing_slots
 
 _ROUND_TRIPS = 3
 

@@ -14,7 +14,7 @@ from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE
 
 ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]
 CALLS = sample_calls()
-OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_read", "bulk_list"}
+OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}

@@ -9,7 +9,6 @@ a script that can call one of these functions ends with that code. The numbers g
 
 Redis creates every function and variable of a script again at each call. So the loader leaves out those that the
 script does not use. A header can also name functions that few calls need, after `defers`: they are created on demand.
-A function named after `tries` is a fast path. It runs before the others are created, and its reply, if any, is final.
 """
 
 import hashlib
@@ -29,7 +28,6 @@ _ARG = re.compile(r"^-- ARGV\[(\d+)(\.\.\.)?\] +(\S.*)$", re.MULTILINE)
 _USES = re.compile(r"^-- uses (.+)$", re.MULTILINE)
 _FLAGS = re.compile(r"^-- flags (.+)$", re.MULTILINE)
 _DEFERS = re.compile(r"^-- defers (.+)$", re.MULTILINE)
-_TRIES = re.compile(r"^-- tries (\w+)$", re.MULTILINE)
 _FLUSH = re.compile(r"^-- flush (\d+) after ([\w, ]+): (.+)$", re.MULTILINE)
 _STATEMENT_START = re.compile(r"\n(?=local |do\n)")
 _DEFINED_NAME = re.compile(r"local (?:function )?(\w+)(?:\(| =|$)")
@@ -58,7 +56,6 @@ class Header:
     flags: str
     defers: tuple[str, ...]
     flushes: tuple[Flush, ...]
-    tries: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +79,6 @@ def parse_header(text: str) -> Header:
     if any(is_repeated for _, is_repeated, _ in args[:-1]):
         raise ValueError("only the last ARGV may repeat")
     flags = _FLAGS.search(text)
-    tries = _TRIES.search(text)
     return Header(
         keys=_listed(_KEYS, text),
         args=tuple(names.split()[0] for _, is_repeated, names in args if not is_repeated),
@@ -91,7 +87,6 @@ def parse_header(text: str) -> Header:
         flags=flags[1].strip() if flags else "",
         defers=_listed(_DEFERS, text),
         flushes=tuple(Flush(int(order), tuple(names.split(", ")), code) for order, names, code in _FLUSH.findall(text)),
-        tries=tries[1] if tries else "",
     )
 
 
@@ -173,19 +168,12 @@ class ScriptLibrary:
             defined = set(map(_defined_name, used))
             ending += [flush.code for flush in flushes if defined.intersection(flush.collectors)]
         ending.append("return reply\n")
-        fast_path: list[str] = []
-        if header.tries:
-            attempt = f"do local reply = {header.tries}(K, ARGV) if reply then return reply end end"
-            fast_path, statements = _split_by_use(statements, [attempt])
-            fast_path.append(attempt)
         used, _ = _split_by_use(statements, ending)
         shebang = f"#!lua flags={header.flags}\n" if header.flags else "#!lua\n"
         if header.flags == "optional-writes":
             # While Redis rejects writes, it rejects a whole script with a shebang. Without one, only the writes fail.
             shebang = "-- no shebang\n"
-        text = shebang + "\n".join(
-            fast_path + (_defer(used, ending, header.defers) if header.defers else used + ending)
-        )
+        text = shebang + "\n".join(_defer(used, ending, header.defers) if header.defers else used + ending)
         sha = hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
         return Script(name, text, sha, header, tuple(self.key_types[key] for key in header.keys))
 

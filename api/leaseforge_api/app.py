@@ -120,7 +120,7 @@ def _dependencies(runtime: Runtime) -> dict[str, Provide]:
         "scrapes": _always(Scrapes(runtime.store, runtime.meters)),
         "history_lock": _always(asyncio.Lock()),  # parallel reads of metrics would starve other requests
         "alert_sender": _always(runtime.alert_sender),
-        "accounts": _always(services.accounts),
+        "password_login": _always(services.password_login),
         "sessions": _always(services.sessions),
         "sso": _always(services.sso),
         "tokens": _always(services.tokens),

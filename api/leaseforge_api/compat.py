@@ -20,9 +20,9 @@ from leaseforge_control.incidents.model import Incident
 MAX_NOTICES = 100
 _OLD_FIELDS = {
     "JobRequest": "backoff",
-    "JobShown": "backoff",
+    "JobResponse": "backoff",
     "BulkOperationRequest": "filter",
-    "BulkOperationShown": "filter",
+    "BulkOperationResponse": "filter",
 }
 _Delay = Annotated[float, Meta(ge=0, le=limits.MAX_BACKOFF_MS / 1000)] | None
 

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 Limit = Annotated[int, QueryParameter(ge=1, le=limits.MAX_PAGE, description="Maximum number of items on a page.")]
 Cursor = Annotated[str | None, QueryParameter(max_length=384, description="`next` of the previous page.")]
-QueuePageRequest = Annotated[str | None, QueryParameter(description="Only this queue. Default: all queues.")]
+QueueFilter = Annotated[str | None, QueryParameter(description="Only this queue. Default: all queues.")]
 DEFAULT_LIMIT = 50
 PURPOSE = "leaseforge cursor"
 _SALT_BYTES = 8
@@ -41,30 +41,30 @@ class PageResponse(Struct, Generic[T], frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class PageRequest:
-    """The requested page: `limit` items from `place` on. Most lists use an offset; None is the first page."""
+    """The requested page: `limit` items from `position` on. Most lists use an offset; None is the first page."""
 
     limit: int
-    place: str | None
+    position: str | None
     cursors: "Cursors"
     list_name: str
 
     @property
     def offset(self) -> int:
         """Number of items before the page, for lists that use offsets."""
-        return int(self.place or 0)
+        return int(self.position or 0)
 
-    def part_of(self, items: Sequence[T]) -> Sequence[T]:
+    def slice(self, items: Sequence[T]) -> Sequence[T]:
         """The page's items from a complete list."""
         return items[self.offset : self.offset + self.limit]
 
-    def listed(self, items: Sequence[T], total: int) -> PageResponse[T]:
+    def response(self, items: Sequence[T], total: int) -> PageResponse[T]:
         """The response with these items. There may be fewer than `limit` if some were deleted meanwhile."""
         following = self.offset + self.limit
-        return PageResponse([*items], total, self.at(following) if following < total else None)
+        return PageResponse([*items], total, self.cursor_for(following) if following < total else None)
 
-    def at(self, place: int | str) -> str:
-        """The cursor of the page that starts at `place`."""
-        return self.cursors.write(self.list_name, str(place))
+    def cursor_for(self, position: int | str) -> str:
+        """The cursor of the page that starts at `position`."""
+        return self.cursors.write(self.list_name, str(position))
 
 
 class Cursors:
@@ -76,10 +76,10 @@ class Cursors:
     def __init__(self, secrets_newest_first: Sequence[str]) -> None:
         self._ciphers = [AESSIV(derive(secret, PURPOSE)) for secret in secrets_newest_first]
 
-    def write(self, list_name: str, place: str) -> str:
+    def write(self, list_name: str, position: str) -> str:
         """Creates the cursor for a position in a list."""
         return _encode(
-            self._ciphers[0].encrypt(secrets.token_bytes(_SALT_BYTES) + place.encode(), [list_name.encode()])
+            self._ciphers[0].encrypt(secrets.token_bytes(_SALT_BYTES) + position.encode(), [list_name.encode()])
         )
 
     def read(self, list_name: str, cursor: str) -> str:

@@ -61,7 +61,7 @@ class Runtime:
         """Creates the declared accounts and runs the background loops inside the block. Then closes everything."""
         settings, services = self.settings, self.services
         try:
-            await services.accounts.bootstrap(settings.auth.declared_accounts, has_sso=settings.oidc.is_on)
+            await services.password_login.bootstrap(settings.auth.declared_accounts, has_sso=settings.oidc.is_on)
             async with self.enqueuer.running(), self.job_reader.running(), self._running_loops():
                 yield
         finally:

@@ -31,7 +31,7 @@ class Services:
     store: Store
     passwords: Passwords
     users: Users
-    accounts: PasswordLogin
+    password_login: PasswordLogin
     tokens: AccessTokens
     api_tokens: ApiTokens
     sessions: Sessions
@@ -58,7 +58,7 @@ def build_services(settings: ServerSettings, store: Store, *, is_alone: Callable
         store=store,
         passwords=passwords,
         users=Users(store, passwords),
-        accounts=PasswordLogin(
+        password_login=PasswordLogin(
             store,
             passwords=passwords,
             throttle=throttle,

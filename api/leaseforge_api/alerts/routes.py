@@ -50,7 +50,7 @@ class AlertTestResponse(Struct, frozen=True):
 async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[AlertRuleResponse]:
     """All rules, sorted by name."""
     rules = await store.run(list_rules(with_damaged=True))
-    return page.listed([_response(rule) for rule in page.part_of(rules)], len(rules))
+    return page.response([_response(rule) for rule in page.slice(rules)], len(rules))
 
 
 @put(

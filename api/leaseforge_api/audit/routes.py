@@ -42,7 +42,7 @@ async def index(
 ) -> AuditPage:
     """Actions, newest first. If a page has few results, `next` continues the search."""
     found = await search(store, actions, before=page.offset or None, limit=page.limit)
-    following = None if found.next_before is None else page.at(found.next_before)
+    following = None if found.next_before is None else page.cursor_for(found.next_before)
     return AuditPage([audited(row) for row in found.rows], found.searched, found.total, following)
 
 

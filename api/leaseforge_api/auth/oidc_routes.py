@@ -11,7 +11,7 @@ from litestar.params import JSONBody, QueryParameter, URLEncodedBody
 from litestar.response import Redirect
 
 from leaseforge_api.auth.routes import issue_token
-from leaseforge_api.auth.schemas import ExchangeRequest, LoginAnswer, LogoutRequest
+from leaseforge_api.auth.schemas import ExchangeRequest, LoginResponse, LogoutRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.route_access import public
 from leaseforge_auth.audit.action import action_of
@@ -93,7 +93,7 @@ async def exchange(
     request: Request[Any, Any, Any],
     sso: NamedDependency[SingleSignOn],
     tokens: NamedDependency[AccessTokens],
-) -> LoginAnswer:
+) -> LoginResponse:
     """Exchanges the code of a login for an access token. Works once, within a minute."""
     return issue_token(
         await sso.exchange(data.code, code_verifier=data.code_verifier, action=action_of(request)), tokens

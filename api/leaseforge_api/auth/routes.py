@@ -9,13 +9,13 @@ from litestar.params import JSONBody
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge_api.auth.schemas import (
-    LoginAnswer,
     LoginMethods,
     LoginRequest,
+    LoginResponse,
     Me,
     PasswordRequest,
     SsoMethod,
-    login_answer,
+    login_response,
     user,
 )
 from leaseforge_api.field_types import instant_of
@@ -45,13 +45,13 @@ from leaseforge_auth.tokens.jwt import Claims
 )
 async def login(
     data: JSONBody[LoginRequest],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     tokens: NamedDependency[AccessTokens],
     client_address: NamedDependency[str],
     request: Request[Any, Any, Any],
-) -> LoginAnswer:
+) -> LoginResponse:
     """Exchanges a username and its password for an access token."""
-    account = await accounts.authenticate(
+    account = await password_login.authenticate(
         data.username,
         data.password,
         address=client_address,
@@ -61,7 +61,7 @@ async def login(
     if account is None:
         only = (
             ""
-            if accounts.password_for is None
+            if password_login.password_for is None
             else "; use single sign-on, because passwords work only for emergency accounts"
         )
         raise NotAuthenticated(f"the username or the password is wrong{only}")
@@ -70,13 +70,13 @@ async def login(
 
 @get("/config", summary="List login methods", sync_to_thread=False, security=[{}], **public())
 def login_methods(
-    request: Request[Any, Any, Any], accounts: NamedDependency[PasswordLogin], sso: NamedDependency[SingleSignOn]
+    request: Request[Any, Any, Any], password_login: NamedDependency[PasswordLogin], sso: NamedDependency[SingleSignOn]
 ) -> LoginMethods:
     """Shows whether password login and single sign-on are enabled."""
     is_on = sso.settings.is_on
     login_url = f"{request.app.state.root_path}{LOGIN_PATH}"
     method = SsoMethod(is_on, sso.settings.provider if is_on else None, login_url if is_on else None)
-    return LoginMethods(accounts.password_for is None, method)
+    return LoginMethods(password_login.password_for is None, method)
 
 
 @get("/me", summary="Show your account", sync_to_thread=False, **any_identity())
@@ -97,9 +97,9 @@ async def refresh(
     request: Request[Identity, Claims, Any],
     identity: NamedDependency[Identity],
     tokens: NamedDependency[AccessTokens],
-) -> LoginAnswer:
+) -> LoginResponse:
     """Replaces the token with a new one, until 7 days after the login. The old token ends."""
-    return login_answer(await tokens.refresh(request.auth, now_s=time.time()), identity)
+    return login_response(await tokens.refresh(request.auth, now_s=time.time()), identity)
 
 
 @post(
@@ -113,13 +113,13 @@ async def change_password(
     data: JSONBody[PasswordRequest],
     request: Request[Identity, Any, Any],
     identity: NamedDependency[Identity],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     users: NamedDependency[Users],
     tokens: NamedDependency[AccessTokens],
     client_address: NamedDependency[str],
-) -> LoginAnswer:
+) -> LoginResponse:
     """Changes your password. All your sessions and tokens end, and the response has a new token."""
-    account = await accounts.check_password(
+    account = await password_login.check_password(
         identity.username,
         data.current,
         address=client_address,
@@ -144,10 +144,10 @@ async def logout(
         await tokens.revoke(request.auth, now_s=time.time())
 
 
-def issue_token(account: Account, tokens: AccessTokens) -> LoginAnswer:
+def issue_token(account: Account, tokens: AccessTokens) -> LoginResponse:
     """Issues an access token for an account after its login."""
     identity = Identity(account.username, account.roles, permissions_of(account.roles), "token")
-    return login_answer(tokens.issue(account), identity)
+    return login_response(tokens.issue(account), identity)
 
 
 auth_router = Router(

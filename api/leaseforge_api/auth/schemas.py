@@ -38,7 +38,7 @@ class LogoutRequest(Struct, frozen=True):
     logout_token: str
 
 
-class LoginAnswer(Struct, frozen=True):
+class LoginResponse(Struct, frozen=True):
     """An access token that expires in `expires_in` seconds."""
 
     access_token: str
@@ -83,6 +83,6 @@ def user(identity: Identity) -> User:
     return User(identity.username, [*identity.roles], sorted(identity.permissions))
 
 
-def login_answer(issued: IssuedToken, identity: Identity) -> LoginAnswer:
+def login_response(issued: IssuedToken, identity: Identity) -> LoginResponse:
     """Builds the response for a new access token."""
-    return LoginAnswer(issued.token, "Bearer", issued.expires_in_s, user(identity))
+    return LoginResponse(issued.token, "Bearer", issued.expires_in_s, user(identity))

@@ -17,7 +17,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.batches.schemas import BatchRequest, MembersRequest
 from leaseforge_api.jobs.requests import IdempotencyKey, JobRequest, convert_jobs, job_from
 from leaseforge_api.jobs.routes import check_readable, trace_of
-from leaseforge_api.jobs.schemas import JobShown, gone_job_shown, shown_to
+from leaseforge_api.jobs.schemas import JobResponse, gone_job_response, job_response_for
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -30,7 +30,7 @@ async def create(
     request: Request[Identity, Any, Any],
     store: NamedDependency[Store],
     idempotency_key: IdempotencyKey = None,
-) -> Response[JobShown]:
+) -> Response[JobResponse]:
     """Stores the members and returns the `then` job, whose id is the id of the batch.
 
     A repeated request with the same key stores the members that are still missing, and gets status 200.
@@ -53,9 +53,9 @@ async def create(
     is_new = stored.answer is ResultCode.CREATED
     try:
         job = await store.run(get_job(stored.id, queue=stored.queue))
-        shown = await shown_to(identity, job if is_new else check_readable(identity, job))
+        shown = await job_response_for(identity, job if is_new else check_readable(identity, job))
     except JobNotFound:
-        shown = gone_job_shown(then, stored.id)
+        shown = gone_job_response(then, stored.id)
     location = f"{request.app.state.root_path}/api/jobs/{stored.id}"
     return Response(shown, status_code=201 if is_new else 200, headers={"Location": location})
 

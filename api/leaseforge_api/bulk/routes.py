@@ -12,13 +12,13 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.bulk.schemas import (
     BulkOperationRequest,
-    BulkOperationShown,
+    BulkOperationResponse,
     BulkRun,
     BulkStep,
-    changed_operation_shown,
-    operation_shown,
-    order_from,
-    pace_from,
+    changed_operation_response,
+    operation_response,
+    to_bulk_pace,
+    to_bulk_request,
 )
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.paging import PageRequest, PageResponse
@@ -44,7 +44,7 @@ async def create(
     context: NamedDependency[ActionContext],
     bulk_wakeup: NamedDependency[WakeupEvent],
     idempotency_key: IdempotencyKey = None,
-) -> Response[BulkOperationShown]:
+) -> Response[BulkOperationResponse]:
     """Creates an operation for the jobs that match now. It changes no job before it is run.
 
     A repeated request with the same idempotency key returns the same operation.
@@ -52,24 +52,28 @@ async def create(
     username = context.identity.username
     key = f"{username}\0bulk\0{idempotency_key}" if idempotency_key else uuid.uuid4().hex
     operation_id = uuid.uuid5(uuid.NAMESPACE_OID, key).hex
-    operation = await create_operation(context, operation_id, order_from(data, created_by=username), wakeup=bulk_wakeup)
+    operation = await create_operation(
+        context, operation_id, to_bulk_request(data, created_by=username), wakeup=bulk_wakeup
+    )
     location = f"{request.app.state.root_path}/api/bulk/{operation.id}"
     return Response(
-        changed_operation_shown(context.identity, operation), status_code=202, headers={"Location": location}
+        changed_operation_response(context.identity, operation), status_code=202, headers={"Location": location}
     )
 
 
 @get("/", summary="List bulk operations", **permission(Permission.JOBS_READ))
-async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[BulkOperationShown]:
+async def index(
+    store: NamedDependency[Store], page: NamedDependency[PageRequest]
+) -> PageResponse[BulkOperationResponse]:
     """Bulk operations of the last 7 days, the newest first."""
     found = await store.run(list_operations(offset=page.offset, limit=page.limit))
-    return page.listed([operation_shown(operation) for operation in found.items], found.total)
+    return page.response([operation_response(operation) for operation in found.items], found.total)
 
 
 @get("/{operation_id:str}", summary="Show a bulk operation", **permission(Permission.JOBS_READ))
-async def show(operation_id: FromPath[str], store: NamedDependency[Store]) -> BulkOperationShown:
+async def show(operation_id: FromPath[str], store: NamedDependency[Store]) -> BulkOperationResponse:
     """One bulk operation; the counts of a running one are at most about a second old."""
-    return operation_shown(await store.run(get_operation(operation_id)))
+    return operation_response(await store.run(get_operation(operation_id)))
 
 
 @post(
@@ -84,10 +88,10 @@ async def run(
     context: NamedDependency[ActionContext],
     bulk_wakeup: NamedDependency[WakeupEvent],
     data: JSONBody[BulkRun | None] = None,
-) -> BulkOperationShown:
+) -> BulkOperationResponse:
     """Starts the operation, or continues it after a pause. A running one keeps its pace."""
-    pace = pace_from(data) if data is not None else None
-    return changed_operation_shown(
+    pace = to_bulk_pace(data) if data is not None else None
+    return changed_operation_response(
         context.identity, await run_operation(context, operation_id, wakeup=bulk_wakeup, pace=pace)
     )
 
@@ -103,9 +107,9 @@ async def pause(
     operation_id: FromPath[str],
     context: NamedDependency[ActionContext],
     data: JSONBody[BulkStep | None] = None,
-) -> BulkOperationShown:
+) -> BulkOperationResponse:
     """Pauses the operation: no more jobs are changed after the response. Run it again to continue."""
-    return changed_operation_shown(context.identity, await pause_operation(context, operation_id))
+    return changed_operation_response(context.identity, await pause_operation(context, operation_id))
 
 
 @post(
@@ -119,9 +123,9 @@ async def abort(
     operation_id: FromPath[str],
     context: NamedDependency[ActionContext],
     data: JSONBody[BulkStep | None] = None,
-) -> BulkOperationShown:
+) -> BulkOperationResponse:
     """Ends the operation: no more jobs are changed after the response. Jobs already changed stay changed."""
-    return changed_operation_shown(context.identity, await abort_operation(context, operation_id))
+    return changed_operation_response(context.identity, await abort_operation(context, operation_id))
 
 
 bulk_router = Router("/bulk", route_handlers=[create, index, show, run, pause, abort], tags=["bulk"])

@@ -64,7 +64,7 @@ class Skipped(Struct, frozen=True):
     gone: int
 
 
-class BulkCountsShown(Struct, frozen=True):
+class BulkCountsResponse(Struct, frozen=True):
     """Number of selected jobs: in total, done, skipped, failed by kind of error, and left."""
 
     total: int
@@ -74,7 +74,7 @@ class BulkCountsShown(Struct, frozen=True):
     left: int
 
 
-class OutcomesShown(Struct, frozen=True):
+class OutcomesResponse(Struct, frozen=True):
     """Outcomes of retried jobs, as far as they are known."""
 
     completed: int
@@ -89,7 +89,7 @@ class SampledJob(Struct, frozen=True):
     type: str
 
 
-class BulkOperationShown(Struct, frozen=True):
+class BulkOperationResponse(Struct, frozen=True):
     """A bulk operation on the jobs that existed at `created_at`.
 
     In state `collecting`, `counts.total` still grows. From `ready` on, total and sample are exact. If `cut` is true,
@@ -109,10 +109,10 @@ class BulkOperationShown(Struct, frozen=True):
     created_by: str
     rate_per_second: int
     stop_at_failure_rate: float | None
-    counts: BulkCountsShown
+    counts: BulkCountsResponse
     searched: int
     cut: bool
-    outcomes: OutcomesShown
+    outcomes: OutcomesResponse
     sample: list[SampledJob]
     queues: list[str]
     runs: int
@@ -126,32 +126,32 @@ class BulkOperationShown(Struct, frozen=True):
     filter: dict[str, Any]
 
 
-def order_from(asked: BulkOperationRequest, *, created_by: str) -> BulkRequest:
+def to_bulk_request(body: BulkOperationRequest, *, created_by: str) -> BulkRequest:
     """Converts the request for the engine."""
     request = BulkRequest(
-        action=asked.action,
+        action=body.action,
         query=JobQuery(),
         created_by=created_by,
-        change=BulkChange(asked.to_queue, asked.priority, asked.at),
-        reason=asked.reason or "",
-        rate_per_second=asked.rate_per_second,
-        stop_at_failure_rate=asked.stop_at_failure_rate,
+        change=BulkChange(body.to_queue, body.priority, body.at),
+        reason=body.reason or "",
+        rate_per_second=body.rate_per_second,
+        stop_at_failure_rate=body.stop_at_failure_rate,
     )
-    return compat.select_jobs(request, asked.q or None, asked.filter)
+    return compat.select_jobs(request, body.q or None, body.filter)
 
 
-def pace_from(asked: BulkRun) -> BulkPace | None:
+def to_bulk_pace(body: BulkRun) -> BulkPace | None:
     """The new rate, or None to keep the current one. Raises BadInput for a failure limit without a rate."""
-    if asked.rate_per_second is not None:
-        return BulkPace(asked.rate_per_second, asked.stop_at_failure_rate)
-    if asked.stop_at_failure_rate is not None:
+    if body.rate_per_second is not None:
+        return BulkPace(body.rate_per_second, body.stop_at_failure_rate)
+    if body.stop_at_failure_rate is not None:
         raise BadInput([FieldProblem("rate_per_second", "must be given with stop_at_failure_rate")])
     return None
 
 
-def changed_operation_shown(identity: Identity, operation: BulkOperation) -> BulkOperationShown:
+def changed_operation_response(identity: Identity, operation: BulkOperation) -> BulkOperationResponse:
     """Builds the response to an action. Without `jobs:read` it names no jobs, and no request of another user."""
-    shown = operation_shown(operation)
+    shown = operation_response(operation)
     if identity.can(Permission.JOBS_READ):
         return shown
     shown = structs.replace(shown, sample=[], queues=[], run_by=None, run_reason=None)
@@ -160,10 +160,10 @@ def changed_operation_shown(identity: Identity, operation: BulkOperation) -> Bul
     return structs.replace(shown, q="", groups=[], to_queue=None, reason=None, created_by="")
 
 
-def operation_shown(operation: BulkOperation) -> BulkOperationShown:
+def operation_response(operation: BulkOperation) -> BulkOperationResponse:
     """Builds the response for an operation."""
     order, counts = operation.order, operation.counts
-    return BulkOperationShown(
+    return BulkOperationResponse(
         id=operation.id,
         action=order.action,
         q=str(order.query),
@@ -176,7 +176,7 @@ def operation_shown(operation: BulkOperation) -> BulkOperationShown:
         created_by=order.created_by,
         rate_per_second=order.rate_per_second,
         stop_at_failure_rate=order.stop_at_failure_rate,
-        counts=BulkCountsShown(
+        counts=BulkCountsResponse(
             total=counts.total,
             done=counts.done,
             skipped=Skipped(counts.changed, counts.gone),
@@ -185,7 +185,7 @@ def operation_shown(operation: BulkOperation) -> BulkOperationShown:
         ),
         searched=counts.searched,
         cut=operation.is_cut,
-        outcomes=OutcomesShown(counts.completed, counts.failed_again),
+        outcomes=OutcomesResponse(counts.completed, counts.failed_again),
         sample=[SampledJob(job.id, job.queue, job.type) for job in operation.sample],
         queues=list(operation.queues),
         runs=operation.run,

@@ -13,14 +13,14 @@ from leaseforge.model.limits import MAX_SEEN_WITHIN_S
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
-from leaseforge_api.dead.schemas import ErrorGroupShown, MarkKnownRequest, PurgeDeadRequest, error_group_shown
+from leaseforge_api.dead.schemas import ErrorGroupResponse, MarkKnownRequest, PurgeDeadRequest, error_group_response
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, DeadPage, read_dead_page
 from leaseforge_api.jobs.requests import RetryRequest
-from leaseforge_api.jobs.schemas import JobShown
-from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
-from leaseforge_api.queues.schemas import PurgeAnswer
+from leaseforge_api.jobs.schemas import JobResponse
+from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
+from leaseforge_api.queues.schemas import PurgeResponse
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -49,14 +49,14 @@ async def index(
 async def groups(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
-    queue: QueuePageRequest = None,
+    queue: QueueFilter = None,
     seen_within: SeenWithin = 0,
-) -> PageResponse[ErrorGroupShown]:
+) -> PageResponse[ErrorGroupResponse]:
     """Failures grouped by error, the group with most dead jobs first."""
     if queue is not None:
         await store.run(get_queue(queue))
     found = await store.run(list_error_groups(queue, seen_within=seen_within, offset=page.offset, limit=page.limit))
-    return page.listed([error_group_shown(group) for group in found.items], found.total)
+    return page.response([error_group_response(group) for group in found.items], found.total)
 
 
 @post(
@@ -78,7 +78,7 @@ async def mark_known(context: NamedDependency[ActionContext], data: JSONBody[Mar
     dto=JsonBody[RetryRequest],
     **performs(catalog.DLQ_RETRY),
 )
-async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobShown:
+async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobResponse:
     """Makes a dead job ready again with all its attempts. A repeated request with the same key has no effect."""
     return await retry_with_payload(job, data)
 
@@ -98,13 +98,13 @@ async def remove(job_id: FromPath[str], context: NamedDependency[ActionContext])
 )
 async def purge(
     context: NamedDependency[ActionContext],
-    queue: QueuePageRequest = None,
+    queue: QueueFilter = None,
     data: JSONBody[PurgeDeadRequest | None] = None,
-) -> PurgeAnswer:
+) -> PurgeResponse:
     """Deletes dead jobs: those that had died at `frozen`, or all that are dead now."""
     before_ms = None if data is None or data.frozen is UNSET else data.frozen.as_of_ms
     purged = await purge_dead_jobs(context, queue, before_ms=before_ms, erase=data is not None and data.erase)
-    return PurgeAnswer(purged.removed, purged.restorable, purged.operation)
+    return PurgeResponse(purged.removed, purged.restorable, purged.operation)
 
 
 dead_router = Router(

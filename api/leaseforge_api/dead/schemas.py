@@ -4,10 +4,10 @@ from msgspec import UNSET, Struct, UnsetType
 
 from leaseforge.model.jobs import ErrorGroup
 from leaseforge_api.field_types import Instant, Reason, instant
-from leaseforge_api.jobs.lists import Moment
+from leaseforge_api.jobs.lists import DeadPurgeCutoff
 
 
-class ErrorGroupShown(Struct, frozen=True):
+class ErrorGroupResponse(Struct, frozen=True):
     """Failures in one queue with the same job type, error class and function, and a similar message.
 
     `size` counts its dead jobs, which `GET /api/dlq?queue=<queue>&group=<key>` lists. `total` counts all failures,
@@ -42,14 +42,14 @@ class MarkKnownRequest(Struct, frozen=True, forbid_unknown_fields=True):
 class PurgeDeadRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """Which dead jobs to delete: those that died before `frozen`, a value of `GET /api/dlq`. Default: now."""
 
-    frozen: Moment | UnsetType = UNSET
+    frozen: DeadPurgeCutoff | UnsetType = UNSET
     erase: bool = False
     reason: Reason | None = None
 
 
-def error_group_shown(group: ErrorGroup) -> ErrorGroupShown:
+def error_group_response(group: ErrorGroup) -> ErrorGroupResponse:
     """Builds the response for an error group."""
-    return ErrorGroupShown(
+    return ErrorGroupResponse(
         queue=group.queue,
         key=group.key,
         type=group.type,

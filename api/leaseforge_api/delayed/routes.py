@@ -11,7 +11,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.jobs.schemas import JobShown
+from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_api.paging import PageRequest
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
@@ -42,7 +42,7 @@ async def index(
     dto=JsonBody[ActionRequest],
     **performs(catalog.JOB_PROMOTE),
 )
-async def promote(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
+async def promote(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Makes a scheduled or retrying job ready now. It runs after other ready jobs of the same priority."""
     return await job.run_and_show("promote", promote_job)
 

@@ -30,7 +30,7 @@ from leaseforge_api.events.schemas import (
     worker_event,
 )
 from leaseforge_api.field_types import instant
-from leaseforge_api.incidents.schemas import incident_shown
+from leaseforge_api.incidents.schemas import incident_response
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -106,7 +106,7 @@ class EventFeed:
         found |= {(EventTopic.QUEUES, info.name): queue_event(info) for info in snapshot.queues}
         found |= {(EventTopic.WORKERS, info.id): worker_event(info) for info in snapshot.workers}
         found |= {(EventTopic.OPERATIONS, one.id): operation_event(one) for one in operations.items}
-        found |= {(EventTopic.INCIDENTS, key): incident_shown(one) for key, one in snapshot.incident_records.items()}
+        found |= {(EventTopic.INCIDENTS, key): incident_response(one) for key, one in snapshot.incident_records.items()}
         found |= {(EventTopic.NOTICES, key): one for key, one in list_notices(snapshot.incidents).items()}
         self._note(found, died, snapshot.now)
         return self._number

@@ -8,10 +8,10 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.model import BulkAction, BulkOperation, BulkState
 from leaseforge.features.workers.model import WorkerInfo
 from leaseforge.model.jobs import Job, Members
-from leaseforge_api.bulk.schemas import BulkCountsShown, OutcomesShown, operation_shown
+from leaseforge_api.bulk.schemas import BulkCountsResponse, OutcomesResponse, operation_response
 from leaseforge_api.field_types import Instant, instant, instant_or_none
-from leaseforge_api.jobs.schemas import Error, ProgressShown
-from leaseforge_api.queues.schemas import LimitsShown, limits_shown
+from leaseforge_api.jobs.schemas import Error, ProgressResponse
+from leaseforge_api.queues.schemas import LimitsResponse, limits_response
 from leaseforge_auth.access.permissions import Permission
 
 
@@ -55,7 +55,7 @@ class QueueEvent(Struct, frozen=True):
     paused: bool
     counts: dict[str, int]
     totals: dict[str, int]
-    limits: LimitsShown
+    limits: LimitsResponse
 
 
 class JobEvent(Struct, frozen=True):
@@ -77,7 +77,7 @@ class FollowedJobEvent(JobEvent, frozen=True):
 
     due_at: Instant | None
     started_at: Instant | None
-    progress: ProgressShown | None
+    progress: ProgressResponse | None
     members: Members | None
     cancel_requested: bool
 
@@ -104,8 +104,8 @@ class OperationEvent(Struct, frozen=True):
     state: BulkState
     created_by: str
     queues: list[str]
-    counts: BulkCountsShown
-    outcomes: OutcomesShown
+    counts: BulkCountsResponse
+    outcomes: OutcomesResponse
     error: str | None
     created_at: Instant | None
     ended_at: Instant | None
@@ -142,7 +142,7 @@ class EndEvent(Struct, frozen=True):
 def queue_event(info: QueueInfo) -> QueueEvent:
     """A queue's snapshot as an event."""
     counts = {str(state): count for state, count in info.counts.items()}
-    return QueueEvent(info.name, info.paused, counts, dict(info.totals), limits_shown(info.limits))
+    return QueueEvent(info.name, info.paused, counts, dict(info.totals), limits_response(info.limits))
 
 
 def job_event(job: Job) -> JobEvent:
@@ -167,7 +167,7 @@ def followed_job_event(job: Job) -> FollowedJobEvent:
         **{name: getattr(known, name) for name in known.__struct_fields__},
         due_at=instant_or_none(job.due_at),
         started_at=instant_or_none(job.started_at),
-        progress=ProgressShown(job.progress.percent, job.progress.note) if job.progress else None,
+        progress=ProgressResponse(job.progress.percent, job.progress.note) if job.progress else None,
         members=job.members,
         cancel_requested=job.cancel_requested,
     )
@@ -190,7 +190,7 @@ def worker_event(info: WorkerInfo) -> WorkerEvent:
 
 def operation_event(operation: BulkOperation) -> OperationEvent:
     """A bulk operation as an event, without its filter and sample."""
-    shown = operation_shown(operation)
+    shown = operation_response(operation)
     return OperationEvent(
         id=shown.id,
         action=shown.action,

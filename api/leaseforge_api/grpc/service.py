@@ -24,8 +24,8 @@ from leaseforge_api.grpc.requests import job_from
 from leaseforge_api.grpc.task_buffer import TaskBuffer
 from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import readable
-from leaseforge_api.jobs.schemas import is_foreign, may_read_payload
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import can_view, may_read_payload
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import content_size, run_sized
@@ -114,7 +114,7 @@ class QueueService(QueueServiceServicer):
                         raise TooBusy(_STOPPING)
                 identity = await self._access.identify("WatchJob", caller.authorization)
                 job = await self._store.run(get_job_summary(sent.id, queue=sent.queue))
-                if job.state in ENDED or is_foreign(identity, job):
+                if job.state in ENDED or not can_view(identity, job):
                     message = await self._read(sent.id, identity)  # a summary has no result
                 else:
                     message = job_message(job, identity)

@@ -8,7 +8,7 @@ from litestar.params import FromPath, JSONBody, QueryParameter
 
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
-from leaseforge_api.incidents.schemas import AssignRequest, IncidentShown, MuteRequest, incident_shown
+from leaseforge_api.incidents.schemas import AssignRequest, IncidentResponse, MuteRequest, incident_response
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.redaction import redact
@@ -28,12 +28,12 @@ InState = Annotated[Literal["open", "closed"], QueryParameter(name="state", desc
 @get("/incidents", summary="List incidents", **permission(Permission.SYSTEM_READ))
 async def index(
     store: NamedDependency[Store], page: NamedDependency[PageRequest], in_state: InState = "open"
-) -> PageResponse[IncidentShown]:
+) -> PageResponse[IncidentResponse]:
     """The open incidents, or the latest 1,000 closed ones. Newest first."""
     total, records = await store.run(
         list_incidents(is_closed=in_state == "closed", offset=page.offset, limit=page.limit)
     )
-    return page.listed([incident_shown(record) for record in records], total)
+    return page.response([incident_response(record) for record in records], total)
 
 
 @post(
@@ -45,7 +45,7 @@ async def index(
 )
 async def acknowledge(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
-) -> IncidentShown:
+) -> IncidentResponse:
     """Shows others that you have seen the incident. It stays open."""
     return _changed(context, await actions.acknowledge(context, incident_id))
 
@@ -59,7 +59,7 @@ async def acknowledge(
 )
 async def mute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[MuteRequest | None] = None
-) -> IncidentShown:
+) -> IncidentResponse:
     """Hides the incident from the overview and the bell, for a time or until its count doubles."""
     return _changed(context, await actions.mute(context, incident_id, data.seconds if data else None))
 
@@ -73,7 +73,7 @@ async def mute(
 )
 async def unmute(
     incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
-) -> IncidentShown:
+) -> IncidentResponse:
     """Ends a mute."""
     return _changed(context, await actions.unmute(context, incident_id))
 
@@ -90,13 +90,13 @@ async def assign(
     context: NamedDependency[ActionContext],
     users: NamedDependency[Users],
     data: JSONBody[AssignRequest],
-) -> IncidentShown:
+) -> IncidentResponse:
     """Names the user who handles the incident."""
     return _changed(context, await actions.assign(context, users, incident_id, data.assignee))
 
 
-def _changed(context: ActionContext, record: IncidentRecord) -> IncidentShown:
-    return redact(incident_shown(record), context.identity, Permission.SYSTEM_READ, keep=("id", "muted_until"))
+def _changed(context: ActionContext, record: IncidentRecord) -> IncidentResponse:
+    return redact(incident_response(record), context.identity, Permission.SYSTEM_READ, keep=("id", "muted_until"))
 
 
 incidents_router = Router("/", route_handlers=[index, acknowledge, mute, unmute, assign], tags=["incidents"])

@@ -24,7 +24,7 @@ class AssignRequest(Struct, frozen=True, forbid_unknown_fields=True):
     reason: Reason | None = None
 
 
-class IncidentShown(Struct, frozen=True):
+class IncidentResponse(Struct, frozen=True):
     """An incident. If it returns after closing, it has the same `key` and a new `id`.
 
     `subject` is the job type, schedule or Redis server. `cleared_at` is set while the cause is gone.
@@ -49,10 +49,10 @@ class IncidentShown(Struct, frozen=True):
     muted_until_count: int | None
 
 
-def incident_shown(record: IncidentRecord) -> IncidentShown:
+def incident_response(record: IncidentRecord) -> IncidentResponse:
     """Describes an incident, without job data."""
     incident = record.incident
-    return IncidentShown(
+    return IncidentResponse(
         id=record.id,
         key=incident.key,
         kind=incident.kind,

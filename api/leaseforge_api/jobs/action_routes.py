@@ -18,7 +18,7 @@ from leaseforge_api.jobs.requests import (
     Revealed,
     RevealRequest,
 )
-from leaseforge_api.jobs.schemas import JobShown, revealed_contents
+from leaseforge_api.jobs.schemas import JobResponse, revealed_contents
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
@@ -43,12 +43,12 @@ from leaseforge_control.jobs.reader import JobReader
     dto=JsonBody[RetryRequest],
     **performs(catalog.JOB_RETRY),
 )
-async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobShown:
+async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobResponse:
     """Makes a dead job ready again with all its attempts. A repeated request with the same key has no effect."""
     return await retry_with_payload(job, data)
 
 
-async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobShown:
+async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobResponse:
     """Retries a dead job, with a new payload if the request has one. Returns the job afterwards."""
     payload = None if data is None or data.payload is UNSET else bytes(data.payload)
     if payload is not None:
@@ -63,7 +63,7 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobSh
     dto=JsonBody[ActionRequest],
     **performs(catalog.JOB_REQUEUE),
 )
-async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
+async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
     return await job.run_and_show("requeue", requeue_job)
 
@@ -75,7 +75,7 @@ async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest 
     dto=JsonBody[ReprioritiseRequest],
     **performs(catalog.JOB_REPRIORITISE),
 )
-async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[ReprioritiseRequest]) -> JobShown:
+async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[ReprioritiseRequest]) -> JobResponse:
     """Changes the priority of a ready, scheduled or retrying job. It keeps its due time."""
     return await job.run_and_show("reprioritise", partial(reprioritise_job, priority=data.priority))
 
@@ -87,7 +87,7 @@ async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[Repriorit
     dto=JsonBody[RescheduleRequest],
     **performs(catalog.JOB_RESCHEDULE),
 )
-async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobShown:
+async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobResponse:
     """Holds a ready, scheduled or retrying job until a time. It keeps its attempts."""
     return await job.run_and_show("reschedule", partial(reschedule_job, at=data.at, delay=data.delay_seconds))
 
@@ -99,7 +99,7 @@ async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleR
     dto=JsonBody[ActionRequest],
     **performs(catalog.JOB_CANCEL),
 )
-async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
+async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Cancels a waiting job at once. A running job gets a stop request and has `cancel_requested` until it stops."""
     return await job.run_and_show("cancel", cancel_job)
 
@@ -143,7 +143,7 @@ async def remove(
     dto=JsonBody[ActionRequest],
     **performs(catalog.JOB_RESTORE),
 )
-async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobShown:
+async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Returns a deleted job to its previous state. Fails with 409 if another job has taken its unique key."""
     return await job.run_and_show("restore", restore_job)
 

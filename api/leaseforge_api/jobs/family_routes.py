@@ -9,7 +9,7 @@ from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import Instant, instant
-from leaseforge_api.jobs.schemas import JobShown, job_shown
+from leaseforge_api.jobs.schemas import JobResponse, job_response
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -26,7 +26,7 @@ class FamilyMemberResponse(Struct, frozen=True):
     queue: str
     type: str
     depth: int
-    job: JobShown | None
+    job: JobResponse | None
     missing_follow_ups: int
 
 
@@ -61,7 +61,7 @@ async def show_family(
             queue=member.queue,
             type=member.type,
             depth=member.depth,
-            job=job_shown(member.job, with_payload=False, in_list=True) if member.job else None,
+            job=job_response(member.job, with_payload=False, in_list=True) if member.job else None,
             missing_follow_ups=member.missing_follow_ups,
         )
         for member in family.members
@@ -75,8 +75,8 @@ async def search_fields(
 ) -> PageResponse[SearchFieldResponse]:
     """The payload fields that a query can name, such as `order` in `order:4711`, sorted by name and job type."""
     fields = await store.run(list_search_fields())
-    items = [SearchFieldResponse(field.name, field.type, instant(field.since)) for field in page.part_of(fields)]
-    return page.listed(items, len(fields))
+    items = [SearchFieldResponse(field.name, field.type, instant(field.since)) for field in page.slice(fields)]
+    return page.response(items, len(fields))
 
 
 job_family_router = Router("/jobs", route_handlers=[show_family, search_fields], tags=["jobs"])

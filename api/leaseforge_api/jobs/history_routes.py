@@ -10,8 +10,8 @@ from msgspec import Struct
 
 from leaseforge.model.jobs import JobState
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
-from leaseforge_api.jobs.schemas import JobShown, job_shown
-from leaseforge_api.paging import PageRequest, QueuePageRequest
+from leaseforge_api.jobs.schemas import JobResponse, job_response
+from leaseforge_api.paging import PageRequest, QueueFilter
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -21,7 +21,7 @@ from leaseforge_control.jobs.reader import JobReader
 class HistoryPage(Struct, frozen=True):
     """One page of ended jobs. `next` is the cursor of the next page, null on the last one."""
 
-    items: list[JobShown]
+    items: list[JobResponse]
     next: str | None
 
 
@@ -30,7 +30,7 @@ async def search_history(
     job_reader: NamedDependency[JobReader],
     identity: NamedDependency[Identity],
     page: NamedDependency[PageRequest],
-    queue: QueuePageRequest = None,
+    queue: QueueFilter = None,
     in_state: Annotated[
         JobState | None, QueryParameter(name="state", description="completed, dead or cancelled.")
     ] = None,
@@ -60,11 +60,11 @@ async def search_history(
         created_by=created_by,
         created_from=from_at,
         created_before=to_at,
-        place=page.place,
+        place=page.position,
         limit=page.limit,
     )
-    items = [job_shown(job, with_payload=False, in_list=True) for job in found.items]
-    return HistoryPage(items, None if found.next is None else page.at(found.next))
+    items = [job_response(job, with_payload=False, in_list=True) for job in found.items]
+    return HistoryPage(items, None if found.next is None else page.cursor_for(found.next))
 
 
 job_history_router = Router("/jobs", route_handlers=[search_history], tags=["jobs"])

@@ -15,7 +15,7 @@ from leaseforge.model.exported_job import ExportedJob, import_job
 from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
-from leaseforge_api.jobs.requests import BulkAnswer, BulkResult, convert_jobs
+from leaseforge_api.jobs.requests import BulkResult, EnqueueManyResponse, convert_jobs
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -40,7 +40,7 @@ class ImportRequest(Struct, frozen=True, forbid_unknown_fields=True):
 )
 async def import_jobs(
     data: JSONBody[ImportRequest], store: NamedDependency[Store], identity: NamedDependency[Identity]
-) -> BulkAnswer:
+) -> EnqueueManyResponse:
     """Enqueues the jobs under new ids that derive from the old ones. A job that was imported before is a duplicate."""
 
     def convert(index: int, job: ExportedJob) -> NewJob:
@@ -51,7 +51,7 @@ async def import_jobs(
     results = list(map(_result, jobs, await store.run(enqueue_jobs(jobs))))
     created = sum(result.outcome == ResultCode.CREATED for result in results)
     log.info(log_events.JOBS_ENQUEUED, jobs=len(results), created=created)
-    return BulkAnswer([result.id for result in results], results)
+    return EnqueueManyResponse([result.id for result in results], results)
 
 
 def _result(job: NewJob, enqueued: Enqueued) -> BulkResult:

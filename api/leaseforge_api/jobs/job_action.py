@@ -12,7 +12,7 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, ResultCode
 from leaseforge_api.jobs.requests import IdempotencyKey
-from leaseforge_api.jobs.schemas import JobShown, changed_job_shown
+from leaseforge_api.jobs.schemas import JobResponse, changed_job_response
 from leaseforge_control.actions.context import ActionContext
 
 
@@ -35,7 +35,7 @@ class JobAction:
         await action(self.context, self.id, queue=before.queue, action_id=uuid.uuid5(uuid.NAMESPACE_OID, key).hex)
         return before
 
-    async def run_and_show(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> JobShown:
+    async def run_and_show(self, name: str, action: Callable[..., Awaitable[ResultCode]]) -> JobResponse:
         """Does the same and returns the job afterwards.
 
         If someone deleted the job in the meantime, returns it as it was before, with status `gone`.
@@ -43,11 +43,11 @@ class JobAction:
         identity, store = self.context.identity, self.context.store
         before = await self.run(name, action)
         try:
-            return await changed_job_shown(
+            return await changed_job_response(
                 identity, await store.run(get_job(self.id, queue=before.queue)), before=before
             )
         except JobNotFound:
-            return structs.replace(await changed_job_shown(identity, before, before=before), status="gone")
+            return structs.replace(await changed_job_response(identity, before, before=before), status="gone")
 
 
 def _job_action(

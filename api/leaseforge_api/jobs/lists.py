@@ -17,8 +17,8 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import unix_ms
-from leaseforge_api.jobs.schemas import JobShown, job_shown
-from leaseforge_api.paging import PageRequest, QueuePageRequest
+from leaseforge_api.jobs.schemas import JobResponse, job_response
+from leaseforge_api.paging import PageRequest, QueueFilter
 
 MAX_QUERY_LENGTH = 4096
 MAX_TYPES = 100
@@ -38,7 +38,7 @@ class JobPage(Struct, frozen=True):
     get no `searched`, and `of` is null. A page may have few items although `next` leads to more.
     """
 
-    items: list[JobShown]
+    items: list[JobResponse]
     total: int | None
     next: str | None
     counts: MatchCounts | UnsetType = UNSET
@@ -46,7 +46,7 @@ class JobPage(Struct, frozen=True):
     of: int | UnsetType | None = UNSET
 
 
-class Moment(Struct, frozen=True, forbid_unknown_fields=True):
+class DeadPurgeCutoff(Struct, frozen=True, forbid_unknown_fields=True):
     """The time of a read by the clock of Redis. A purge with it deletes only jobs that died before."""
 
     as_of_ms: Annotated[int, Meta(ge=0, le=2**53)]
@@ -55,7 +55,7 @@ class Moment(Struct, frozen=True, forbid_unknown_fields=True):
 class DeadPage(JobPage, frozen=True, kw_only=True):
     """One page of dead jobs. `frozen` is the time of the read, for a purge of exactly these jobs."""
 
-    frozen: Moment
+    frozen: DeadPurgeCutoff
 
 
 QueryText = Annotated[
@@ -94,7 +94,7 @@ FinishedUntil = Annotated[datetime | None, QueryParameter(description="Ended bef
 async def read_query(
     store: NamedDependency[Store],
     q: QueryText = "",
-    queue: QueuePageRequest = None,
+    queue: QueueFilter = None,
     in_states: States = None,
     group: Group = None,
     type: Type = None,
@@ -143,19 +143,19 @@ async def read_dead_page(store: Store, query: JobQuery, page: PageRequest) -> De
     return DeadPage(**structs.asdict(jobs), frozen=moment)
 
 
-async def _read_page(store: Store, query: JobQuery, page: PageRequest) -> tuple[JobPage, Moment]:
-    found = await store.run(find_jobs(query, cursor=page.place, limit=page.limit))
-    counts = await store.run(count_jobs(query)) if page.place is None else None
+async def _read_page(store: Store, query: JobQuery, page: PageRequest) -> tuple[JobPage, DeadPurgeCutoff]:
+    found = await store.run(find_jobs(query, cursor=page.position, limit=page.limit))
+    counts = await store.run(count_jobs(query)) if page.position is None else None
     total = counts.total if counts and found.total is None else found.total
     jobs = JobPage(
-        items=[job_shown(job, with_payload=False, in_list=True) for job in found.items],
+        items=[job_response(job, with_payload=False, in_list=True) for job in found.items],
         total=total,
-        next=None if found.next is None else page.at(found.next),
+        next=None if found.next is None else page.cursor_for(found.next),
         counts=_show_counts(counts) if counts else UNSET,
         searched=found.searched if total is None else UNSET,
         of=found.candidates if total is None else UNSET,
     )
-    return jobs, Moment(found.as_of_ms)
+    return jobs, DeadPurgeCutoff(found.as_of_ms)
 
 
 def _show_counts(counts: JobCounts) -> MatchCounts:

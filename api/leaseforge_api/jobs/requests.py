@@ -83,7 +83,7 @@ class BulkResult(Struct, frozen=True):
     detail: str | None
 
 
-class BulkAnswer(Struct, frozen=True):
+class EnqueueManyResponse(Struct, frozen=True):
     """Ids and results in the order of the request."""
 
     ids: list[str]

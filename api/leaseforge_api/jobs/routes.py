@@ -22,28 +22,27 @@ from leaseforge.observability import log_events, tracing
 from leaseforge.store.async_store import Store
 from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.requests import (
-    BulkAnswer,
     BulkResult,
     EnqueueManyRequest,
+    EnqueueManyResponse,
     IdempotencyKey,
     JobRequest,
     convert_jobs,
     job_from,
 )
 from leaseforge_api.jobs.schemas import (
-    JobShown,
-    LogLineShown,
-    created_job_shown,
-    gone_job_shown,
-    is_foreign,
-    log_line_shown,
-    may_read_payload,
-    shown_to,
+    JobResponse,
+    LogLineResponse,
+    created_job_response,
+    gone_job_response,
+    job_response_for,
+    log_line_response,
 )
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import can_view, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.jobs.enqueuer import Enqueuer
@@ -59,7 +58,7 @@ log = structlog.get_logger()
     "/",
     summary="Enqueue a job",
     dto=JsonBody[JobRequest],
-    responses={201: ResponseSpec(JobShown, description=HTTPStatus.CREATED.description, generate_examples=False)},
+    responses={201: ResponseSpec(JobResponse, description=HTTPStatus.CREATED.description, generate_examples=False)},
     **permission(Permission.JOBS_ENQUEUE),
 )
 async def enqueue(
@@ -81,16 +80,16 @@ async def answer_enqueue(scope: Scope, data: JobRequest, idempotency_key: str | 
     if isinstance(stored, NewJob):
         with_payload = may_read_payload(identity, stored)
         shown = await run_sized(
-            len(stored.payload), created_job_shown, stored, accepted.as_of_ms, with_payload=with_payload
+            len(stored.payload), created_job_response, stored, accepted.as_of_ms, with_payload=with_payload
         )
-    elif stored is None or is_foreign(identity, stored):
-        shown = gone_job_shown(job, accepted.id)
+    elif stored is None or not can_view(identity, stored):
+        shown = gone_job_response(job, accepted.id)
     else:
-        shown = await shown_to(identity, stored)
+        shown = await job_response_for(identity, stored)
     return _job_response(shown, 201 if accepted.is_new else 200, f"{state['root_path']}/api/jobs/{accepted.id}")
 
 
-def _job_response(job: JobShown, status: int, location: str) -> ASGIApp:
+def _job_response(job: JobResponse, status: int, location: str) -> ASGIApp:
     body = msgspec.json.encode(job)
     headers = [
         (b"location", location.encode()),
@@ -119,7 +118,7 @@ async def enqueue_many(
     store: NamedDependency[Store],
     identity: NamedDependency[Identity],
     idempotency_key: IdempotencyKey = None,
-) -> BulkAnswer:
+) -> EnqueueManyResponse:
     """Enqueues up to 1,000 jobs and returns a result for each. An idempotency key covers all jobs by position."""
     # Validating 16 MB of payloads would block the event loop.
     jobs = await asyncio.to_thread(_checked, data, identity, idempotency_key, trace_of(request.scope))
@@ -129,16 +128,16 @@ async def enqueue_many(
     ]
     created = sum(one.answer is ResultCode.CREATED for one in enqueued)
     log.info(log_events.JOBS_ENQUEUED, jobs=len(enqueued), created=created)
-    return BulkAnswer([one.id for one in enqueued], results)
+    return EnqueueManyResponse([one.id for one in enqueued], results)
 
 
 @get("/{job_id:str}", summary="Show a job", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
 async def show(
     job_id: FromPath[str], job_reader: NamedDependency[JobReader], request: Request[Identity, Any, Any]
-) -> JobShown:
+) -> JobResponse:
     """Shows one job, from the Postgres journal if Redis no longer has it. Producers can read only their own jobs."""
     identity = request.user  # faster than a dependency: with two of them, Litestar starts a task for each
-    return await shown_to(identity, check_readable(identity, await job_reader.get_job(job_id)))
+    return await job_response_for(identity, check_readable(identity, await job_reader.get_job(job_id)))
 
 
 @get(
@@ -150,11 +149,11 @@ async def log_lines(
     job_reader: NamedDependency[JobReader],
     identity: NamedDependency[Identity],
     page: NamedDependency[PageRequest],
-) -> PageResponse[LogLineShown]:
+) -> PageResponse[LogLineResponse]:
     """Log lines of the job's attempts, oldest first. The last 200 lines are kept."""
     job = check_readable(identity, await job_reader.get_job(job_id))
     lines = await store.run(get_job_log(job.queue, job.id))
-    return page.listed([log_line_shown(line) for line in page.part_of(lines)], len(lines))
+    return page.response([log_line_response(line) for line in page.slice(lines)], len(lines))
 
 
 async def readable(job_id: str, store: Store, identity: Identity) -> Job:
@@ -164,7 +163,7 @@ async def readable(job_id: str, store: Store, identity: Identity) -> Job:
 
 def check_readable(identity: Identity, job: Job) -> Job:
     """Returns the job. Raises JobNotFound if the caller may not read it."""
-    if is_foreign(identity, job):
+    if not can_view(identity, job):
         raise JobNotFound(job.id)
     return job
 

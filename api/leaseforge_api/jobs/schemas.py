@@ -11,6 +11,7 @@ from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import can_view, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.jobs.offload import content_size, run_sized
 
@@ -28,14 +29,14 @@ class Error(Struct, frozen=True):
     message: str
 
 
-class LeaseShown(Struct, frozen=True):
+class LeaseResponse(Struct, frozen=True):
     """The lease of a running job: its fencing token and expiry."""
 
     token: int
     expires_at: Instant
 
 
-class AttemptShown(Struct, frozen=True):
+class AttemptResponse(Struct, frozen=True):
     """An attempt that did not complete: failed, timeout, snoozed, crashed, released, lost or cancelled."""
 
     number: int
@@ -49,7 +50,7 @@ class AttemptShown(Struct, frozen=True):
     release: str
 
 
-class DeletionShown(Struct, frozen=True):
+class DeletionResponse(Struct, frozen=True):
     """When a job was deleted, by which user and operation, and the status that restoring gives it."""
 
     at: Instant
@@ -58,14 +59,14 @@ class DeletionShown(Struct, frozen=True):
     previous_status: str
 
 
-class ProgressShown(Struct, frozen=True):
+class ProgressResponse(Struct, frozen=True):
     """Progress reported by the running attempt."""
 
     percent: int
     note: str
 
 
-class LogLineShown(Struct, frozen=True):
+class LogLineResponse(Struct, frozen=True):
     """A log line of a job. `number` counts the lines of the attempt with this fencing `token`."""
 
     number: int
@@ -74,7 +75,7 @@ class LogLineShown(Struct, frozen=True):
     text: str
 
 
-class JobShown(Struct, frozen=True):
+class JobResponse(Struct, frozen=True):
     """A job. Options that are null use the defaults of the task or the worker.
 
     The payload is in `payload` if it is JSON, else in `payload_base64`. Values with names of secrets are masked, see
@@ -105,7 +106,7 @@ class JobShown(Struct, frozen=True):
     payload_masked: bool
     error: Error | None
     reason: str | None
-    progress: ProgressShown | None
+    progress: ProgressResponse | None
     unique_key: str | None
     key: str | None
     key_limit: int | None
@@ -120,23 +121,23 @@ class JobShown(Struct, frozen=True):
     waits_for: str | None
     follow_ups: int
     worker: str | None
-    lease: LeaseShown | None
+    lease: LeaseResponse | None
     traceparent: str | None
     created_by: str | None
     backoff: compat.Backoff | None
-    history: list[AttemptShown] | UnsetType = UNSET
+    history: list[AttemptResponse] | UnsetType = UNSET
     payload: Raw | UnsetType = UNSET
     payload_base64: str | UnsetType = UNSET
     result: Raw | UnsetType | None = UNSET
     result_base64: str | UnsetType = UNSET
-    deletion: DeletionShown | UnsetType = UNSET
+    deletion: DeletionResponse | UnsetType = UNSET
     in_journal: bool | UnsetType = UNSET
 
 
-def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShown:
+def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobResponse:
     """Builds the response for a job. Items of lists have no payload, result and history."""
     options = job.options
-    return JobShown(
+    return JobResponse(
         id=job.id,
         queue=job.queue,
         type=job.type,
@@ -160,7 +161,7 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         finished_at=instant_or_none(job.finished_at),
         error=Error(job.error.kind, job.error.message) if job.error else None,
         reason=job.reason,
-        progress=ProgressShown(job.progress.percent, job.progress.note) if job.progress else None,
+        progress=ProgressResponse(job.progress.percent, job.progress.note) if job.progress else None,
         unique_key=job.unique_key,
         key=job.key,
         key_limit=job.key_limit,
@@ -176,7 +177,7 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
         waits_for=job.waits_for,
         follow_ups=job.follow_ups,
         worker=job.worker,
-        lease=LeaseShown(job.lease.fence, instant(job.lease.expires_at)) if job.lease else None,
+        lease=LeaseResponse(job.lease.fence, instant(job.lease.expires_at)) if job.lease else None,
         traceparent=job.traceparent,
         created_by=job.created_by,
         in_journal=job.is_in_journal or UNSET,
@@ -184,43 +185,28 @@ def job_shown(job: Job, *, with_payload: bool, in_list: bool = False) -> JobShow
     )
 
 
-def _deletion(deletion: Deletion) -> DeletionShown:
-    return DeletionShown(instant(deletion.at), deletion.by, deletion.operation, deletion.previous_state)
+def _deletion(deletion: Deletion) -> DeletionResponse:
+    return DeletionResponse(instant(deletion.at), deletion.by, deletion.operation, deletion.previous_state)
 
 
-def is_foreign(identity: Identity, job: Job) -> bool:
-    """True if the caller may not see this job at all."""
-    return not (identity.can(Permission.JOBS_READ) or _is_own(identity, job))
-
-
-def may_read_payload(identity: Identity, job: Job | NewJob) -> bool:
-    """True if the caller may read the job's payload and result."""
-    return identity.can(Permission.PAYLOADS_READ) or _is_own(identity, job)
-
-
-async def shown_to(identity: Identity, job: Job) -> JobShown:
+async def job_response_for(identity: Identity, job: Job) -> JobResponse:
     """Builds the response with the fields that this caller may read."""
     with_payload = may_read_payload(identity, job)
-    return await run_sized(content_size(job), job_shown, job, with_payload=with_payload)
+    return await run_sized(content_size(job), job_response, job, with_payload=with_payload)
 
 
-async def changed_job_shown(identity: Identity, job: Job, *, before: Job) -> JobShown:
+async def changed_job_response(identity: Identity, job: Job, *, before: Job) -> JobResponse:
     """Builds the response to an action. The permission for the action does not include reading the job."""
-    if not is_foreign(identity, job):
-        return await shown_to(identity, job)
+    if can_view(identity, job):
+        return await job_response_for(identity, job)
     if _LISTED_FOR.get(before.state) in identity.permissions:
-        return job_shown(job, with_payload=False, in_list=True)
+        return job_response(job, with_payload=False, in_list=True)
     return replace(_NEVER_RUN, id=job.id, status=job.state, queue="", type="", priority=0, tags=[])
 
 
-def _is_own(identity: Identity, job: Job | NewJob) -> bool:
-    """True if the caller created the job and may read its own jobs. A token may lack that permission."""
-    return identity.can(Permission.JOBS_READ_OWN) and job.created_by == identity.username
-
-
-def log_line_shown(line: LogLine) -> LogLineShown:
+def log_line_response(line: LogLine) -> LogLineResponse:
     """Builds the response for a log line."""
-    return LogLineShown(line.number, instant(line.at), line.fence, line.text)
+    return LogLineResponse(line.number, instant(line.at), line.fence, line.text)
 
 
 def revealed_contents(job: Job) -> dict[str, Any]:
@@ -251,8 +237,8 @@ def json_or_base64(name: str, content: MaskedText) -> dict[str, Any]:
     return {f"{name}_base64": content.base64} if content.base64 is not None else {}
 
 
-def _attempt(attempt: Attempt) -> AttemptShown:
-    return AttemptShown(
+def _attempt(attempt: Attempt) -> AttemptResponse:
+    return AttemptResponse(
         number=attempt.number,
         outcome=attempt.outcome,
         worker=attempt.worker,
@@ -265,7 +251,7 @@ def _attempt(attempt: Attempt) -> AttemptShown:
     )
 
 
-def created_job_shown(job: NewJob, created_ms: int, *, with_payload: bool) -> JobShown:
+def created_job_response(job: NewJob, created_ms: int, *, with_payload: bool) -> JobResponse:
     """Builds the response that a read would give right after the job was created."""
     due = due_ms(job, created_ms)
     due_at = instant_of(due / 1000) if due > created_ms else None
@@ -283,12 +269,12 @@ def created_job_shown(job: NewJob, created_ms: int, *, with_payload: bool) -> Jo
     )
 
 
-def gone_job_shown(asked: NewJob, job_id: str) -> JobShown:
+def gone_job_response(asked: NewJob, job_id: str) -> JobResponse:
     """Builds the response for an existing job that cannot be shown, from the values of the request."""
     return _from_request(asked, job_id, "gone", instant_or_none(asked.at))
 
 
-def _from_request(asked: NewJob, job_id: str, status: str, scheduled_at: Instant | None) -> JobShown:
+def _from_request(asked: NewJob, job_id: str, status: str, scheduled_at: Instant | None) -> JobResponse:
     return replace(
         _NEVER_RUN,
         id=job_id,
@@ -308,9 +294,9 @@ def _from_request(asked: NewJob, job_id: str, status: str, scheduled_at: Instant
     )
 
 
-_NULLS: dict[str, Any] = {field.name: None for field in structs.fields(JobShown) if field.required}
+_NULLS: dict[str, Any] = {field.name: None for field in structs.fields(JobResponse) if field.required}
 _NEVER_RUN = replace(
-    JobShown(**_NULLS),
+    JobResponse(**_NULLS),
     attempts=0,
     failures=0,
     recoveries=0,

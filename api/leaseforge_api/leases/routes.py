@@ -14,9 +14,9 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant_or_none
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.jobs.schemas import JobShown
-from leaseforge_api.leases.schemas import RestartRequest, RunningLease, StackShown, lease_shown
-from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
+from leaseforge_api.jobs.schemas import JobResponse
+from leaseforge_api.leases.schemas import RestartRequest, RunningLease, StackResponse, lease_response
+from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -34,7 +34,7 @@ WorkerFilter = Annotated[str | None, QueryParameter(max_length=256, description=
 async def index(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
-    queue: QueuePageRequest = None,
+    queue: QueueFilter = None,
     job_type: TypeFilter = None,
     worker: WorkerFilter = None,
 ) -> PageResponse[RunningLease]:
@@ -43,8 +43,8 @@ async def index(
     queues = snapshot.queues if queue is None else [await store.run(get_queue(queue))]
     running = await store.run(list_running(queues))
     matches = LeaseFilter(type=job_type or "", worker=worker or "").apply(running, snapshot.workers)
-    leases = await store.run(read_leases(page.part_of(matches), snapshot))
-    return page.listed([lease_shown(lease) for lease in leases], len(matches))
+    leases = await store.run(read_leases(page.slice(matches), snapshot))
+    return page.response([lease_response(lease) for lease in leases], len(matches))
 
 
 @post(
@@ -56,10 +56,10 @@ async def index(
 )
 async def stack(
     job_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
-) -> StackShown:
+) -> StackResponse:
     """Asks the job's worker where its code is, and waits up to 8 seconds. Has no local variables; masks secrets."""
     _, found = await inspect_job(context, job_id)
-    return StackShown(found.status, found.text or None, found.message or None, instant_or_none(found.captured_at))
+    return StackResponse(found.status, found.text or None, found.message or None, instant_or_none(found.captured_at))
 
 
 @post(
@@ -69,7 +69,7 @@ async def stack(
     dto=JsonBody[RestartRequest],
     **performs(catalog.JOB_RESTART),
 )
-async def restart(job: NamedDependency[JobAction], data: JSONBody[RestartRequest | None] = None) -> JobShown:
+async def restart(job: NamedDependency[JobAction], data: JSONBody[RestartRequest | None] = None) -> JobResponse:
     """Ends the lease, fences its worker and makes the job ready, without counting a failure.
 
     The old attempt may run on, but its result is refused. A job with `cancel_requested` becomes cancelled.

@@ -46,7 +46,7 @@ class RunningLease(Struct, frozen=True):
     stop_state: StopState | None
 
 
-class StackShown(Struct, frozen=True):
+class StackResponse(Struct, frozen=True):
     """Where the code of a job is, innermost frame last. Unless `status` is `ok`, `message` says why it is missing."""
 
     status: StackStatus
@@ -55,7 +55,7 @@ class StackShown(Struct, frozen=True):
     captured_at: Instant | None
 
 
-def lease_shown(lease: LeaseInfo) -> RunningLease:
+def lease_response(lease: LeaseInfo) -> RunningLease:
     """Builds the response for a lease."""
     job, usual, progress = lease.job, lease.usual, lease.progress
     return RunningLease(

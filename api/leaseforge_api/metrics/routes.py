@@ -25,15 +25,15 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import instant, unix_s
 from leaseforge_api.metrics.schemas import (
-    HistoryShown,
-    ReleaseShown,
-    ThroughputShown,
-    TrendShown,
-    TypeShown,
-    point_shown,
-    type_shown,
+    HistoryResponse,
+    ReleaseResponse,
+    ThroughputResponse,
+    TrendResponse,
+    TypeResponse,
+    point_response,
+    type_response,
 )
-from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
+from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
@@ -53,8 +53,8 @@ async def throughput(
         BucketSize | None,
         QueryParameter(description="Seconds per interval. Default: the shortest with at most 312 intervals."),
     ] = None,
-    queue: QueuePageRequest = None,
-) -> ThroughputShown:
+    queue: QueueFilter = None,
+) -> ThroughputResponse:
     """Job counts over time. Steps of 10 s are kept for 2 h, of 5 min for 26 h, of 1 h for 8 days, of a day for 90."""
     now_s = time.time()
     to_s = now_s if to_at is None else unix_s(to_at)
@@ -68,7 +68,7 @@ async def throughput(
     # Includes the interval that contains `from`.
     series = await store.run(get_throughput(seconds=reach_s + 2 * chosen, step=chosen, queue=queue))
     points = [point for point in series.points if from_s - chosen < point.at.timestamp() < to_s]
-    return ThroughputShown(queue, chosen, [point_shown(point) for point in points])
+    return ThroughputResponse(queue, chosen, [point_response(point) for point in points])
 
 
 @get("/types", summary="List job types", **permission(Permission.METRICS_READ))
@@ -78,14 +78,14 @@ async def types(
     seconds: Annotated[
         int, QueryParameter(ge=1, le=DAY_S, description="Period in seconds up to now, at most one day.")
     ] = _DEFAULT_S,
-    queue: QueuePageRequest = None,
-) -> PageResponse[TypeShown]:
+    queue: QueueFilter = None,
+) -> PageResponse[TypeResponse]:
     """Statistics of job types by name. Each queue records 100 types and counts all others as `other`."""
     if queue is not None:
         await store.run(get_queue(queue))
     names = [queue] if queue is not None else await store.run(list_queue_names())
     shapes = sum_type_statistics([await store.run(get_type_statistics(name, seconds=seconds)) for name in names])
-    return page.listed([type_shown(shape) for shape in page.part_of(shapes)], len(shapes))
+    return page.response([type_response(shape) for shape in page.slice(shapes)], len(shapes))
 
 
 @get("/history", summary="Show run and wait times", **permission(Permission.METRICS_READ))
@@ -95,15 +95,15 @@ async def history(
     seconds: Period = DAY_S,
     ago: Annotated[int, QueryParameter(ge=0, le=MAX_HISTORY_S, description="Seconds since the period ended.")] = 0,
     job_type: Annotated[str | None, QueryParameter(name="type", description="Default: all types.")] = None,
-    queue: QueuePageRequest = None,
-) -> HistoryShown:
+    queue: QueueFilter = None,
+) -> HistoryResponse:
     """Counts and percentiles over time: by 5 min for up to 6 hours, by hour for 8 days, then by UTC day."""
     if queue is not None:
         await store.run(get_queue(queue))
     async with history_lock:
         period = await store.run(get_history(queue, seconds=seconds, ago_s=ago, job_type=job_type))
     timeline = period.timeline(job_type)
-    return HistoryShown(instant(period.start), period.step_s, timeline.total, list(timeline.points))
+    return HistoryResponse(instant(period.start), period.step_s, timeline.total, list(timeline.points))
 
 
 @get("/trends", summary="Compare job types with last week", **permission(Permission.METRICS_READ))
@@ -115,22 +115,22 @@ async def trends(
     ago: Annotated[
         int, QueryParameter(ge=1, le=MAX_HISTORY_S, description="Seconds since the earlier period ended.")
     ] = WEEK_S,
-    queue: QueuePageRequest = None,
-) -> PageResponse[TrendShown]:
+    queue: QueueFilter = None,
+) -> PageResponse[TrendResponse]:
     """Each job type now and in an earlier period, the greatest slowdown first."""
     if queue is not None:
         await store.run(get_queue(queue))
     async with history_lock:
         found = await store.run(compare_types(queue, seconds=seconds, ago_s=ago))
-    items = [TrendShown(trend.type, trend.now, trend.before, trend.change) for trend in page.part_of(found)]
-    return page.listed(items, len(found))
+    items = [TrendResponse(trend.type, trend.now, trend.before, trend.change) for trend in page.slice(found)]
+    return page.response(items, len(found))
 
 
 @get("/releases", summary="List releases", **permission(Permission.METRICS_READ))
-async def releases(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[ReleaseShown]:
+async def releases(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[ReleaseResponse]:
     """The latest 500 releases that workers reported, newest first."""
     found = await store.run(list_releases())
-    return page.listed([ReleaseShown(name, instant(at)) for at, name in page.part_of(found[::-1])], len(found))
+    return page.response([ReleaseResponse(name, instant(at)) for at, name in page.slice(found[::-1])], len(found))
 
 
 metrics_router = Router("/metrics", route_handlers=[throughput, types, history, trends, releases], tags=["metrics"])

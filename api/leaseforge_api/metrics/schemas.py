@@ -7,7 +7,7 @@ from leaseforge.features.statistics.trends import Summary
 from leaseforge_api.field_types import Instant, instant
 
 
-class PointShown(Struct, frozen=True):
+class PointResponse(Struct, frozen=True):
     """Counts for the `step_seconds` after `at`. `failed` and `fenced` count attempts, the others jobs."""
 
     at: Instant
@@ -20,12 +20,12 @@ class PointShown(Struct, frozen=True):
     fenced: int
 
 
-class ThroughputShown(Struct, frozen=True):
+class ThroughputResponse(Struct, frozen=True):
     """A time series, oldest first, for one queue or (null) all. The last interval may not be over yet."""
 
     queue: str | None
     step_seconds: int
-    points: list[PointShown]
+    points: list[PointResponse]
 
 
 class Quantiles(Struct, frozen=True):
@@ -39,7 +39,7 @@ class Quantiles(Struct, frozen=True):
     p99: float | None
 
 
-class TypeShown(Struct, frozen=True):
+class TypeResponse(Struct, frozen=True):
     """Statistics of one job type: completed and failed attempts, dead jobs, wait and run times."""
 
     type: str
@@ -50,7 +50,7 @@ class TypeShown(Struct, frozen=True):
     run_ms: Quantiles
 
 
-class HistoryShown(Struct, frozen=True):
+class HistoryResponse(Struct, frozen=True):
     """A period: its `total`, and one point for each `step_seconds` from `start`."""
 
     start: Instant
@@ -59,7 +59,7 @@ class HistoryShown(Struct, frozen=True):
     points: list[Summary]
 
 
-class TrendShown(Struct, frozen=True):
+class TrendResponse(Struct, frozen=True):
     """A job type in two periods. A `change` of 0.38 is a 38% longer p95 run time; null with under 20 attempts."""
 
     type: str
@@ -68,16 +68,16 @@ class TrendShown(Struct, frozen=True):
     change: float | None
 
 
-class ReleaseShown(Struct, frozen=True):
+class ReleaseResponse(Struct, frozen=True):
     """A release and the start of its first worker."""
 
     name: str
     started_at: Instant
 
 
-def point_shown(point: Point) -> PointShown:
+def point_response(point: Point) -> PointResponse:
     """Builds the response for one interval."""
-    return PointShown(
+    return PointResponse(
         at=instant(point.at),
         enqueued=point.enqueued,
         completed=point.completed,
@@ -89,9 +89,9 @@ def point_shown(point: Point) -> PointShown:
     )
 
 
-def type_shown(shape: TypeStatistics) -> TypeShown:
+def type_response(shape: TypeStatistics) -> TypeResponse:
     """Builds the response for a job type."""
-    return TypeShown(
+    return TypeResponse(
         type=shape.type,
         completed=shape.completed,
         failed=shape.failed,

@@ -13,6 +13,7 @@ import msgspec
 
 from leaseforge_api.compat import hide_old_fields
 from leaseforge_api.errors import MEDIA_TYPE, Problem
+from leaseforge_api.openapi.names import PUBLISHED_NAMES
 from leaseforge_api.paging import PageResponse
 from leaseforge_auth.audit.entries import MAX_REASON
 
@@ -70,7 +71,7 @@ def document(schema: dict[str, Any], *, root_path: str = "") -> dict[str, Any]:
     }
     components = schema["components"] | {"schemas": schemas, "responses": problems}
     completed = schema | {"servers": [{"url": root_path or "/"}], "paths": paths, "components": components}
-    renamed: dict[str, Any] = _renamed(completed)
+    renamed: dict[str, Any] = _renamed(completed, _published_names(schemas))
     return renamed
 
 
@@ -188,15 +189,23 @@ def _subclasses(of: type[Any]) -> Iterable[type[Any]]:
         yield from _subclasses(one)
 
 
-def _renamed(value: Any) -> Any:
-    """Renames the schemas of lists: `PageResponse_Queue_` becomes `QueueList`."""
+def _renamed(value: Any, names: Mapping[str, str]) -> Any:
+    """Replaces the names of schemas in keys, titles and references."""
     if isinstance(value, dict):
-        return {
-            _PAGE.sub(r"\1List", key) if key.startswith("PageResponse_") else key: _renamed(one)
-            for key, one in value.items()
-        }
+        return {names.get(key, key): _renamed(one, names) for key, one in value.items()}
     if isinstance(value, list):
-        return [_renamed(one) for one in value]
-    if isinstance(value, str) and value.startswith(f"{_REF}PageResponse_"):
-        return _PAGE.sub(r"\1List", value)
-    return value
+        return [_renamed(one, names) for one in value]
+    return names.get(value, value) if isinstance(value, str) else value
+
+
+def _published_names(schemas: Iterable[str]) -> dict[str, str]:
+    """Maps names, titles and references to their published form. `PageResponse_Queue_` becomes `QueueList`."""
+    names = {}
+    for name in schemas:
+        published = PUBLISHED_NAMES.get(name, name)
+        if page := _PAGE.fullmatch(name):
+            item = PUBLISHED_NAMES.get(page[1], page[1])
+            published = f"{item}List"
+            names[f"PageResponse[{page[1]}]"] = f"PageResponse[{item}]"
+        names |= {name: published, _REF + name: _REF + published}
+    return names

@@ -1,6 +1,6 @@
-"""Operation ids and tags of the OpenAPI document.
+"""Operation ids, tags and schema names of the OpenAPI document.
 
-The id is derived from the route's `summary`. Generated clients use it as the name of the method.
+The operation id is derived from the route's `summary`. Generated clients use it as the name of the method.
 """
 
 import re
@@ -39,6 +39,38 @@ _GROUPS: Final[Mapping[str, str]] = {
 }
 TAGS: Final = [Tag(name=name, description=text) for name, text in _GROUPS.items()]
 """The tags in their display order."""
+
+PUBLISHED_NAMES: Final[Mapping[str, str]] = {
+    "AttemptResponse": "AttemptShown",
+    "BulkCountsResponse": "BulkCountsShown",
+    "BulkOperationResponse": "BulkOperationShown",
+    "DeadPurgeCutoff": "Moment",
+    "DeletionResponse": "DeletionShown",
+    "EnqueueManyResponse": "BulkAnswer",
+    "ErrorGroupResponse": "ErrorGroupShown",
+    "HistoryResponse": "HistoryShown",
+    "IncidentResponse": "IncidentShown",
+    "JobResponse": "JobShown",
+    "LeaseResponse": "LeaseShown",
+    "LimitsResponse": "LimitsShown",
+    "LogLineResponse": "LogLineShown",
+    "LoginResponse": "LoginAnswer",
+    "NewTokenResponse": "NewTokenAnswer",
+    "OutcomesResponse": "OutcomesShown",
+    "PointResponse": "PointShown",
+    "ProgressResponse": "ProgressShown",
+    "PurgeResponse": "PurgeAnswer",
+    "QueuePurgeCutoff": "Frozen",
+    "RateResponse": "RateShown",
+    "ReleaseResponse": "ReleaseShown",
+    "RunResponse": "RunShown",
+    "ScheduleResponse": "ScheduleShown",
+    "StackResponse": "StackShown",
+    "ThroughputResponse": "ThroughputShown",
+    "TrendResponse": "TrendShown",
+    "TypeResponse": "TypeShown",
+}
+"""Schemas whose name differs from their class. Generated clients depend on these names."""
 
 
 def operation_id(handler: HTTPRouteHandler, _method: object, _path: object) -> str:

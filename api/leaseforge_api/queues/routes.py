@@ -16,16 +16,16 @@ from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
-from leaseforge_api.jobs.schemas import JobShown, job_shown
+from leaseforge_api.jobs.schemas import JobResponse, job_response
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.queues.schemas import (
     ConfigureRequest,
-    Frozen,
-    PurgeAnswer,
     PurgeRequest,
+    PurgeResponse,
     Queue,
     QueueAction,
     QueuePauseRequest,
+    QueuePurgeCutoff,
     queue,
 )
 from leaseforge_api.redaction import redact
@@ -45,9 +45,9 @@ async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest
     """All queues by name."""
     snapshot = Snapshot.of(await store.run(list_queues()), await store.run(list_all_workers()))
     infos = snapshot.queues
-    shown = page.part_of(infos)
+    shown = page.slice(infos)
     rates = await store.run(get_rates([info.name for info in shown]))
-    return page.listed([queue(info, rate, snapshot) for info, rate in zip(shown, rates, strict=True)], len(infos))
+    return page.response([queue(info, rate, snapshot) for info, rate in zip(shown, rates, strict=True)], len(infos))
 
 
 @get("/{name:str}", summary="Show a queue", **permission(Permission.QUEUES_READ))
@@ -62,7 +62,7 @@ async def jobs(
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
     in_state: State = JobState.READY,
-) -> PageResponse[JobShown]:
+) -> PageResponse[JobResponse]:
     """The queue's jobs in one state, without payloads.
 
     Ready jobs are in claim order, scheduled and retrying ones by due time, running ones by lease expiry, finished ones
@@ -70,7 +70,7 @@ async def jobs(
     """
     await store.run(get_queue(name))
     found = await store.run(list_jobs(name, in_state, offset=page.offset, limit=page.limit))
-    return page.listed([job_shown(job, with_payload=False, in_list=True) for job in found.items], found.total)
+    return page.response([job_response(job, with_payload=False, in_list=True) for job in found.items], found.total)
 
 
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
@@ -87,7 +87,7 @@ async def held_keys(
 ) -> PageResponse[HeldKey]:
     """The keys whose jobs wait for a slot, the key with the most jobs first."""
     found = await store.run(list_held_keys(name, offset=page.offset, limit=page.limit))
-    return page.listed(list(found.items), found.total)
+    return page.response(list(found.items), found.total)
 
 
 @patch(
@@ -152,13 +152,13 @@ async def purge(
     store: NamedDependency[Store],
     context: NamedDependency[ActionContext],
     data: JSONBody[PurgeRequest | None] = None,
-) -> PurgeAnswer:
+) -> PurgeResponse:
     """Deletes the queue's ready and held jobs: those that existed at `frozen`, or those that exist now."""
     info = await store.run(get_queue(name))
-    frozen = data.frozen if data and data.frozen is not UNSET else Frozen(info.sequence, info.as_of_ms)
+    frozen = data.frozen if data and data.frozen is not UNSET else QueuePurgeCutoff(info.sequence, info.as_of_ms)
     erase = data is not None and data.erase
     purged = await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
-    return PurgeAnswer(purged.removed, purged.restorable, purged.operation)
+    return PurgeResponse(purged.removed, purged.restorable, purged.operation)
 
 
 async def _changed(context: ActionContext, name: str) -> Queue:

@@ -22,21 +22,21 @@ def _ms(value: float | UnsetType | None) -> int | UnsetType | None:
     return round(value * 1000) if isinstance(value, int | float) else value
 
 
-class Frozen(Struct, frozen=True):
+class QueuePurgeCutoff(Struct, frozen=True):
     """The moment of a read. A purge with it deletes only jobs that existed then."""
 
     sequence: Annotated[int, Meta(ge=0, le=2**53)]
     as_of_ms: Annotated[int, Meta(ge=0, le=2**53)]
 
 
-class RateShown(Struct, frozen=True):
+class RateResponse(Struct, frozen=True):
     """Jobs per second."""
 
     enqueued: float
     completed: float
 
 
-class LimitsShown(Struct, frozen=True):
+class LimitsResponse(Struct, frozen=True):
     """Limits of the queue. Null means no limit, or the default retention."""
 
     max_running: int | None
@@ -67,10 +67,10 @@ class Queue(Struct, frozen=True):
     claimed_ahead: int
     held: int
     oldest_ready_seconds: float | None
-    rate: RateShown
-    limits: LimitsShown
+    rate: RateResponse
+    limits: LimitsResponse
     totals: dict[str, int]
-    frozen: Frozen
+    frozen: QueuePurgeCutoff
 
 
 class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):
@@ -125,12 +125,12 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
 class PurgeRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """Which ready jobs to delete: those that existed at `frozen`, a value of the queue. Default: now."""
 
-    frozen: Frozen | UnsetType = UNSET
+    frozen: QueuePurgeCutoff | UnsetType = UNSET
     erase: bool = False
     reason: Reason | None = None
 
 
-class PurgeAnswer(Struct, frozen=True):
+class PurgeResponse(Struct, frozen=True):
     """The number of deleted jobs. The bulk action `restore` with `operation:<operation>` restores the `restorable`."""
 
     removed: Annotated[int, Meta(ge=0)]
@@ -149,16 +149,16 @@ def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
         claimed_ahead=info.claimed_ahead,
         held=info.held,
         oldest_ready_seconds=info.oldest_ready_s,
-        rate=RateShown(rate.enqueued, rate.completed),
-        limits=limits_shown(info.limits),
+        rate=RateResponse(rate.enqueued, rate.completed),
+        limits=limits_response(info.limits),
         totals=dict(info.totals),
-        frozen=Frozen(info.sequence, info.as_of_ms),
+        frozen=QueuePurgeCutoff(info.sequence, info.as_of_ms),
     )
 
 
-def limits_shown(limits: QueueLimits) -> LimitsShown:
+def limits_response(limits: QueueLimits) -> LimitsResponse:
     """Builds the response for a queue's limits."""
-    return LimitsShown(
+    return LimitsResponse(
         max_running=limits.max_running,
         key_limit=limits.key_limit,
         rate_per_second=limits.rate,

@@ -19,17 +19,17 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
-from leaseforge_api.paging import PageRequest, PageResponse, QueuePageRequest
+from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
 from leaseforge_api.redaction import redact
 from leaseforge_api.schedules.schemas import (
     PauseScheduleRequest,
-    RunShown,
+    RunResponse,
     SchedulePreview,
     ScheduleRequest,
-    ScheduleShown,
+    ScheduleResponse,
     api_field_names,
-    run_shown,
-    schedule_shown,
+    run_response,
+    schedule_response,
 )
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.identity import Identity
@@ -55,13 +55,13 @@ ActionKey = Annotated[
 
 @get("/schedules", summary="List schedules", **permission(Permission.SCHEDULES_READ))
 async def index(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest], queue: QueuePageRequest = None
-) -> PageResponse[ScheduleShown]:
+    store: NamedDependency[Store], page: NamedDependency[PageRequest], queue: QueueFilter = None
+) -> PageResponse[ScheduleResponse]:
     """Schedules by queue and name, each with its last 20 runs."""
     found = await store.run(list_schedules(queue=queue, offset=page.offset, limit=page.limit))
     # Evaluating 100 cron expressions would block the event loop.
-    items = await asyncio.to_thread(lambda: [schedule_shown(info, with_payload=False) for info in found.schedules])
-    return page.listed(items, found.total)
+    items = await asyncio.to_thread(lambda: [schedule_response(info, with_payload=False) for info in found.schedules])
+    return page.response(items, found.total)
 
 
 @get("/schedule-preview", summary="Preview a schedule", sync_to_thread=True, **permission(Permission.SCHEDULES_READ))
@@ -80,7 +80,7 @@ def preview(
 @get("/schedules/{schedule:str}", summary="Show a schedule", **permission(Permission.SCHEDULES_READ))
 async def show(
     schedule: FromPath[str], store: NamedDependency[Store], identity: NamedDependency[Identity], queue: InQueue = None
-) -> ScheduleShown:
+) -> ScheduleResponse:
     """One schedule with its last 50 runs."""
     return await _shown(identity, await store.run(get_schedule(schedule, queue=queue)))
 
@@ -93,7 +93,7 @@ async def show(
 )
 async def save(
     schedule: FromPath[str], data: JSONBody[ScheduleRequest], context: NamedDependency[ActionContext]
-) -> ScheduleShown:
+) -> ScheduleResponse:
     """Creates or replaces a schedule. Its runs and its pause stay. Also needs `jobs:enqueue`."""
     with api_field_names():
         when = data.to_schedule()
@@ -113,7 +113,7 @@ async def pause(
     context: NamedDependency[ActionContext],
     data: JSONBody[PauseScheduleRequest | None] = None,
     queue: InQueue = None,
-) -> ScheduleShown:
+) -> ScheduleResponse:
     """Stops new runs. Due times during the pause get no job, not even later."""
     info = await actions.pause_schedule(context, schedule, queue, data.until if data else None)
     return await _shown(context.identity, info)
@@ -131,7 +131,7 @@ async def resume(
     context: NamedDependency[ActionContext],
     data: JSONBody[ActionRequest | None] = None,
     queue: InQueue = None,
-) -> ScheduleShown:
+) -> ScheduleResponse:
     """Ends a pause. The schedule continues with its next future due time."""
     return await _shown(context.identity, await actions.resume_schedule(context, schedule, queue))
 
@@ -149,9 +149,9 @@ async def run(
     data: JSONBody[ActionRequest | None] = None,
     queue: InQueue = None,
     idempotency_key: ActionKey = None,
-) -> RunShown:
+) -> RunResponse:
     """Adds a run now, also during a pause. The overlap policy applies: check `outcome`."""
-    return run_shown(await actions.run_schedule(context, schedule, queue, _action_id(context, idempotency_key)))
+    return run_response(await actions.run_schedule(context, schedule, queue, _action_id(context, idempotency_key)))
 
 
 @post(
@@ -167,7 +167,7 @@ async def skip(
     data: JSONBody[ActionRequest | None] = None,
     queue: InQueue = None,
     idempotency_key: ActionKey = None,
-) -> ScheduleShown:
+) -> ScheduleResponse:
     """Skips the next run, or the late one."""
     info = await actions.skip_next_run(context, schedule, queue, _action_id(context, idempotency_key))
     return await _shown(context.identity, info)
@@ -197,9 +197,9 @@ def _action_id(context: ActionContext, key: str | None) -> str | None:
     return uuid.uuid5(uuid.NAMESPACE_OID, f"{context.identity.username}\0{key}").hex if key else None
 
 
-async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleShown:
+async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleResponse:
     with_payload = identity.can(Permission.PAYLOADS_READ)
-    response = await run_sized(len(info.job.payload), schedule_shown, info, with_payload=with_payload)
+    response = await run_sized(len(info.job.payload), schedule_response, info, with_payload=with_payload)
     return redact(response, identity, Permission.SCHEDULES_READ, keep=("name", "queue", "paused", "paused_until"))
 
 

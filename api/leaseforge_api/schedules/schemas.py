@@ -81,7 +81,7 @@ class SchedulePreview(Struct, frozen=True):
     next_runs: list[Instant]
 
 
-class RunShown(Struct, frozen=True):
+class RunResponse(Struct, frozen=True):
     """A run. Only the outcome `enqueued` has a job. `missed` counts earlier due times that passed without a worker."""
 
     due_at: Instant
@@ -115,7 +115,7 @@ class JobTemplate(Struct, frozen=True):
     payload_base64: str | UnsetType = UNSET
 
 
-class ScheduleShown(Struct, frozen=True):
+class ScheduleResponse(Struct, frozen=True):
     """A schedule with its next five due times and its last runs, newest first.
 
     While a worker has it in its code (`declared`), it cannot be replaced or deleted. `late_seconds` is set when the
@@ -138,13 +138,13 @@ class ScheduleShown(Struct, frozen=True):
     paused_until: Instant | None
     late_seconds: float | None
     next_runs: list[Instant]
-    runs: list[RunShown]
+    runs: list[RunResponse]
 
 
-def schedule_shown(info: ScheduleInfo, *, with_payload: bool) -> ScheduleShown:
+def schedule_response(info: ScheduleInfo, *, with_payload: bool) -> ScheduleResponse:
     """Builds the response for a schedule."""
     when = info.when
-    return ScheduleShown(
+    return ScheduleResponse(
         name=info.name,
         queue=info.queue,
         description=when.description,
@@ -161,13 +161,13 @@ def schedule_shown(info: ScheduleInfo, *, with_payload: bool) -> ScheduleShown:
         paused_until=instant_or_none(info.paused_until),
         late_seconds=info.late_by,
         next_runs=[instant(due) for due in next_runs(info)],
-        runs=[run_shown(run) for run in info.runs],
+        runs=[run_response(run) for run in info.runs],
     )
 
 
-def run_shown(run: ScheduleRun) -> RunShown:
+def run_response(run: ScheduleRun) -> RunResponse:
     """Builds the response for a run."""
-    return RunShown(
+    return RunResponse(
         due_at=instant(run.due_at),
         fired_at=instant(run.fired_at),
         outcome=run.outcome,

@@ -23,10 +23,10 @@ from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
 from leaseforge_api.jobs.routes import readable, trace_of
-from leaseforge_api.jobs.schemas import is_foreign
 from leaseforge_api.server.bodies import JsonBody, read_json
 from leaseforge_api.taskforge.schemas import STATUS, TaskForgeEnqueue, TaskForgeJob, taskforge_job
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import can_view
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
 from leaseforge_control.actions import catalog
@@ -110,7 +110,7 @@ async def retry(job: NamedDependency[JobAction]) -> TaskForgeJob:
     """Makes a dead job ready again with all its attempts. Fails with 409 if it is not dead."""
     before = await job.run("retry", retry_job)
     identity, retried = job.context.identity, await job.context.store.run(get_job(job.id, queue=before.queue))
-    if is_foreign(identity, retried) and not identity.can(Permission.DLQ_READ):
+    if not can_view(identity, retried) and not identity.can(Permission.DLQ_READ):
         return TaskForgeJob(retried.id, type="", status=STATUS[retried.state], priority=0, max_retries=0, attempts=0)
     return await taskforge_job(retried, identity)
 

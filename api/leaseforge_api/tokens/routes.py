@@ -11,7 +11,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.field_types import instant_of
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.server.bodies import JsonBody
-from leaseforge_api.tokens.schemas import NewTokenAnswer, Token, TokenRequest, instant_or_never, token
+from leaseforge_api.tokens.schemas import NewTokenResponse, Token, TokenRequest, instant_or_never, token
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
@@ -21,7 +21,7 @@ from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.tokens import create_token, revoke_token
 
-Of = Annotated[
+OwnerFilter = Annotated[
     str, QueryParameter(name="user", max_length=64, description="Another account's tokens, or `*` for all of them.")
 ]
 
@@ -31,7 +31,7 @@ async def index(
     identity: NamedDependency[Identity],
     api_tokens: NamedDependency[ApiTokens],
     page: NamedDependency[PageRequest],
-    of: Of = "",
+    of: OwnerFilter = "",
 ) -> PageResponse[Token]:
     """Your own tokens, newest first. Other users' tokens need `tokens:read`."""
     is_own = identity.kind != "api_token" and of in ("", identity.username)
@@ -39,7 +39,7 @@ async def index(
         raise NotPermitted(Permission.TOKENS_READ)
     owner = None if of == "*" else of or identity.username
     found, total = await api_tokens.listed(owner, offset=page.offset, limit=page.limit)
-    return page.listed([token(one) for one in found], total)
+    return page.response([token(one) for one in found], total)
 
 
 @post(
@@ -53,7 +53,7 @@ async def create(
     data: JSONBody[TokenRequest],
     context: NamedDependency[ActionContext],
     api_tokens: NamedDependency[ApiTokens],
-) -> NewTokenAnswer:
+) -> NewTokenResponse:
     """Creates a token. Only this response shows it. A service token needs `tokens:write`."""
     created = await create_token(
         context,
@@ -64,7 +64,7 @@ async def create(
         permissions=data.permissions,
         ttl_s=data.expires_in_seconds,
     )
-    return NewTokenAnswer(
+    return NewTokenResponse(
         created.id, created.text, instant_of(created.created_at_ms / 1000), instant_or_never(created.expires_at_ms)
     )
 

@@ -20,7 +20,7 @@ class TokenRequest(Struct, frozen=True, forbid_unknown_fields=True):
     reason: Reason | UnsetType = UNSET
 
 
-class NewTokenAnswer(Struct, frozen=True):
+class NewTokenResponse(Struct, frozen=True):
     """A new token. Only this response has the value in `token`."""
 
     id: str

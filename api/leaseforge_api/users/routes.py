@@ -26,7 +26,7 @@ from leaseforge_control.actions.users import change_user, create_user
 async def index(users: NamedDependency[Users], page: NamedDependency[PageRequest]) -> PageResponse[Account]:
     """All accounts by name."""
     found, total = await users.listed(offset=page.offset, limit=page.limit)
-    return page.listed([account(info) for info in found], total)
+    return page.response([account(info) for info in found], total)
 
 
 @post("/", summary="Create a user", dto=JsonBody[UserRequest], **performs(catalog.USER_CREATE))

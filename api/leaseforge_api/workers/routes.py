@@ -24,7 +24,7 @@ from leaseforge_control.actions.workers import send_command
 async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[Worker]:
     """Workers by last heartbeat, newest first. A worker that stopped reporting is listed as lost for a while."""
     found = await store.run(list_workers(offset=page.offset, limit=page.limit))
-    return page.listed([worker(info) for info in found.items], found.total)
+    return page.response([worker(info) for info in found.items], found.total)
 
 
 @get("/{worker_id:str}", summary="Show a worker", **permission(Permission.WORKERS_READ))

@@ -29,7 +29,7 @@ from leaseforge_control.actions import catalog
 @get("/account", **any_identity())
 async def show_account(
     ctx: NamedDependency[RequestContext],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     users: NamedDependency[Users],
     sessions: NamedDependency[Sessions],
     api_tokens: NamedDependency[ApiTokens],
@@ -39,7 +39,7 @@ async def show_account(
     tokens, _ = await api_tokens.listed(ctx.user, offset=0)
     page = {
         "account": UserPage(user, await sessions.listed(ctx.user), sessions.public_id(ctx.request.auth), tokens),
-        "can_use_password": await accounts.allows_password(ctx.user),
+        "can_use_password": await password_login.allows_password(ctx.user),
     }
     return await ctx.render("account/index.html", page, PageInfo("Account", "account"))
 
@@ -53,7 +53,7 @@ async def show_password_form(ctx: NamedDependency[RequestContext]) -> Response[s
 @post("/account/password", **any_identity(audit="password.change"))
 async def change_password(
     ctx: NamedDependency[RequestContext],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     users: NamedDependency[Users],
     sessions: NamedDependency[Sessions],
     client_address: NamedDependency[str],
@@ -61,7 +61,7 @@ async def change_password(
     """Changes the password. All sessions end, and this browser gets a new one."""
     form = await ctx.form()
     try:
-        account = await accounts.check_password(
+        account = await password_login.check_password(
             ctx.user,
             form.text("current"),
             address=client_address,

@@ -45,14 +45,14 @@ async def show_history(
             state=next((state for state in ENDED if state == filters["state"]), None),
             tag=filters["tag"] or None,
             created_by=filters["created_by"] or None,
-            place=page.place,
+            place=page.position,
             limit=page.limit,
         )
         jobs = found.items
         if found.next:
             # The cursor is valid only with exactly the same filters.
             kept = [(name, value) for name, value in query.multi_items() if name != "cursor"]
-            older = f"{PATH}?{urlencode([*kept, ('cursor', page.at(found.next))])}"
+            older = f"{PATH}?{urlencode([*kept, ('cursor', page.cursor_for(found.next))])}"
     states = (("", "Any"), *((state.value, STATE_LABELS[state].capitalize()) for state in ENDED))
     shown = HistoryPage(jobs, filters, states, older, is_on=job_reader.history is not None)
     return await ctx.render("jobs/history.html", shown, PageInfo("Job history", "jobs"))

@@ -47,7 +47,7 @@ async def show_login(
     request: ConsoleRequest,
     console: NamedDependency[Console],
     sessions: NamedDependency[Sessions],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     sso: NamedDependency[SingleSignOn],
     next_page: Annotated[str, QueryParameter(name="next")] = HOME,
     password: FromQuery[str] = "",
@@ -61,7 +61,7 @@ async def show_login(
     session_id = request.cookies.get(sessions.cookie.name, "")
     if session_id and await sessions.read(session_id):
         return Redirect(console.settings.root_path + back, status_code=htmx.SEE_OTHER)
-    page = login_page(accounts, sso, "", back, None, wants_form=bool(password))
+    page = login_page(password_login, sso, "", back, None, wants_form=bool(password))
     return console.render_plain(request, "login/index.html", replace(page, undone=bool(undone), expired=bool(expired)))
 
 
@@ -69,7 +69,7 @@ async def show_login(
 async def log_in(
     request: ConsoleRequest,
     console: NamedDependency[Console],
-    accounts: NamedDependency[PasswordLogin],
+    password_login: NamedDependency[PasswordLogin],
     sessions: NamedDependency[Sessions],
     sso: NamedDependency[SingleSignOn],
     client_address: NamedDependency[str],
@@ -78,7 +78,7 @@ async def log_in(
     """Creates a session. The error does not reveal whether the username exists."""
     back = local_path(data.next) or HOME
     try:
-        account = await accounts.authenticate(
+        account = await password_login.authenticate(
             data.username,
             data.password,
             address=client_address,
@@ -89,11 +89,11 @@ async def log_in(
         return _render_needs_https(request, console, back)
     except TryAgainLater as error:
         problem = f"{str(error).capitalize()}. Try again in {duration(error.retry_after_s)}."
-        page = login_page(accounts, sso, data.username, back, problem, wants_form=True)
+        page = login_page(password_login, sso, data.username, back, problem, wants_form=True)
         return console.render_plain(request, "login/index.html", replace(page, undone=bool(data.undone)), status=429)
     session = await _create_session(request, sessions, account, client_address) if account else None
     if session is None:
-        page = login_page(accounts, sso, data.username, back, _WRONG, wants_form=True)
+        page = login_page(password_login, sso, data.username, back, _WRONG, wants_form=True)
         again = replace(page, undone=bool(data.undone))
         return console.render_plain(request, "login/index.html", again, status=HTTPStatus.UNAUTHORIZED)
     if back == HOME and account is not None and Permission.QUEUES_READ not in permissions_of(account.roles):

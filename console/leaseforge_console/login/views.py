@@ -48,17 +48,17 @@ class SsoErrorPage:
 
 
 def login_page(
-    accounts: PasswordLogin, sso: SingleSignOn, username: str, back: str, problem: str | None, *, wants_form: bool
+    password_login: PasswordLogin, sso: SingleSignOn, username: str, back: str, problem: str | None, *, wants_form: bool
 ) -> LoginPage:
     """Builds the page. If only emergency accounts have passwords, the form appears only with `wants_form`."""
-    is_emergency_only = bool(accounts.password_for)
+    is_emergency_only = bool(password_login.password_for)
     return LoginPage(
         username,
         back,
         problem,
         provider=sso.settings.provider,
         sso_path=f"{LOGIN_PATH}?return_to={quote(back, safe='/')}" if sso.settings.is_on else "",
-        has_form=accounts.password_for is None or (is_emergency_only and wants_form),
+        has_form=password_login.password_for is None or (is_emergency_only and wants_form),
         is_emergency_only=is_emergency_only,
     )
 

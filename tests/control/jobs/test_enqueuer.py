@@ -19,7 +19,7 @@ from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.call import Call
-from leaseforge_api.jobs.schemas import created_job_shown, job_shown
+from leaseforge_api.jobs.schemas import created_job_response, job_response
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs import enqueuer as module
 from leaseforge_control.jobs.enqueuer import Accepted, Enqueuer
@@ -111,8 +111,8 @@ async def test_a_lone_job_is_answered_as_a_read_would_answer_it(enqueuer: Enqueu
         assert isinstance(accepted.job, NewJob)
         read = await store.run(get_job(job.id))
         for with_payload in (True, False):
-            answer = created_job_shown(accepted.job, accepted.as_of_ms, with_payload=with_payload)
-            assert answer == job_shown(read, with_payload=with_payload)
+            answer = created_job_response(accepted.job, accepted.as_of_ms, with_payload=with_payload)
+            assert answer == job_response(read, with_payload=with_payload)
 
 
 @pytest.mark.parametrize("is_alone", [True])

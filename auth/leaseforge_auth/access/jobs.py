@@ -1,0 +1,20 @@
+"""Who may read a job. The HTTP API and the gRPC gateway share these rules."""
+
+from leaseforge.model.jobs import Job, NewJob
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+
+
+def can_view(identity: Identity, job: Job) -> bool:
+    """True if the caller may see this job."""
+    return identity.can(Permission.JOBS_READ) or _is_own(identity, job)
+
+
+def may_read_payload(identity: Identity, job: Job | NewJob) -> bool:
+    """True if the caller may read the job's payload and result."""
+    return identity.can(Permission.PAYLOADS_READ) or _is_own(identity, job)
+
+
+def _is_own(identity: Identity, job: Job | NewJob) -> bool:
+    """True if the caller created the job and may read its own jobs. A token may lack that permission."""
+    return identity.can(Permission.JOBS_READ_OWN) and job.created_by == identity.username

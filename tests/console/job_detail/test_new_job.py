@@ -1,6 +1,7 @@
 """A job submitted by hand: checked with all problems at once, made once, and told what will become of it."""
 
 import json
+import re
 from collections.abc import Callable
 from contextvars import copy_context
 from datetime import UTC, datetime
@@ -202,7 +203,7 @@ async def test_roles_see_no_more_than_they_may(visit: Callable[[Role], Any], sto
     made = await producer.post(PATH, sent)
 
     assert "hidden-queue" not in page
-    assert "ada" not in page
+    assert not re.search(r"\bada\b", page)
     assert typed_in(example.text) == "{}"
     assert (made.status_code, made.headers["location"]) == (303, PATH)
     assert "Created job" in words((await producer.get(PATH)).text)

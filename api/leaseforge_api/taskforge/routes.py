@@ -17,7 +17,7 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Batch, Plan
+from leaseforge.store.call import Pipeline, Plan
 from leaseforge_api.action_access import performs
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
@@ -118,7 +118,7 @@ async def retry(job: NamedDependency[JobAction]) -> TaskForgeJob:
 def _dead(limit: int) -> Plan[list[Job]]:
     """Reads dead jobs with their payloads. Skips jobs that were retried meanwhile."""
     found = yield from find_jobs(parse_query("state:dead"), limit=limit)
-    whole = yield from Batch([job_call(job.queue, job.id) for job in found.items])
+    whole = yield from Pipeline([job_call(job.queue, job.id) for job in found.items])
     return [job for job in whole if job is not None and job.state is JobState.DEAD]
 
 

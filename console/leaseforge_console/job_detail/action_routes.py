@@ -2,12 +2,12 @@
 
 import uuid
 from collections.abc import Awaitable
-from dataclasses import dataclass
 from typing import Any
 
 from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
+from msgspec import Struct, field
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
@@ -37,17 +37,16 @@ _ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ActionForm:
+class ActionForm(Struct, frozen=True):
     """The revision (`rev-7`) and state of the job that the user saw. The audit log reads `reason` itself."""
 
-    operation: str = ""
+    revision: str = field(default="", name="operation")
     state: str = ""
     reason: str = ""
 
     def action_id(self, verb: str) -> str:
         """Identifies this action on this revision."""
-        return f"{verb}-{self.operation or uuid.uuid4().hex}"
+        return f"{verb}-{self.revision or uuid.uuid4().hex}"
 
 
 @get("/jobs/{job_id:str}/retry", **confirms(catalog.JOB_RETRY))

@@ -103,7 +103,6 @@ class Pause:
         yield self
 
 
-Batch = Pipeline
 Step = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause
 Plan = Generator[Step, Any, T]
 """A generator of steps that returns a T."""

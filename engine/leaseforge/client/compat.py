@@ -12,6 +12,7 @@ from leaseforge.compat.names import OldJob, RefusedJob
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.features.bulk.model import BulkCounts
 from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan
 
@@ -101,3 +102,5 @@ def _enqueue_many(jobs: Iterable[NewJob], *, durability: str | None = None) -> P
 
 
 add_old_attribute(QueueInfo, "foreign_keys", "error", lambda queue: (queue.error,) if queue.error else ())
+add_old_attribute(BulkCounts, "well", "completed", lambda counts: counts.completed)
+add_old_attribute(BulkCounts, "again", "failed_again", lambda counts: counts.failed_again)

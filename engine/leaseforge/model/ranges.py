@@ -60,12 +60,21 @@ def _read_time(text: str, now_ms: int) -> tuple[int, int]:
     if text.startswith("-") and (age_ms := _read_age_ms(text)) is not None:
         return now_ms - age_ms, now_ms - age_ms
     try:
-        time = parse_local_time(text, UTC)
+        time = _read_exact_time(text) or parse_local_time(text, UTC)
     except BadInput:
         examples = "2h (the last 2 hours), <-7d (over 7 days ago), 2026-03-01 or >=2026-03-01T12:00Z"
         raise ValueError(f"must be a time, such as {examples}") from None
     ms = (time - limits.EARLIEST) // _MILLISECOND
     return ms, ms + _DAY_MS - 1 if len(text.strip()) <= len("2026-03-01") else ms
+
+
+def _read_exact_time(text: str) -> datetime | None:
+    """Keeps the offset of an ISO time. At the ends of the calendar, the same time has no date in UTC."""
+    try:
+        time = datetime.fromisoformat(text)
+    except ValueError:
+        return None
+    return time if time.tzinfo else None
 
 
 def _read_age_ms(text: str) -> int | None:

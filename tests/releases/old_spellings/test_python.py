@@ -17,6 +17,7 @@ from leaseforge import (
     task,
     testing,
 )
+from leaseforge.features.bulk.model import BulkCounts
 from leaseforge.model.config import read_settings
 from leaseforge_worker import compat, worker
 from leaseforge_worker.loader import load_tasks
@@ -251,3 +252,9 @@ def test_loadgen_prints_renamed_fields_under_both_names(api_server, processes):
     summary = json.JSONDecoder().raw_decode(process.output()[process.output().index("{") :])[0]
     assert (summary["asked_rate"], summary["held"], summary["repeated"]) == (20, summary["rate_reached"], 0)
     assert summary["stored"] == sum(summary["stored_by_kind"].values()) > 0
+
+
+def test_counts_of_a_bulk_operation_keep_their_old_names():
+    counts = BulkCounts(completed=3, failed_again=2)
+
+    assert (counts.well, counts.again) == (3, 2)

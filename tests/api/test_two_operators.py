@@ -89,6 +89,11 @@ def _clean() -> None:
     """Keeps the database between tests, because the operators stay signed in."""
 
 
+@pytest.fixture(autouse=True)
+def _audit_every_refusal(monkeypatch):
+    monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)
+
+
 @pytest.fixture(scope="module")
 async def pair(databases: Databases) -> AsyncIterator[Pair]:
     url = databases.clean_database()

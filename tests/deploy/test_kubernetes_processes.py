@@ -84,7 +84,10 @@ def test_secrets_are_valid_fresh_and_all_that_is_mounted() -> None:
         for source in [{"secret": {"name": source["secret"].get("name", source["secret"].get("secretName"))}}]
     }
     for_your_programs = {("leaseforge-redis", "producer-url")}
-    assert {(name, key) for name, entries in one.items() for key in entries} == mounted | for_your_programs
+    for_upgrades = {("leaseforge-redis", "migrate-url")}
+    assert {
+        (name, key) for name, entries in one.items() for key in entries
+    } == mounted | for_your_programs | for_upgrades
 
 
 def test_for_a_redis_elsewhere_its_urls_are_taken_and_no_user_made(tmp_path: Path) -> None:
@@ -338,6 +341,7 @@ def test_every_kind_of_workload_is_one_of_these() -> None:
         "leaseforge-server",
         "leaseforge-worker",
         "leaseforge-gateway",
+        "leaseforge-migrate",
         "leaseforge-redis",
     }
     assert not list(of_kind(rendered("prod"), "StatefulSet", "PersistentVolumeClaim"))

@@ -81,14 +81,14 @@ def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_
     assert statuses == ["READY", "RUNNING", "FAILED", "RUNNING", "SUCCESSFUL"]
 
 
-@pytest.mark.parametrize(("name", "error"), [("add", TypeError), ("return_too_much", JobFailed)])
-def test_task_fails_after_the_configured_attempts(tasks: Any, redis_url: str, name: str, error: type) -> None:
+@pytest.mark.parametrize(("name", "errors"), [("add", [TypeError, TypeError]), ("return_too_much", [JobFailed])])
+def test_failed_task_lists_the_error_of_each_attempt(tasks: Any, redis_url: str, name: str, errors: list[type]) -> None:
     result = getattr(tasks, name).enqueue()
 
     run_jobs(redis_url)
 
     result.refresh()
-    assert (result.status, [failure.exception_class for failure in result.errors]) == ("FAILED", [error, error])
+    assert (result.status, [failure.exception_class for failure in result.errors]) == ("FAILED", errors)
 
 
 @pytest.mark.parametrize("use_tz", [True, False])

@@ -1,6 +1,7 @@
 """The journal's rows of every release stay readable."""
 
 import json
+from datetime import UTC, datetime
 
 import pytest
 
@@ -27,7 +28,9 @@ async def test_old_rows_restore_unfinished_jobs_and_show_ended_ones(release, emp
     async with AsyncClient(redis_url) as client, history.running():
         for old in jobs:
             job = await (history.get_job(old["id"]) if old["status"] in ENDED else client.job(old["id"]))
-            state = "ready" if old["status"] == "running" else old["status"]
+            is_due = old["status"] in ("scheduled", "retrying") and job.state == "ready"
+            assert not is_due or datetime.fromisoformat(old["due_at"]) <= datetime.now(UTC)
+            state = "ready" if is_due or old["status"] == "running" else old["status"]
             assert (job.queue, job.type, job.state, list(job.tags)) == (old["queue"], old["type"], state, old["tags"])
             if "payload" in old:
                 assert json.loads(job.payload) == old["payload"]

@@ -96,7 +96,8 @@ async def test_a_search_too_large_to_count_says_how_far_it_got(
 
     assert (page["items"], page["total"], page["of"]) == ([], None, 5_100)
     assert 5_000 <= page["searched"] < 5_100
-    assert own.keys() == {"items", "total", "next", "counts"}
+    assert own.keys() == {"items", "total", "next", "counts", "of"}
+    assert own["of"] is None
 
 
 async def test_filters_are_combined(client: Client, admin: dict[str, str], store: Store) -> None:

@@ -105,7 +105,10 @@ def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:
     first = run("queues", "limit", "cli.limit", "--rate", "0.5", "--max-running", "3")
     second = run("queues", "limit", "cli.limit", "--max-running", "off", "--burst", "2", "--json").json()["limits"]
 
-    assert " ".join(first.out.split()) == "queue cli.limit burst off key_limit off max_running 3 rate_per_second 0.5"
+    assert (
+        " ".join(first.out.split())
+        == "queue cli.limit burst off key_limit off max_running 3 rate_per_second 0.5 stuck_after_seconds off"
+    )
     assert (second["rate_per_second"], second["burst"], second["max_running"]) == (0.5, 2, None)
 
 

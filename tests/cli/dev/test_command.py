@@ -258,7 +258,7 @@ def test_tasks_that_cannot_be_loaded_end_everything_with_one_clear_line(developm
     [
         ("API_ADDR", "nonsense", ExitCode.SETTINGS, "LEASEFORGE_API_ADDR: must be host:port"),
         ("AUTH_SECRET", "short", ExitCode.SETTINGS, "LEASEFORGE_AUTH_SECRET: must be at least"),
-        ("REDIS_URL", "http://x", ExitCode.SETTINGS, "LEASEFORGE_REDIS_URL: must begin with"),
+        ("REDIS_URL", "ftp://x", ExitCode.SETTINGS, "LEASEFORGE_REDIS_URL: must begin with"),
         ("REDIS_URL", "unix:///nowhere", ExitCode.STORE_UNAVAILABLE, "Redis"),
     ],
 )

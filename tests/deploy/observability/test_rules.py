@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
+from leaseforge_cli.main import COMMANDS
 from tests.deploy.observability.conftest import DEPLOY
 
 ROOT = Path(__file__).parents[3]
@@ -75,9 +76,6 @@ def test_a_page_says_what_it_means_where_to_look_what_to_do_and_whom_to_wake(pat
         assert command.split()[0] in COMMANDS, f"there is no `leaseforge {command}`"
     for name in re.findall(r"`((?:leaseforge)_\w+)`", text):
         assert f"`{name}`" in (ROOT / "docs" / "metrics.md").read_text("utf-8"), name
-
-
-COMMANDS = {"journal", "queues", "jobs", "dlq", "enqueue", "login", "worker", "server", "users", "audit", "version"}
 
 
 def panels() -> list[dict[str, Any]]:

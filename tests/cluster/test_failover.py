@@ -1,4 +1,4 @@
-"""Redis fails over while producers, a worker and a server use it. Run with -s for the figures of docs/performance.md."""
+"""Redis fails over while producers, a worker and a server use it. With -s it prints its figures."""
 
 import asyncio
 import os

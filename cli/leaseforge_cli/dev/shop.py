@@ -12,7 +12,6 @@ import msgspec
 from leaseforge import Context, task
 
 FAULTY_BANK = "northbank"
-CHARGE_ATTEMPTS = 2
 
 
 class Order(msgspec.Struct):
@@ -47,7 +46,7 @@ async def place_order(ctx: Context, order: Order) -> None:
     name="shop.charge_card",
     queue="shop-payments",
     search=["order", "customer"],
-    max_attempts=CHARGE_ATTEMPTS,
+    max_attempts=2,
     retry_delay=1,
     timeout=30,
 )
@@ -55,7 +54,7 @@ async def charge_card(ctx: Context, order: Order) -> str:
     """Charges the card. One bank is down until the attempts are used up, so a manual retry succeeds."""
     ctx.log(f"Charging {order.amount} EUR at {order.bank}")
     await _work(0.6)
-    if order.bank == FAULTY_BANK and ctx.attempt <= CHARGE_ATTEMPTS:
+    if order.bank == FAULTY_BANK and not ctx.job.replays:
         raise GatewayTimeout(f"{order.bank} did not answer")
     mail = {"order": order.order, "customer": order.customer}
     ctx.enqueue(send_mail, mail | {"template": "receipt"})

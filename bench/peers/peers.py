@@ -30,6 +30,7 @@ class Peer:
     share: float = 1.0
     features: Sequence[str] = ()
     env: Mapping[str, str] = field(default_factory=dict)
+    folder: Path = ROOT
 
 
 def leaseforge(name: str = "Leaseforge", checkout: Path | None = None) -> Peer:
@@ -40,6 +41,7 @@ def leaseforge(name: str = "Leaseforge", checkout: Path | None = None) -> Peer:
         [queue_key(QUEUE, state) for state in ("ready", "running", "scheduled", "retrying")],
         features=("async", "bulk", "delay", "batch"),
         env=checkout_environment(checkout),
+        folder=checkout or ROOT,  # its own program knows its internal modules
     )
 
 
@@ -109,7 +111,7 @@ def start_programs(peers: Sequence[Peer], url: str) -> Iterator[list[Program]]:
         for peer in peers:
             env = {**os.environ, "PYTHONWARNINGS": "ignore", "PYTHONDONTWRITEBYTECODE": "", **peer.env}
             process = subprocess.Popen(
-                [*peer.argv, url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT, env=env
+                [*peer.argv, url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=peer.folder, env=env
             )
             stack.enter_context(process)
             stack.callback(process.kill)

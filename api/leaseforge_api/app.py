@@ -106,7 +106,7 @@ def create_app(
 
 
 def _dependencies(runtime: Runtime) -> dict[str, Provide]:
-    """What routes get by the name of a parameter."""
+    """Returns the dependencies of routes by parameter name."""
     settings, services = runtime.settings, runtime.services
 
     def caller_address(request: Request[Any, Any, Any]) -> str:

@@ -1,1 +1,1 @@
-"""What a server does apart from HTTP: actions, incidents, alerts, live state and background loops."""
+"""The server's work apart from HTTP: actions, incidents, alerts, live state and background loops."""

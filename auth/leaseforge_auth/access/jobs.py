@@ -1,4 +1,4 @@
-"""Who may read a job. The HTTP API and the gRPC gateway share these rules."""
+"""Rules for reading a job, shared by the HTTP API and the gRPC gateway."""
 
 from leaseforge.model.jobs import Job, NewJob
 from leaseforge_auth.access.identity import Identity

@@ -39,7 +39,7 @@ class ScheduleView:
 
     @property
     def precision(self) -> str:
-        """How exact its times must be to tell two runs apart."""
+        """The precision that shows two runs as different times."""
         return "seconds" if to_ms(self.info.when.every or 0) % 60_000 else "minutes"
 
     def path(self, action: str = "") -> str:

@@ -15,7 +15,7 @@ from leaseforge.tasks.middleware import Middleware
 
 
 class Backoff(StrEnum):
-    """How the delay before a retry grows."""
+    """The kind of delay before a retry."""
 
     FIXED = "fixed"
     EXPONENTIAL = "exponential"

@@ -1,4 +1,4 @@
-"""What a migration step is, and the calls that steps use.
+"""The type of a migration step, and the calls that steps use.
 
 A step works in small calls. It can be interrupted after any call, and running it again changes nothing.
 """

@@ -13,7 +13,7 @@ _ENDED_BY_ITS_WORKER = ("timeout", "cancelled", "released")
 
 
 class StopState(StrEnum):
-    """What is known about the code of an attempt that must stop."""
+    """The state of the code of an attempt that must stop."""
 
     STOPPING = "stopping"
     STOPPED = "stopped"

@@ -14,6 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from leaseforge.model.packages import install_command
+from leaseforge.model.sockets import format_address
 from leaseforge_auth.access.addresses import is_allowed_address
 from leaseforge_auth.key_ring import derive
 from leaseforge_auth.settings import AuthSettings
@@ -54,7 +55,7 @@ class AlertSender:
 
     def __init__(self, settings: SenderSettings) -> None:
         auth, (host, port) = settings.auth, settings.http.api_addr
-        local_url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+        local_url = f"http://{format_address((host, port))}"
         origin = "/".join((auth.web_url or local_url).split("/")[:3])
         self._console_url = f"{origin}{auth.root_path}/console"
         self._environment = settings.http.environment

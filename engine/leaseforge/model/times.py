@@ -1,10 +1,15 @@
-"""Parses the durations and times that people type, for settings, commands, forms and searches."""
+"""Durations and times, as programs pass them and as people type them in settings, commands, forms and searches."""
 
 import re
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
+from typing import overload
 
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.payloads import to_plain
 from leaseforge.model.typed_text import DASHES, trim
+
+Seconds = float | timedelta
+"""A duration: a number of seconds or a timedelta."""
 
 _MAX_LENGTH = 100
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
@@ -23,6 +28,24 @@ _SPELLINGS_MS = {
 # A comma only groups thousands: `1,5` is refused.
 _PART = re.compile(r"((?:[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?|[\d_.]+)(?:e[-+]?\d+)?)\s*([a-z]*)\s*")
 _ZONE_NAME = re.compile(r"(.*\d) ?(Z|[A-Z]{3,5})")
+
+
+@overload
+def to_ms(duration: Seconds, field: str = ...) -> int: ...
+@overload
+def to_ms(duration: None, field: str = ...) -> None: ...
+def to_ms(duration: object, field: str = "duration") -> int | None:
+    """Returns a duration in whole milliseconds. Raises BadInput, which names `field`, if it is not a duration."""
+    if duration is None:
+        return None
+    value = to_plain(duration)
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, int | float) and not isinstance(seconds, bool):
+        try:
+            return round(seconds * 1000)
+        except (ValueError, OverflowError):  # NaN and infinity
+            pass
+    raise BadInput([FieldProblem(field, f"must be a number of seconds or a timedelta, not {duration!r}")])
 
 
 def parse_duration(text: str, *, field: str = "duration", low: float = 0, high: float = 1e12) -> float:

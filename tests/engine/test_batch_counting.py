@@ -217,10 +217,10 @@ def test_a_member_that_its_queue_refuses_counts_as_removed(live_queue: LiveQueue
 def test_another_queue_reports_until_the_batch_is_over(live_queue: LiveQueue) -> None:
     then = live_queue.run(create_batch([job()], job("home"))).id
     complete(live_queue)
-    assert live_queue.sweep().follow_ups
+    assert live_queue.sweep().pending_forwards
 
     live_queue.run(forward_follow_ups("line"))
-    assert (live_queue.job(then).members, live_queue.sweep().follow_ups) == (Members(completed=1), 0)
+    assert (live_queue.job(then).members, live_queue.sweep().pending_forwards) == (Members(completed=1), 0)
     live_queue.raw.zadd(live_queue.key("reports"), {f"home/{then}": 0}, xx=True)
     assert live_queue.run(report_batches("line")) == 1
 

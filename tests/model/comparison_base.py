@@ -46,7 +46,7 @@ class ComparisonBase:
         self._journal = JournalCheck(self._raw)
         for name in (LINE, SIDE):
             # A store remembers for a while which names it has told; a server that lost all must be told anew.
-            self._store.run(register_queue(name, anew=True))
+            self._store.run(register_queue(name, after_first_job=True))
         self._clock = Clockwork(self._raw)
         self._models = {name: QueueModel(name, self._clock) for name in (LINE, SIDE)}
         self._given_up = False

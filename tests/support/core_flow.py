@@ -235,7 +235,7 @@ class _Flow:
         self.say("command", (yield from command_worker("w1", "quiet")))
         told = yield from register_worker(report)
         self.say("register", told)
-        self.say("confirm", (yield from register_worker(report, heard=told.command_id)))
+        self.say("confirm", (yield from register_worker(report, confirmed_command_id=told.command_id)))
         self.say("workers", [worker.id for worker in (yield from list_workers()).items])
         self.say("worker", (yield from get_worker("w1")).id)
         self.say("deregister", (yield from deregister_worker("w1", [self.queue])))

@@ -39,7 +39,6 @@ from leaseforge.model.jobs import (
 )
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
-from leaseforge.model.validation import check_job
 from leaseforge.observability import tracing
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
@@ -118,7 +117,7 @@ class AsyncClient:
         job = build_job(task, payload, options)
         if job.durability is not Durability.LOCAL:
             return await self.run(plans.enqueue(job, None, {}))
-        with tracing.trace_enqueue([check_job(job)]) as span:
+        with tracing.trace_enqueue([job]) as span:
             enqueued, _ = await self._batcher().enqueue(span.jobs[0])
             span.stored([enqueued])
         return plans.job_ref(job, enqueued)

@@ -11,7 +11,7 @@ from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions import job_actions, queue_actions, waiting
-from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.enqueue import enqueue_checked_jobs, enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.features.search.family import Family, get_family
@@ -90,7 +90,7 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
     """Builds and stores one job."""
     job = build_job(task, payload, options)
-    [reply] = yield from enqueue_jobs([job])
+    [reply] = yield from enqueue_checked_jobs([job])
     return job_ref(job, reply)
 
 

@@ -10,7 +10,6 @@ from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.model.redaction import redact_and_cut
-from leaseforge.model.validation import check_job
 from leaseforge.observability import tracing
 from leaseforge.tasks.definition import AnyTask, Payload, Result, Task, build_job
 
@@ -241,8 +240,7 @@ class Context(Generic[State]):
         return self._follow_up(replace(job, batch=claimed.batch, batch_queue=claimed.batch_queue))
 
     def _build_job(self, task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> NewJob:
-        job = build_job(task, payload, options, default_queue=self._claimed.queue)
-        return check_job(job) if job is task else job  # the caller may have changed a job that it created
+        return build_job(task, payload, options, default_queue=self._claimed.queue)
 
     def _follow_up(self, job: NewJob) -> JobRef[Any]:
         if job.durability is not Durability.LOCAL:

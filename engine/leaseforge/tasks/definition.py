@@ -244,7 +244,7 @@ def _discard_payload(_payload: bytes) -> None:
 def build_job(
     target: AnyTask | NewJob | str, payload: object, options: JobOptions, *, default_queue: str = "default"
 ) -> NewJob:
-    """Returns the job for the arguments of an `enqueue` method. `default_queue` applies to a task given by name."""
+    """Returns a checked job for the arguments of `enqueue`. `default_queue` applies to a task given by name."""
     if target is compat.BY_KEYWORD:
         target = compat.take_job_type(options)
     if isinstance(target, str):
@@ -259,7 +259,7 @@ def build_job(
         )
     if payload is not None or options:
         raise BadInput([FieldProblem("job", "is complete: pass the payload and options when you create it")])
-    return target
+    return check_job(target)  # the caller may have changed it
 
 
 class TaskDecorator(Protocol):

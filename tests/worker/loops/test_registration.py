@@ -43,8 +43,8 @@ class RegistrationHarness:
         for _ in range(times):
             self.registration.run_once()
 
-    def heard(self) -> list[Any]:
-        return [dict(call.args)["heard"] for call in self.store.calls]
+    def confirmed_ids(self) -> list[Any]:
+        return [dict(call.args)["confirmed_command_id"] for call in self.store.calls]
 
 
 def test_a_command_is_obeyed_and_confirmed_by_the_next_report() -> None:
@@ -53,7 +53,7 @@ def test_a_command_is_obeyed_and_confirmed_by_the_next_report() -> None:
     harness.report(3)
 
     assert harness.commands == ["quiet"]
-    assert harness.heard() == ["", "", "1"]
+    assert harness.confirmed_ids() == ["", "", "1"]
     assert harness.registration.consumers == {"default": 3}
 
 
@@ -63,7 +63,7 @@ def test_a_command_in_a_lost_reply_arrives_with_the_next_report() -> None:
     harness.report(3)
 
     assert harness.commands == ["quiet"]
-    assert harness.heard() == ["", "", "1"]
+    assert harness.confirmed_ids() == ["", "", "1"]
 
 
 def test_a_command_that_comes_again_because_the_confirmation_got_lost_is_not_obeyed_twice() -> None:
@@ -72,7 +72,7 @@ def test_a_command_that_comes_again_because_the_confirmation_got_lost_is_not_obe
     harness.report(4)
 
     assert harness.commands == ["quiet"]
-    assert harness.heard() == ["", "1", "1", "1"]
+    assert harness.confirmed_ids() == ["", "1", "1", "1"]
 
 
 def test_a_command_with_a_new_id_runs_again() -> None:

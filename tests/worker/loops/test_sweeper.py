@@ -162,7 +162,7 @@ async def test_a_new_queue_is_swept_at_once() -> None:
 
 
 async def test_a_sweep_passes_follow_ups_to_the_forwarder() -> None:
-    harness = SweeperHarness(QUIET, SweepResult(0, 0, 0, 0, None, False, follow_ups=2), queues=("a", "b"))
+    harness = SweeperHarness(QUIET, SweepResult(0, 0, 0, 0, None, False, pending_forwards=2), queues=("a", "b"))
 
     await harness.sweeper.run_once()
 

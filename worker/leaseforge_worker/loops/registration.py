@@ -97,7 +97,7 @@ class WorkerRegistration:
     def run_once(self) -> None:
         """Sends one report. Does not retry it, because the next renewal of leases is more urgent."""
         try:
-            registered = self._store.run(register_worker(self.report(), heard=self._last_command_id))
+            registered = self._store.run(register_worker(self.report(), confirmed_command_id=self._last_command_id))
         except StoreError as error:
             self._redis_status.failed("registry", error)
             return

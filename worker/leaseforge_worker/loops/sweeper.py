@@ -188,7 +188,7 @@ class QueueSweeper:
             self._redis_status.worked("sweep")
             if not swept.full:
                 break
-        if swept.follow_ups:
+        if swept.pending_forwards:
             self._forward(queue)
         if self._scheduler and await self._scheduler.fire(queue, swept.due_schedules):
             return replace(swept, next_due_ms=0)  # the next sweep reads the new due times

@@ -31,12 +31,9 @@ PackedJob = tuple[str, str, bytes, Arg, Arg, bytes]
 
 
 class EnqueueReply(msgspec.Struct, frozen=True):
-    """The result for each job of one call, in order. `as_of_ms` is the Redis time of the call.
+    """The result for each job of one call, in order. `as_of_ms` is the Redis time of the call."""
 
-    `first` is true if the queue had no jobs before.
-    """
-
-    first: bool
+    is_new_queue: bool
     jobs: list[Enqueued]
     as_of_ms: int
 
@@ -81,9 +78,9 @@ def store_jobs(
         jobs = [with_search_tags(job, fields) for job in jobs]
     call = make_call(queue, jobs)
     stored = yield from (Replicated(call) if replicated else call)
-    if stored.first:
+    if stored.is_new_queue:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
-        yield from register_queue(queue, anew=True)
+        yield from register_queue(queue, after_first_job=True)
     for position, job in enumerate(jobs):
         if job.search:
             stored.jobs[position] = msgspec.structs.replace(stored.jobs[position], search=job.search)
@@ -95,23 +92,23 @@ def due_ms(job: NewJob, created_ms: int) -> int:
     return created_ms + job.delay_ms if job.at is None else _at_ms(job.at)
 
 
-def register_queue(queue: str, *, anew: bool = False) -> Plan[FieldsByType]:
+def register_queue(queue: str, *, after_first_job: bool = False) -> Plan[FieldsByType]:
     """Adds a queue to the list of all queues, and returns the published search fields. Raises TooManyQueues.
 
-    A store skips this for queues that it registered in the last 30 seconds, unless `anew`. With `anew` the queue also
-    gets the setting of the journal: call it so after the first job of a queue.
+    A store skips this for queues that it registered in the last 30 seconds. With `after_first_job` it does not, and the
+    queue also gets the setting of the journal.
     """
-    fields = yield from _register_call(queue, limits.MAX_QUEUES, anew=anew)
-    if anew:
+    fields = yield from _register_call(queue, limits.MAX_QUEUES, after_first_job=after_first_job)
+    if after_first_job:
         yield from adopt_journal_setting(queue)
     return fields
 
 
 @lru_cache(maxsize=1024)
-def _register_call(queue: str, limit: int, *, anew: bool) -> Call[FieldsByType]:
+def _register_call(queue: str, limit: int, *, after_first_job: bool) -> Call[FieldsByType]:
     args = (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION))
     call = script_call("register_queue", SYSTEM, args, partial(_read_registration, queue))
-    return call if anew else replace(call, registers=queue)
+    return call if after_first_job else replace(call, registers=queue)
 
 
 def _read_registration(queue: str, raw: Sequence[Any]) -> FieldsByType:
@@ -220,15 +217,23 @@ def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> 
     If a job has `Durability.REPLICATED`, its chunk waits up to a second for a replica. With `Durability.JOURNAL`, the
     plan ends when Postgres has the job, or raises JournalLate after 10 seconds.
     """
-    for job in jobs:
-        check_job(job)
     if not jobs:
         return []
+    return (yield from enqueue_checked_jobs(list(map(check_job, jobs)), make_call))
+
+
+def enqueue_checked_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> Plan[list[Enqueued]]:
+    """Like `enqueue_jobs`, for one or more jobs that `build_job` or `check_job` has just returned."""
     journaled = _queues_with(Durability.JOURNAL, jobs)
     if journaled:
         yield from check_journal_is_on()
     with tracing.trace_enqueue(jobs) as call:
-        enqueued = yield from _enqueue_by_queue(call.jobs, make_call)
+        results: dict[str, deque[Enqueued]] = defaultdict(deque)
+        for queue, chunk in _chunks(call.jobs):
+            is_replicated = queue in _queues_with(Durability.REPLICATED, chunk)
+            stored = yield from store_jobs(queue, chunk, replicated=is_replicated, make_call=make_call)
+            results[queue] += stored.jobs
+        enqueued = [results[job.queue].popleft() for job in jobs]
         call.stored(enqueued)
     if journaled:
         yield from wait_for_postgres(journaled)
@@ -239,28 +244,18 @@ def _queues_with(durability: Durability, jobs: Sequence[NewJob]) -> set[str]:
     return {job.queue for job in jobs if job.durability is durability}
 
 
-def _enqueue_by_queue(jobs: Sequence[NewJob], make_call: MakeCall) -> Plan[list[Enqueued]]:
+def _chunks(jobs: Sequence[NewJob]) -> Iterator[tuple[str, list[NewJob]]]:
+    """Splits jobs by queue, and into chunks that fit into one call."""
     by_queue: dict[str, list[NewJob]] = defaultdict(list)
     for job in jobs:
         by_queue[job.queue].append(job)
-    results: dict[str, deque[Enqueued]] = defaultdict(deque)
     for queue, queue_jobs in by_queue.items():
-        for chunk in _chunks(queue_jobs):
-            is_replicated = queue in _queues_with(Durability.REPLICATED, chunk)
-            stored = yield from store_jobs(queue, chunk, replicated=is_replicated, make_call=make_call)
-            results[queue] += stored.jobs
-    return [results[job.queue].popleft() for job in jobs]
-
-
-def _chunks(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:
-    """Splits jobs into chunks that fit into one call."""
-    chunk: list[NewJob] = []
-    size = 0
-    for job in jobs:
-        size += len(job.payload)
-        if chunk and (len(chunk) == limits.MAX_BULK or size > limits.MAX_BULK_BYTES):
-            yield chunk
-            chunk, size = [], len(job.payload)
-        chunk.append(job)
-    if chunk:
-        yield chunk
+        chunk: list[NewJob] = []
+        size = 0
+        for job in queue_jobs:
+            size += len(job.payload)
+            if chunk and (len(chunk) == limits.MAX_BULK or size > limits.MAX_BULK_BYTES):
+                yield queue, chunk
+                chunk, size = [], len(job.payload)
+            chunk.append(job)
+        yield queue, chunk

@@ -89,8 +89,8 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
             check_queue_name(target)
             fields = yield from register_queue(target)
             stored = yield from enqueue_packed_call(target, [_add_search_tags(entry.job, fields) for entry in entries])
-            if stored.first:
-                yield from register_queue(target, anew=True)
+            if stored.is_new_queue:
+                yield from register_queue(target, after_first_job=True)
             for batch in {entry.batch for entry in entries if entry.batch}:
                 yield from report_batch(target, batch)
         except (BadInput, TooManyQueues) as error:

@@ -138,7 +138,7 @@ def configure_queue(queue: str, changes: Mapping[str, float | None]) -> Plan[Res
     yield from register_queue(queue)
     result = yield from call
     # A queue takes the setting of the journal only when it exists.
-    yield from register_queue(queue, anew=True)
+    yield from register_queue(queue, after_first_job=True)
     return result
 
 

@@ -100,7 +100,8 @@ class SweepResult:
     """The result of a sweep.
 
     `next_due_ms` is the time until the next delayed job or schedule is due, None without one. `full` is true if the
-    sweep reached a limit and should run again at once. `follow_ups` is the number that wait for other queues.
+    sweep reached a limit and should run again at once. `pending_forwards` counts the follow-ups and reports that wait
+    for other queues.
     """
 
     recovered: int
@@ -109,7 +110,7 @@ class SweepResult:
     trimmed: int
     next_due_ms: int | None
     full: bool
-    follow_ups: int = 0
+    pending_forwards: int = 0
     moves: tuple[TracedTransition, ...] = ()
     due_schedules: tuple[str, ...] = ()
 
@@ -232,7 +233,7 @@ def check_idle_call(queue: str) -> Call[bool]:
 
 
 def _read_sweep(raw: Sequence[Any]) -> SweepResult:
-    recovered, dead, promoted, trimmed, due_ms, full, follow_ups = raw[:7]
+    recovered, dead, promoted, trimmed, due_ms, full, pending_forwards = raw[:7]
     next_due_ms = None if due_ms < 0 else due_ms
     due_schedules = tuple(name.decode(errors="replace") for name in raw[7])
     return SweepResult(
@@ -242,7 +243,7 @@ def _read_sweep(raw: Sequence[Any]) -> SweepResult:
         trimmed,
         next_due_ms,
         bool(full),
-        follow_ups,
+        pending_forwards,
         read_traced_transitions(raw, 8),
         due_schedules,
     )

@@ -15,7 +15,7 @@ local function bulk_count_outcomes(K, A)
     return progress_reply(K, 'not_found')
   end
   local entries = redis.call('ZRANGE', K.watched, 0, tonumber(A[2]) - 1)
-  local well, again, leaving, later = 0, 0, {}, {}
+  local completed, failed_again, leaving, later = 0, 0, {}, {}
   for _, entry in ipairs(entries) do
     local id, earlier_failures = string.match(entry, '^(%S*) ?(.*)$')
     local values = read_record(id, 'last_op', 'failures')
@@ -26,8 +26,8 @@ local function bulk_count_outcomes(K, A)
       later[#later + 1] = entry
     else
       leaving[#leaving + 1] = entry
-      well = well + (is_ours and values[1] == 'completed' and 1 or 0)
-      again = again + (is_ours and values[1] ~= 'completed' and 1 or 0)
+      completed = completed + (is_ours and values[1] == 'completed' and 1 or 0)
+      failed_again = failed_again + (is_ours and values[1] ~= 'completed' and 1 or 0)
     end
   end
   if #later > 0 then
@@ -35,8 +35,8 @@ local function bulk_count_outcomes(K, A)
   end
   if #leaving > 0 then
     redis.call('ZREM', K.watched, unpack(leaving))
-    redis.call('HINCRBY', K.progress, 'well', well)
-    redis.call('HINCRBY', K.progress, 'again', again)
+    redis.call('HINCRBY', K.progress, 'well', completed)
+    redis.call('HINCRBY', K.progress, 'again', failed_again)
   end
   return progress_reply(K, 'ok')
 end

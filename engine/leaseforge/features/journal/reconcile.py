@@ -89,7 +89,7 @@ async def sync_setting(
     if not is_lost and not lost_queues:
         return state, cursors
     for queue in lost_queues:
-        await store.run(register_queue(queue, anew=True))
+        await store.run(register_queue(queue, after_first_job=True))
     if is_lost:
         await store.run(enable_journal(max_entries=setting.max_entries, when_full=setting.when_full))
     return await store.run(journal_state()), cursors

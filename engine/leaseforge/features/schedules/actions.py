@@ -224,7 +224,7 @@ def _define(
     name: str, job: NewJob, when: Schedule, rev: str, due_ms: int | None, fields: Mapping[str, Arg]
 ) -> Plan[bool]:
     """Writes a definition and other fields. Returns False if the schedule has changed since `rev`."""
-    yield from register_queue(job.queue, anew=not rev)
+    yield from register_queue(job.queue, after_first_job=not rev)
     answer = yield from write_call(job.queue, name, rev, due_ms, {"definition": pack_definition(job, when), **fields})
     if answer is ResultCode.REFUSED:
         raise BadInput([FieldProblem("queue", f"has {MAX_SCHEDULES:,} schedules: delete one or use another queue")])

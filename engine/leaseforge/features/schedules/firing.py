@@ -54,7 +54,7 @@ def record_run(info: ScheduleInfo, run: NewRun) -> Plan[str]:
         job = replace(job, key=f"schedule:{info.name}", key_limit=1)
     outcome, is_first = yield from fire_call(info.name, info.rev, info.when.overlap, job, run)
     if is_first:
-        yield from register_queue(info.queue, anew=True)
+        yield from register_queue(info.queue, after_first_job=True)
     return outcome
 
 

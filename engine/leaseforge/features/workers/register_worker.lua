@@ -6,7 +6,7 @@
 -- ARGV[1] id      text    the worker's run id
 -- ARGV[2] report  msgpack its report
 -- ARGV[3] ttl_ms  int     without another report within this time the worker is lost
--- ARGV[4] heard  text    id of the last command it received, or empty
+-- ARGV[4] confirmed_command_id text id of the last command it received, or empty
 -- ARGV[5...] queue text
 -- returns id of the command or empty, command or empty, 1 if the worker was not listed, ids of the jobs whose stacks are requested, then per queue the number of live workers
 -- flags allow-oom

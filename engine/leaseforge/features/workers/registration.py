@@ -15,8 +15,8 @@ from leaseforge.store.call import Call, Plan, read_result_code, script_call
 _pack = msgspec.msgpack.Encoder().encode
 
 
-def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered]:
-    """Stores a worker's report and returns its pending command. `heard` confirms the last command by its id."""
+def register_worker(report: WorkerReport, *, confirmed_command_id: str = "") -> Call[Registered]:
+    """Stores a worker's report and returns its pending command. A confirmed command is not returned again."""
     queues = () if report.exit_status is not None else report.queues  # a crashed process consumes nothing
 
     def read(raw: Sequence[Any]) -> Registered:
@@ -27,7 +27,12 @@ def register_worker(report: WorkerReport, *, heard: str = "") -> Call[Registered
     return script_call(
         "register_worker",
         SYSTEM,
-        (("id", report.id), ("report", _pack(report)), ("ttl_ms", report.ttl_ms), ("heard", heard)),
+        (
+            ("id", report.id),
+            ("report", _pack(report)),
+            ("ttl_ms", report.ttl_ms),
+            ("confirmed_command_id", confirmed_command_id),
+        ),
         read,
         queues,
         stack_requests=stack_requests_key(report.id),

@@ -28,13 +28,13 @@ def test_the_next_due_job_is_told_whichever_set_it_waits_in(live_queue: LiveQueu
 
 
 def test_follow_ups_that_wait_for_their_queues_are_counted(live_queue: LiveQueue) -> None:
-    assert live_queue.sweep().follow_ups == 0
+    assert live_queue.sweep().pending_forwards == 0
 
     live_queue.add()
     there = new_job("next", queue="elsewhere")
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=(there,))
 
-    assert live_queue.sweep().follow_ups == 1
+    assert live_queue.sweep().pending_forwards == 1
 
 
 def test_a_foreign_key_in_the_place_of_the_outbox_stops_no_sweep_and_does_not_go_unnoticed(
@@ -46,7 +46,7 @@ def test_a_foreign_key_in_the_place_of_the_outbox_stops_no_sweep_and_does_not_go
 
     ticked = live_queue.sweep()
 
-    assert (ticked.promoted, ticked.follow_ups) == (1, 1)
+    assert (ticked.promoted, ticked.pending_forwards) == (1, 1)
 
 
 def test_two_sweepers_recover_each_lease_once(live_queue: LiveQueue) -> None:

@@ -71,11 +71,13 @@ def test_a_command_comes_with_each_answer_until_a_report_confirms_it(live_queue:
     live_queue.run(register_worker(report()))
     assert live_queue.run(command_worker("w1", command))
 
-    lost, heard = (live_queue.run(register_worker(report())) for _ in range(2))
-    confirmed, afterwards = (live_queue.run(register_worker(report(), heard=heard.command_id)) for _ in range(2))
+    lost, received = (live_queue.run(register_worker(report())) for _ in range(2))
+    confirmed, afterwards = (
+        live_queue.run(register_worker(report(), confirmed_command_id=received.command_id)) for _ in range(2)
+    )
 
-    assert (lost.command, heard.command) == (command, command)
-    assert lost.command_id == heard.command_id != ""
+    assert (lost.command, received.command) == (command, command)
+    assert lost.command_id == received.command_id != ""
     assert (confirmed.command, confirmed.command_id, afterwards.command) == ("", "", "")
     assert not live_queue.raw.exists(worker_command_key("w1"))
 
@@ -86,7 +88,7 @@ def test_a_newer_command_takes_the_place_of_one_not_confirmed_yet(live_queue: Li
     quiet = live_queue.run(register_worker(report()))
 
     live_queue.run(command_worker("w1", "resume"))
-    resume = live_queue.run(register_worker(report(), heard=quiet.command_id))
+    resume = live_queue.run(register_worker(report(), confirmed_command_id=quiet.command_id))
 
     assert (quiet.command, resume.command) == ("quiet", "resume")
     assert resume.command_id != quiet.command_id

@@ -20,7 +20,7 @@ def restore(live_queue: LiveQueue, copies: list[JobRecord]) -> list[str]:
 def lose_everything(live_queue: LiveQueue, *, restored: int) -> None:
     """Empties the server. `restored` jobs will be there that nobody has enqueued since."""
     live_queue.raw.flushdb()
-    live_queue.run(register_queue(live_queue.name, anew=True))
+    live_queue.run(register_queue(live_queue.name, after_first_job=True))
     live_queue.foreign = restored
 
 

@@ -62,7 +62,7 @@ async def is_copied(store: Store) -> bool:
 async def test_a_queue_that_never_had_a_job_does_not_stop_the_others(
     journal_dsn: str, store: Store, live_queue: LiveQueue, database: Connection
 ) -> None:
-    await store.run(register_queue("a-schedule-only", anew=True))
+    await store.run(register_queue("a-schedule-only", after_first_job=True))
     job_id = live_queue.add()
 
     async with writing(store, journal_dsn) as progress:
@@ -84,7 +84,7 @@ async def test_first_job_of_a_new_queue_is_copied_also_if_it_ends_at_once(
     live_queue.run(enqueue_call(live_queue.name, [job]))
     live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE)
     if has_producer_survived:
-        live_queue.run(register_queue(live_queue.name, anew=True))
+        live_queue.run(register_queue(live_queue.name, after_first_job=True))
 
     await reconcile(store, journal_dsn)
 

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,7 @@ from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
 from leaseforge_worker.monitoring.clock import Clock
 
 if TYPE_CHECKING:
+    from leaseforge_worker.jobs.outcomes import Failure
     from leaseforge_worker.jobs.tracing import JobTrace
 
 
@@ -71,7 +73,14 @@ class ClaimedJob(msgspec.Struct, eq=False):
     pending_stop: Stop | None = None
     """Set by the renewal thread, before the event loop sets `stop`."""
     task: asyncio.Task[None] | None = None
+    attempt: Iterator[None] | None = None
+    """`Attempts._run_attempt`, paused while the handler runs."""
     policy: RetryPolicy | None = None
+    """The job's own options first, then those of its task, then the defaults."""
+    end: "bytes | Failure | None" = None
+    """The encoded result or the failure."""
+    has_crashed: bool = False
+    """True if its child process died."""
     settlement: Settlement | None = None
     follow_ups: FollowUps | None = None
     progress: ProgressBuffer | None = None

@@ -1,9 +1,9 @@
-"""Runs the attempts of claimed jobs, from a free slot to the settlement. Start reading at `Attempts.run`."""
+"""Runs the attempts of claimed jobs, from a free slot to the settlement. Start reading at `_run_attempt`."""
 
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextvars import copy_context
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
@@ -113,7 +113,7 @@ class Attempts:
         """Number of child processes for isolated tasks, at most one for each slot."""
         return len(self._children)
 
-    # From a free slot to the settlement, in the order of the calls
+    # From a free slot to the settlement
 
     def start_waiting(self) -> None:
         """Runs waiting jobs until no slot is free."""
@@ -127,38 +127,93 @@ class Attempts:
             self._is_starting = False
 
     def run(self, job: ClaimedJob) -> None:
-        """Runs one attempt: finds the task, decodes the payload and calls the handler. Every path ends in `_finish`.
+        """Starts an attempt, and returns while its handler runs."""
+        attempt = self._run_attempt(job)
+        next(attempt, None)
+        job.attempt = attempt
 
-        It does not await the handler, because a thread or a child process would then need an asyncio task for each job.
+    def _run_attempt(self, job: ClaimedJob) -> Iterator[None]:
+        """One attempt, from its start to its settlement.
+
+        A generator, because a coroutine would cost an asyncio task for each job in a thread or a child process.
         """
-        task = self._tasks.get(job.claim.type)
-        if task is None:
-            job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
-            return
+        # Start the handler: in a child process, on the event loop, or in a thread.
+        claim, traces = job.claim, self._traces
+        task = self._tasks.get(claim.type)
+        policy = self._policies.get(claim.type, self._defaults)
         try:
-            if self._traces is not None:
-                self._traces.started(job)
-            if task.isolation is not None:
-                self._children.submit(job, task.isolation)  # goes on in `_from_child`
-                return
-            payload = task.decode(job.claim.payload)
-            self._begin(job)
-            context = Context(job.claim, job, self._state)
-            if task.is_async:
-                # Its own copy of the worker's context: this code may run at the end of another job's handler.
-                around = self._context.copy()
-                if self._traces is not None:
-                    around.run(self._traces.enter, job)
-                job.task = self._loop.create_task(self._call_coroutine(job, task, context, payload), context=around)
+            job.policy = policy = policy if claim.options is NO_OPTIONS else _with_options(policy, claim.options)
+            if task is not None and traces is not None:
+                traces.started(job)
+            if task is None:
+                job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
+            elif task.isolation is not None:
+                self._children.submit(job, task.isolation)
             else:
-                call = partial(self._tasks.handler(task.name), context, payload)
-                if self._traces is not None:
-                    call = partial(self._traces.call, job, call)
-                self._threads.submit(job, call)  # goes on in `_from_thread`
+                payload = task.decode(claim.payload)
+                self._begin(job)
+                context = Context(claim, job, self._state)
+                if task.is_async:
+                    # Its own copy of the worker's context: this code may run at the end of another job's handler.
+                    around = self._context.copy()
+                    if traces is not None:
+                        around.run(traces.enter, job)
+                    job.task = self._loop.create_task(self._call_coroutine(job, task, context, payload), context=around)
+                else:
+                    call = partial(self._tasks.handler(task.name), context, payload)
+                    self._threads.submit(job, call if traces is None else partial(traces.call, job, call))
         except BadPayload as error:
-            self._end(job, outcomes.bad_payload(error))
+            job.end = outcomes.bad_payload(error)
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
-            self._end(job, outcomes.failure_from(error))
+            job.end = outcomes.failure_from(error)
+
+        # Wait until the handler ends or is abandoned: see `_resume`.
+        while job.end is None:
+            yield
+        job.ended = True
+
+        # Decide what happens to the job.
+        try:
+            job.settlement = outcomes.settlement_for(
+                job,
+                policy,
+                job.end,
+                has_crashed=job.has_crashed,
+                release=self._release,
+                search_fields=self._search_fields,
+            )
+        except Exception as error:
+            job.settlement = outcomes.unstorable(job, error)
+
+        # Record the attempt.
+        if traces is not None:
+            traces.ended(job)
+        if job.deadline:
+            self._deadlines.forget(job)
+        if job.thread_calls:
+            self._with_thread_calls.add(job)
+        if job.started_at:
+            job.ended_at = self._clock()
+            self._metrics.ran(claim.type, job.ended_at - job.started_at)
+        if self._limits is not None:
+            self._limits.count_job()
+
+        # Give the slot to the next job, and queue the settlement for Redis.
+        self._slots.free(job)
+        self.start_waiting()
+        self._settlements.add(job)
+
+    def _begin(self, job: ClaimedJob) -> None:
+        """Records the start time and watches the deadline."""
+        job.started_at = self._clock()
+        self._metrics.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
+        if job.policy is not None and job.policy.timeout_ms is not None:
+            job.deadline = job.started_at + job.policy.timeout_ms / 1000
+            self._deadlines.watch(job)
+        if self._verbose:
+            log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
+
+    # How each kind of handler reports its end
 
     async def _fail_unknown_type(self, job: ClaimedJob) -> None:
         is_published = self._is_published is not None and await self._is_published(job.claim.type)
@@ -199,12 +254,12 @@ class Attempts:
         if isinstance(end, Returned):
             for follow_up in end.follow_ups:
                 job.follow_up(follow_up)
-            self._finish(job, end.result)
+            self._resume(job, end.result)
             return
-        has_crashed = isinstance(end, Crashed)
-        if has_crashed and job.stop is None:
+        job.has_crashed = isinstance(end, Crashed)
+        if job.has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)
-        self._finish(job, end.failure, has_crashed=has_crashed)
+        self._resume(job, end.failure)
 
     def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
         """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
@@ -213,55 +268,13 @@ class Attempts:
         elif job.ended:
             self.abandoned_jobs.discard(job)
         else:
-            self._finish(job, end)
+            self._resume(job, end)
 
-    def _finish(self, job: ClaimedJob, end: bytes | outcomes.Failure, *, has_crashed: bool = False) -> None:
-        """Ends the attempt: decides its settlement, gives its slot to the next job and queues the settlement."""
-        job.ended = True
-        try:
-            job.settlement = outcomes.settlement_for(
-                job,
-                self._policy(job),
-                end,
-                has_crashed=has_crashed,
-                release=self._release,
-                search_fields=self._search_fields,
-            )
-        except Exception as error:
-            job.settlement = outcomes.unstorable(job, error)
-        if self._traces is not None:
-            self._traces.ended(job)
-        if job.deadline:
-            self._deadlines.forget(job)
-        if job.thread_calls:
-            self._with_thread_calls.add(job)
-        if job.started_at:
-            job.ended_at = self._clock()
-            self._metrics.ran(job.claim.type, job.ended_at - job.started_at)
-        if self._limits is not None:
-            self._limits.count_job()
-        self._slots.free(job)
-        self.start_waiting()
-        self._settlements.add(job)
-
-    def _policy(self, job: ClaimedJob) -> RetryPolicy:
-        """The retry policy of a job: its own options first, then those of its task, then the defaults."""
-        if job.policy is None:
-            policy = self._policies.get(job.claim.type, self._defaults)
-            options = job.claim.options
-            job.policy = policy if options is NO_OPTIONS else _with_options(policy, options)
-        return job.policy
-
-    def _begin(self, job: ClaimedJob) -> None:
-        """Records the start time and watches the deadline."""
-        job.started_at = self._clock()
-        self._metrics.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
-        timeout_ms = self._policy(job).timeout_ms
-        if timeout_ms is not None:
-            job.deadline = job.started_at + timeout_ms / 1000
-            self._deadlines.watch(job)
-        if self._verbose:
-            log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
+    def _resume(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
+        """Continues `_run_attempt` with the encoded result or the failure."""
+        job.end = end
+        if job.attempt is not None:  # None: the handler ended while it was being started
+            next(job.attempt, None)
 
     # Stopping an attempt
 
@@ -298,7 +311,7 @@ class Attempts:
         if job.isolated:
             self._children.kill(job)
             log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.log_fields)
-            self._finish(job, outcomes.STOPPED)
+            self._resume(job, outcomes.STOPPED)
             return
         if self._may_interrupt(job) and not job.interrupted:
             self._interrupt(job)
@@ -310,7 +323,7 @@ class Attempts:
             return
         self.abandoned_jobs.add(job)
         log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.log_fields)
-        self._finish(job, outcomes.STOPPED)
+        self._resume(job, outcomes.STOPPED)
         if len(self.abandoned_jobs) >= self._slots.count:
             self._slots_exhausted()
 

@@ -15,6 +15,7 @@ import structlog
 
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.model.errors import WorkerStuck
+from leaseforge.model.sockets import format_address
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.logging import level_of
@@ -374,7 +375,7 @@ class BaseWorker(BackgroundRunner):
             types=list(self._tasks.names()),
             slots=settings.concurrency,
             lease_s=settings.lease_s,
-            metrics="{}:{}".format(*self._health.address) if self._health else "off",
+            metrics=format_address(self._health.address) if self._health else "off",
         )
 
 

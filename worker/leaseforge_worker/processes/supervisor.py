@@ -13,6 +13,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from leaseforge.features.workers.crashes import record_crash
 from leaseforge.model.errors import FieldProblem, LeaseforgeError, SettingsError, StoreError
+from leaseforge.model.sockets import format_address
 from leaseforge.observability import log_events
 from leaseforge.observability.health_server import Health, HealthServer
 from leaseforge.observability.heartbeats import LoopHeartbeats
@@ -99,7 +100,7 @@ class ProcessSupervisor:
         log.info(
             log_events.PROCESSES_STARTED,
             processes=len(self._processes),
-            metrics="{}:{}".format(*server.address) if server else "off",
+            metrics=format_address(server.address) if server else "off",
         )
         killer = asyncio.create_task(self._kill_after_timeout())
         monitor = asyncio.create_task(self._kill_silent_processes())

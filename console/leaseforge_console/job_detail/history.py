@@ -13,11 +13,11 @@ from leaseforge_console.filters import duration, plural, relative
 FAILURES = {"failed": "failed", "timeout": "timed out"}
 """Outcomes that use up an attempt."""
 _INTERRUPTIONS = {
-    "snoozed": ("scheduled", "Snoozed", "Does not count as an attempt."),
+    "snoozed": ("scheduled", "Snoozed", "Does not count as a failure."),
     "crashed": ("crashed", "Crashed", "Its process exited."),
-    "lost": ("paused", "Interrupted", "The worker stopped responding. Does not count as an attempt."),
-    "released": ("paused", "Interrupted", "The worker returned the job. Does not count as an attempt."),
-    "restarted": ("paused", "Restarted", "An operator ended its lease. Does not count as an attempt."),
+    "lost": ("paused", "Interrupted", "The worker stopped responding. Does not count as a failure."),
+    "released": ("paused", "Interrupted", "The worker returned the job. Does not count as a failure."),
+    "restarted": ("paused", "Restarted", "An operator ended its lease. Does not count as a failure."),
     "cancelled": ("cancelled", "Cancelled", ""),
 }
 _STOP_NOTES: Mapping[StopState | None, str] = {

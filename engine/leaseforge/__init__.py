@@ -52,12 +52,9 @@ if TYPE_CHECKING:
     from leaseforge.model.schedule import Schedule as Schedule
     from leaseforge.tasks.app import App as App
     from leaseforge.tasks.context import Context as Context, Interrupted as Interrupted
-    from leaseforge.tasks.definition import (
-        PermanentFailure as PermanentFailure,
-        Task as Task,
-        TaskError as TaskError,
-        task as task,
-    )
+    from leaseforge.tasks.decorator import task as task
+    from leaseforge.tasks.definition import Task as Task
+    from leaseforge.tasks.errors import PermanentFailure as PermanentFailure, TaskError as TaskError
     from leaseforge.tasks.middleware import Middleware as Middleware
     from leaseforge_worker.program import Worker as Worker
 
@@ -98,7 +95,9 @@ _EXPORTS = {
     "leaseforge.model.schedule": ("Schedule",),
     "leaseforge.tasks.app": ("App",),
     "leaseforge.tasks.context": ("Context", "Interrupted"),
-    "leaseforge.tasks.definition": ("PermanentFailure", "Task", "TaskError", "task"),
+    "leaseforge.tasks.decorator": ("task",),
+    "leaseforge.tasks.definition": ("Task",),
+    "leaseforge.tasks.errors": ("PermanentFailure", "TaskError"),
     "leaseforge.tasks.middleware": ("Middleware",),
     "leaseforge_worker.program": ("Worker",),
 }

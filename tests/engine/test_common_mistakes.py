@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from leaseforge import App, Context, JobRef, Retry, Worker, task
-from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.errors import TaskError
 
 
 @task

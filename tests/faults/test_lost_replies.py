@@ -13,7 +13,7 @@ from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store, connect
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from tests.faults.audit import audit
 from tests.faults.produced import Produced
 from tests.support.proxy import Condition, calls_of, every_third, first_tries, proxied

@@ -16,7 +16,7 @@ from leaseforge.model.errors import SettingsError, StoreUnavailable, WorkerStuck
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.background import BackgroundRunner
 from leaseforge_worker.running import attempt

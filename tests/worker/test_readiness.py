@@ -11,7 +11,7 @@ from leaseforge.core.transitions.queue_actions import pause_queue
 from leaseforge.observability.health_server import Health
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from leaseforge_worker import readiness
 from leaseforge_worker.claiming import wait
 from leaseforge_worker.loops import queue_discovery

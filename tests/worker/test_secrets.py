@@ -10,7 +10,8 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import AnyTask, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import AnyTask
 from tests.support.raw_client import raw_client
 from tests.worker import isolated_tasks
 from tests.worker.builders import held

@@ -24,7 +24,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.observability.health_server import AddressInUse
 from leaseforge.store.async_store import Store, connect
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.tasks import TASKS
 from leaseforge_worker.settings import WorkerSettings

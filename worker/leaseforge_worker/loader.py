@@ -11,7 +11,8 @@ from typing import Any
 
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.tasks.app import App
-from leaseforge.tasks.definition import AnyTask, Task, TaskError
+from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker import compat
 

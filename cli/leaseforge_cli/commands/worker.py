@@ -11,7 +11,7 @@ from click.core import ParameterSource
 
 from leaseforge.model.config import declared_settings, read_settings
 from leaseforge.observability.health_server import AddressInUse
-from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_cli.api_client.output import SettingType
 from leaseforge_cli.exit_codes import PERMANENT_ERRORS, CommandFailed, ExitCode

@@ -192,7 +192,7 @@ def accept_old_task_options(task: F) -> F:
 
     @functools.wraps(task)
     def convert(*args: Any, **options: Any) -> Any:
-        from leaseforge.tasks.definition import TaskError  # it imports this module
+        from leaseforge.tasks.errors import TaskError  # it imports this module
 
         try:
             for old, new in _SECONDS.items():

@@ -9,9 +9,9 @@ from leaseforge.compat import convert_backoff
 from leaseforge.model import jobs
 from leaseforge.model.job_options import job_from_options
 from leaseforge.tasks import registry
-from leaseforge.tasks.definition import AnyTask, Task, check_middleware
+from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.isolation import ImportPath, find_import_path, import_object
-from leaseforge.tasks.middleware import Middleware
+from leaseforge.tasks.middleware import Middleware, check_middleware
 
 
 class Backoff(StrEnum):

@@ -27,7 +27,9 @@ from leaseforge.django.compat import (
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
 from leaseforge.model.jobs import JobRef
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import AnyTask, PermanentFailure, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import PermanentFailure
 
 
 def _find_tasks() -> dict[str, DjangoTask]:

@@ -1,5 +1,7 @@
 """What task authors use: the decorator, the context, middleware and the App."""
 
-from leaseforge.tasks.definition import BadPayload, PermanentFailure, Task, TaskError, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import Task
+from leaseforge.tasks.errors import BadPayload, PermanentFailure, TaskError
 
 __all__ = ["BadPayload", "PermanentFailure", "Task", "TaskError", "task"]

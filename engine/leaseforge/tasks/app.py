@@ -6,8 +6,8 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final, Generic
 
 from leaseforge.tasks.context import State
-from leaseforge.tasks.definition import TaskError, check_middleware
-from leaseforge.tasks.middleware import Middleware
+from leaseforge.tasks.errors import TaskError
+from leaseforge.tasks.middleware import Middleware, check_middleware
 
 
 class App(Generic[State]):

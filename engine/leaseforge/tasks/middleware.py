@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
 from leaseforge.observability import log_events
+from leaseforge.tasks.errors import TaskError
 
 if TYPE_CHECKING:
     from leaseforge.tasks.context import Context
@@ -50,6 +51,16 @@ class Middleware:
         payload cannot be decoded.
         """
         return None
+
+
+def check_middleware(owner: str, middleware: Iterable[Middleware]) -> tuple[Middleware, ...]:
+    """Returns the middleware as a tuple. Raises TaskError, which names the owner, for other objects."""
+    items: list[object] = list(middleware)
+    for item in items:
+        if not isinstance(item, Middleware):
+            hint = f"; write {item.__name__}()" if isinstance(item, type) and issubclass(item, Middleware) else ""
+            raise TaskError(f"{owner}: middleware takes instances of Middleware, not {item!r}{hint}")
+    return tuple(item for item in items if isinstance(item, Middleware))
 
 
 def async_hooks(middleware: Middleware) -> list[str]:

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from leaseforge.tasks.app import App
-from leaseforge.tasks.definition import AnyTask, TaskError
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
 from leaseforge.tasks.middleware import Handler, async_hooks, wrap_handler
 

@@ -100,7 +100,7 @@ async def run_task_async(
     """
     options = {"queue": task.queue, "priority": task.priority, **options}
     job = named_job(task.name, payload, **options)  # by name, so that a bad payload fails as it does in a worker
-    job.payload = task.without_unset_fields(payload, job.payload)
+    job.payload = task.codec.without_unset_fields(payload, job.payload)
     lease_s = 0.0 if lease_at_risk else _LEASE_S
     claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
     claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)

@@ -9,7 +9,8 @@ import pytest
 
 from leaseforge import App, Middleware
 from leaseforge.model.limits import MAX_CPU_S, MAX_MEMORY_MB
-from leaseforge.tasks.definition import TaskError, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import ImportPath, Isolation, TaskReference, find_import_path, import_object
 from leaseforge.tasks.registry import Registry
 

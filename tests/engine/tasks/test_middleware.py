@@ -9,7 +9,8 @@ import pytest
 import structlog
 
 from leaseforge import App, Context, Middleware, task
-from leaseforge.tasks.definition import AnyTask, TaskError
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from tests.worker.builders import Clock, claimed, held
 

@@ -10,7 +10,9 @@ import pytest
 from leaseforge.model.jobs import Options
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import BadPayload, Task, TaskError, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import Task
+from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.registry import Registry
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import BadPayload
+from leaseforge.tasks.errors import BadPayload
 from leaseforge_worker.demo.pdf import one_page
 from leaseforge_worker.demo.tasks import TASKS, DemoFailure
 from tests.worker.builders import Clock, claimed, held

@@ -16,7 +16,9 @@ from leaseforge import App
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Options
 from leaseforge.model.limits import MAX_RESULT_BYTES
-from leaseforge.tasks.definition import AnyTask, TaskError, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation import pool, process
 from leaseforge_worker.jobs.job import ClaimedJob, Stop

@@ -18,7 +18,8 @@ from leaseforge.model.jobs import Enqueued, JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.store.sync_store import SyncStore
-from leaseforge.tasks.definition import TaskError, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker

@@ -9,7 +9,7 @@ from leaseforge.features.workers.queries import list_workers
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from leaseforge_worker.jobs.outcomes import failure_from
 from tests.worker import isolated_tasks
 from tests.worker.workers import a_worker, ended, enqueue

@@ -13,7 +13,9 @@ from leaseforge.model.jobs import Options
 from leaseforge.model.limits import MAX_RESULT_BYTES
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import AnyTask, PermanentFailure, task
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import PermanentFailure
 from tests.worker.runner import Runner
 
 

@@ -12,7 +12,7 @@ import pytest
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Options
 from leaseforge.tasks.context import Context, Interrupted
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.running import attempt
 from tests.support.waiting import eventually

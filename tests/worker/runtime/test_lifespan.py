@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from leaseforge import App, Client, Context, JobState, LifespanFailed, Worker, task
-from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import run_task
 from leaseforge_worker.isolation import pool

@@ -7,7 +7,7 @@ import msgspec
 
 from leaseforge.model.schedule import Schedule
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.definition import task
+from leaseforge.tasks.decorator import task
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.pdf import one_page
 

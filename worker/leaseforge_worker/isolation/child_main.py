@@ -29,7 +29,8 @@ from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, BadPayload, Task, TaskError
+from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import TaskReference, import_object
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth

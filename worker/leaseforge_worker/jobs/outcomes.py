@@ -15,7 +15,8 @@ from leaseforge.model.payloads import encode_json
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.retry_policy import Retry, RetryPolicy
 from leaseforge.model.text import truncate
-from leaseforge.tasks.definition import AnyTask, BadPayload, PermanentFailure
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import BadPayload, PermanentFailure
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.tracebacks import format_traceback
 

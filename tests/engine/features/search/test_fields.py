@@ -14,7 +14,7 @@ from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
-from leaseforge.tasks.definition import TaskError
+from leaseforge.tasks.errors import TaskError
 from tests.support.live_queue import LiveQueue
 
 

@@ -98,7 +98,7 @@ class JobRunner:
         self._forwarder = forwarder
         self._monitor = monitor
         self._metrics = monitor.metrics
-        self._recorder = JobRecorder(
+        self.recorder = JobRecorder(
             monitor.metrics, verbose=verbose, log_tracebacks=settings.log_tracebacks, traces=traces
         )
 
@@ -120,7 +120,7 @@ class JobRunner:
             claimed_jobs=self.claimed_jobs,
             attempts=self.attempts,
             settlements=self._settlements,
-            recorder=self._recorder,
+            recorder=self.recorder,
             monitor=self._monitor,
             forward=self._forwarder.forward_soon,
             first_sweep=sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms),

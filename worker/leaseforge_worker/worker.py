@@ -276,6 +276,7 @@ class BaseWorker(BackgroundRunner):
                 watchdog.stop()
                 await _in_own_thread(partial(renewer.stop, within_s=0.2 if self.redis_status.degraded else 1.0))
                 await _in_own_thread(registration.leave)
+                await _in_own_thread(jobs.recorder.dead_jobs.close)
                 jobs.close()
         log.info(log_events.WORKER_STOPPED, worker=self.run_id, abandoned=jobs.attempts.abandoned)
 

@@ -48,6 +48,9 @@ COMPONENTS: Mapping[str, str] = {
 NOISY_LIBRARIES = ("uvicorn", "asyncio", "redis", "litestar", "httpx", "httpcore", "authlib", "multipart", "concurrent")
 """Libraries that log only warnings and errors, unless the setting has a level for them."""
 
+DEAD_JOBS_LOGGER = "leaseforge.dead_jobs"
+"""Gets the exception of each dead job, for the program's own handlers. Our output has the event `job_dead` instead."""
+
 warning_listeners: list[Callable[[str], None]] = []
 """Functions that get each rendered warning and error. They must not block or raise."""
 
@@ -284,7 +287,9 @@ class _LibraryHandler(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Logs a record, unless it is below the level of its logger."""
-        if record.levelno < self._thresholds.of(record.name) or (self._is_fallback and _has_other_handler(record)):
+        if record.levelno < self._thresholds.of(record.name) or record.name == DEAD_JOBS_LOGGER:
+            return
+        if self._is_fallback and _has_other_handler(record):
             return
         try:
             method = record.levelname.lower() if record.levelname.lower() in _NUMBERS else "info"
@@ -299,12 +304,17 @@ class _LibraryHandler(logging.Handler):
             self.handleError(record)
 
 
+def has_program_handler(logger: logging.Logger) -> bool:
+    """Returns whether the records of a logger reach a handler that the program has added."""
+    return any(True for _ in _program_handlers(logger))
+
+
 def _has_other_handler(record: logging.LogRecord) -> bool:
-    logger: logging.Logger | None = logging.getLogger(record.name)
+    handlers = _program_handlers(logging.getLogger(record.name))
+    return any(record.levelno >= handler.level and handler.filter(record) for handler in handlers)
+
+
+def _program_handlers(logger: logging.Logger | None) -> Iterator[logging.Handler]:
     while logger is not None:
-        for handler in logger.handlers:
-            is_other = not isinstance(handler, _LibraryHandler | logging.NullHandler)
-            if is_other and record.levelno >= handler.level and handler.filter(record):
-                return True
-        logger = logger.parent
-    return False
+        yield from (each for each in logger.handlers if not isinstance(each, _LibraryHandler | logging.NullHandler))
+        logger = logger.parent if logger.propagate else None

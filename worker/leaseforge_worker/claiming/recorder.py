@@ -11,6 +11,7 @@ from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
+from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.metrics import WorkerMetrics
 
@@ -42,6 +43,7 @@ class JobRecorder:
         traces: "JobTraces | None" = None,
     ) -> None:
         self.metrics = metrics
+        self.dead_jobs = DeadJobReporter()
         self._verbose = verbose
         self._log_tracebacks = log_tracebacks
         self._traces = traces
@@ -74,6 +76,7 @@ class JobRecorder:
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
+            job.error = None  # its traceback refers to the job
 
     def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.
@@ -86,6 +89,7 @@ class JobRecorder:
         if self._log_tracebacks and settlement.traceback:
             log_fields["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
+            self.dead_jobs.report(job, settlement)
             log.error(log_events.JOB_DEAD, **log_fields)
         elif settlement.is_spared:  # Redis decides the delay
             log.warning(log_events.JOB_FAILED, **log_fields)

@@ -56,6 +56,7 @@ from leaseforge_worker.isolation.protocol import (
     decode_to_child,
 )
 from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.error_copies import copy_error
 from leaseforge_worker.jobs.outcomes import Failure
 from leaseforge_worker.runtime import forks
 from leaseforge_worker.runtime.event_loop import run_to_end
@@ -205,7 +206,7 @@ class Child:
             failure = outcomes.failure_from(error, self._tasks.get(run.job.type))
         body = failure or outcomes.encode_result(result)
         if isinstance(body, Failure):
-            return Raised(body.cut(), must_replace)
+            return Raised(body.cut(), must_replace, [] if error is None else copy_error(error))
         return Returned(body, run.follow_ups.take(), must_replace)
 
     def _call_handler(self, task: AnyTask, run: ChildRun, payload: Any) -> tuple[Any, BaseException | None]:

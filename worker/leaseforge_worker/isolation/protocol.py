@@ -8,6 +8,7 @@ import msgspec
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.isolation import Isolation, TaskReference
+from leaseforge_worker.jobs.error_copies import ErrorCopy
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.jobs.outcomes import Failure
 
@@ -106,10 +107,11 @@ class Returned(msgspec.Struct, tag=True):
 
 
 class Raised(msgspec.Struct, tag=True):
-    """From a child: the attempt failed. See Returned."""
+    """From a child: the attempt failed. `errors` are the exception and its causes. See Returned."""
 
     failure: Failure
     must_replace: bool
+    errors: list[ErrorCopy] = []
 
 
 ToChild = Begin | Run | Renewed | StopRun | InterruptRun | ShowStack | Exit

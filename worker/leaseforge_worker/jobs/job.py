@@ -16,6 +16,7 @@ from leaseforge.model.errors import AttemptEnded
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
+from leaseforge_worker.jobs.error_copies import ErrorCopy
 from leaseforge_worker.monitoring.clock import Clock
 
 if TYPE_CHECKING:
@@ -79,6 +80,8 @@ class ClaimedJob(msgspec.Struct, eq=False):
     """The job's own options first, then those of its task, then the defaults."""
     end: "bytes | Failure | None" = None
     """The encoded result or the failure."""
+    error: BaseException | list[ErrorCopy] | None = None
+    """What the handler raised. It is kept for error trackers while the job may end dead."""
     has_crashed: bool = False
     """True if its child process died."""
     settlement: Settlement | None = None
@@ -117,6 +120,13 @@ class ClaimedJob(msgspec.Struct, eq=False):
     def needs_renewal_first(self) -> bool:
         """True if more than half of the lease has passed. Such a job starts only after a renewal."""
         return self.clock() - self.confirmed_at > self.lease_s / 2
+
+    @property
+    def may_end_dead(self) -> bool:
+        """True if the attempt has failed and leaves no retry. Redis has the last word."""
+        if self.settlement is None:
+            return False
+        return bool(self.settlement.permanent) or 0 < self.settlement.max_attempts <= self.claim.failures + 1
 
     @property
     def has_unsent_progress(self) -> bool:

@@ -19,7 +19,7 @@ from leaseforge.tasks.definition import AnyTask, BadPayload
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
-from leaseforge_worker.isolation.protocol import Returned
+from leaseforge_worker.isolation.protocol import Raised, Returned
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -165,7 +165,7 @@ class Attempts:
         except BadPayload as error:
             job.end = outcomes.bad_payload(error)
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
-            job.end = outcomes.failure_from(error)
+            job.error, job.end = error, outcomes.failure_from(error)
 
         # Wait until the handler ends or is abandoned: see `_resume`.
         while job.end is None:
@@ -186,6 +186,8 @@ class Attempts:
             job.settlement = outcomes.unstorable(job, error)
 
         # Record the attempt.
+        if job.error is not None and not job.may_end_dead:
+            job.error = None  # frees the task's variables
         if traces is not None:
             traces.ended(job)
         if job.deadline:
@@ -231,7 +233,7 @@ class Attempts:
                 forks.exit_fork(error)
             if isinstance(error, GeneratorExit) and asyncio.current_task(self._loop) is not job.task:
                 raise  # the event loop is closed, and Python deletes the coroutine
-            end = outcomes.failure_from(error, task)
+            job.error, end = error, outcomes.failure_from(error, task)
         if forks.depth != self._fork_depth:
             forks.exit_fork(None)
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
@@ -241,7 +243,7 @@ class Attempts:
     def _from_thread(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """A `def` handler has ended. Runs on the event loop."""
         if isinstance(end, BaseException):
-            end = outcomes.failure_from(end, self._tasks.get(job.claim.type))
+            job.error, end = end, outcomes.failure_from(end, self._tasks.get(job.claim.type))
         self._end(job, end)
 
     def _in_child(self, job: ClaimedJob) -> None:
@@ -256,6 +258,7 @@ class Attempts:
                 job.follow_up(follow_up)
             self._resume(job, end.result)
             return
+        job.error = end.errors if isinstance(end, Raised) else None
         job.has_crashed = isinstance(end, Crashed)
         if job.has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)

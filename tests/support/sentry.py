@@ -1,0 +1,33 @@
+"""The real Sentry SDK in a child process, with a transport that writes to a file."""
+
+import json
+from pathlib import Path
+
+SENTRY_SETUP = """
+import json, os, socket, sys, sentry_sdk
+from sentry_sdk.integrations.logging import LoggingIntegration
+
+def stay_on_this_machine(event, arguments):
+    if event == "socket.connect" and arguments[0].family != socket.AF_UNIX and arguments[1][0] != "127.0.0.1":
+        raise ConnectionRefusedError("tests connect to loopback only")
+    if event in ("socket.getaddrinfo", "socket.gethostbyname") and arguments[0] != "127.0.0.1":
+        raise socket.gaierror("tests resolve no names")
+
+sys.addaudithook(stay_on_this_machine)
+
+class FileTransport(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        if event := envelope.get_event():
+            with open("sentry.jsonl", "a") as file:
+                file.write(json.dumps(event) + "\\n")
+
+# Version 2 of the SDK makes events of logged errors by default.
+integrations = [LoggingIntegration(event_level=40)] if os.environ.get("LOG_EVENTS") else []
+sentry_sdk.init("http://key@127.0.0.1/1", transport=FileTransport, integrations=integrations)
+"""
+"""Source code for a module of the program under test."""
+
+
+def sentry_events(folder: Path) -> list[dict]:
+    """The events of the processes that ran in this folder."""
+    return [json.loads(line) for line in (folder / "sentry.jsonl").read_text().splitlines()]

@@ -1,0 +1,140 @@
+"""The exception of a dead job reaches Python's logging and Sentry."""
+
+import json
+import logging
+import traceback
+import weakref
+from pathlib import Path
+
+import pytest
+
+from leaseforge import Context, task
+from leaseforge.model.validation import new_job
+from leaseforge.observability.logging import DEAD_JOBS_LOGGER
+from leaseforge_worker.jobs.error_copies import copy_error, rebuild_error
+from tests.support.leaseforge_processes import LEASEFORGE
+from tests.support.sentry import SENTRY_SETUP, sentry_events
+from tests.worker.workers import a_worker, all_ended, ended, enqueue
+
+SHOP = """
+import asyncio
+from leaseforge import task
+
+def charge():
+    try:
+        {}["card"]
+    except KeyError as error:
+        raise LookupError("no card") from error
+
+@task
+def thread(ctx): charge()
+@task
+async def coroutine(ctx): charge()
+@task(isolate=True)
+def isolated(ctx): charge()
+@task
+def no_exception(ctx): return object()
+@task(timeout=0.05)
+async def slow(ctx): await asyncio.sleep(60)
+@task
+def recovers(ctx):
+    if ctx.attempt == 1: charge()
+"""
+
+
+@task(max_attempts=2, retry_delay=0.001)
+def log_in(ctx: Context, password: str) -> None:
+    raise PermissionError(f"refused password={password}")
+
+
+async def test_logging_gets_the_exception_once_and_prints_it_masked(store, redis_url, caplog):
+    [job_id] = await enqueue(store, new_job("log_in", "canary"))
+
+    async with a_worker(redis_url, log_in):
+        await ended(store, job_id)
+
+    [record] = [record for record in caplog.records if record.name == DEAD_JOBS_LOGGER]
+    assert (record.levelname, record.job_id, record.type, record.queue) == ("ERROR", job_id, "log_in", "default")
+    assert isinstance(record.exc_info[1], PermissionError)
+    assert traceback.extract_tb(record.exc_info[2])[-1].name == "log_in"
+    text = logging.Formatter().format(record)
+    assert "in log_in" in text
+    assert text.endswith("PermissionError: refused password=[masked]")
+
+
+async def test_a_broken_log_handler_does_not_end_the_reports(store, redis_url, monkeypatch):
+    seen = []
+
+    def broken(record):
+        seen.append(record.job_id)
+        raise RuntimeError("broken")
+
+    monkeypatch.setattr(logging.getLogger(DEAD_JOBS_LOGGER), "filters", [broken])
+    ids = await enqueue(store, new_job("log_in", "a"), new_job("log_in", "b"))
+
+    async with a_worker(redis_url, log_in):
+        await all_ended(store, 2)
+
+    assert sorted(seen) == sorted(ids)
+
+
+async def test_variables_of_a_dead_job_are_freed_when_nobody_listens(store, redis_url, monkeypatch):
+    monkeypatch.setattr(logging.getLogger(DEAD_JOBS_LOGGER), "propagate", False)
+    variables = weakref.WeakSet()
+
+    @task(max_attempts=1)
+    async def fail(ctx: Context) -> None:
+        variables.add(holder := type("Holder", (), {})())
+        raise ValueError(id(holder))
+
+    [job_id] = await enqueue(store, new_job("fail"))
+    async with a_worker(redis_url, fail):
+        await ended(store, job_id)
+
+    assert not variables
+
+
+def test_copy_of_an_error_has_its_frames_and_causes_but_no_secrets():
+    try:
+        try:
+            json.loads("{")
+        except ValueError as cause:
+            raise OSError("password=" + "canary"[::-1]) from cause
+    except OSError as error:
+        original, copy = error, rebuild_error(copy_error(error))
+
+    for one, other in ((original, copy), (original.__cause__, copy.__cause__)):
+        assert (type(one).__module__, type(one).__name__) == (type(other).__module__, type(other).__name__)
+        assert traceback.extract_tb(one.__traceback__) == traceback.extract_tb(other.__traceback__)
+    assert "".join(traceback.format_exception(copy)).endswith("OSError: password=[masked]\n")
+
+
+@pytest.mark.parametrize("log_events", [False, True], ids=["default", "with events from logging"])
+async def test_sentry_gets_one_event_for_each_dead_job(store, redis_url, processes, tmp_path: Path, log_events):
+    (tmp_path / "shop.py").write_text(SHOP)
+    # Child processes do not import this module.
+    setup = SENTRY_SETUP + "import logging, leaseforge\napp = leaseforge.App()\n"
+    (tmp_path / "setup.py").write_text(setup + ("logging.basicConfig()" if log_events else ""))
+    types = ["thread", "coroutine", "isolated", "slow", "no_exception", "recovers"]
+    jobs = [new_job(name, max_attempts=2, backoff_base_ms=1) for name in types]
+    await enqueue(store, *jobs)
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LOG_EVENTS": "1" * log_events}
+
+    worker = processes([*LEASEFORGE, "worker", "setup", "shop", "--concurrency", "1"], cwd=tmp_path, env=env)
+    await all_ended(store, len(jobs))
+    worker.end()
+
+    events = sentry_events(tmp_path)
+    assert sorted(event["tags"]["job_id"] for event in events) == sorted(j.id for j in jobs if j.type != "recovers")
+    assert {event["tags"]["queue"] for event in events} == {"default"}
+    errors = {event["tags"]["job_type"]: event["exception"]["values"] for event in events}
+    for name in ("thread", "coroutine", "isolated"):
+        assert [error["type"] for error in errors[name]] == ["KeyError", "LookupError"]
+        frame = errors[name][-1]["stacktrace"]["frames"][-1]
+        assert (frame["module"], frame["function"]) == ("shop", "charge")
+        assert "raise LookupError" in frame["context_line"]
+    [timeout] = errors["slow"]
+    assert timeout["type"] == "TimeoutError"
+    assert "slow" in [frame["function"] for frame in timeout["stacktrace"]["frames"]]
+    assert errors["no_exception"][0]["type"] == "bad_result"
+    assert worker.output().count(" is dead") == (len(events) if log_events else 0)

@@ -1,0 +1,86 @@
+"""Reports the exception of each dead job to Python's logging and to Sentry."""
+
+import logging
+import threading
+import traceback
+from collections.abc import Mapping
+from queue import SimpleQueue
+
+from leaseforge.core.transitions.worker import Settlement
+from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.observability import sentry
+from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
+from leaseforge_worker.jobs.error_copies import ErrorCopy, rebuild_error
+from leaseforge_worker.jobs.job import ClaimedJob
+
+MAX_WAITING = 1000
+"""Further reports are dropped, because each one keeps the variables of its task in memory."""
+CLOSE_S = 2.0
+"""Time for the last reports when the worker stops, and again for Sentry to send them."""
+
+_Report = tuple[Mapping[str, str], Settlement, BaseException | list[ErrorCopy] | None]
+
+
+class DeadJobReporter:
+    """Reports in a thread, because a log handler may wait for a mail server."""
+
+    def __init__(self) -> None:
+        self._reports: SimpleQueue[_Report | None] = SimpleQueue()
+        self._thread: threading.Thread | None = None
+
+    def report(self, job: ClaimedJob, settlement: Settlement) -> None:
+        """Queues a report if Sentry or a log handler of the program would get it."""
+        # The second logger has the event `job_dead` if the program passes structlog's lines to Python's logging.
+        sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
+        if not (sentry.is_active() or _is_logged()) or self._reports.qsize() >= MAX_WAITING:
+            return
+        self._reports.put((job.log_fields, settlement, job.error))
+        if self._thread is None:
+            thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
+            try:
+                thread.start()
+            except RuntimeError:  # the system refuses a thread: the next report tries again
+                return
+            self._thread = thread
+
+    def close(self) -> None:
+        """Waits for the last reports. Blocks: not for the event loop."""
+        if self._thread is not None:
+            self._reports.put(None)
+            self._thread.join(CLOSE_S)
+            sentry.flush(CLOSE_S)  # the process may end without running `atexit`
+
+    def _run(self) -> None:
+        while (report := self._reports.get()) is not None:
+            try:
+                _send(*report)
+            except Exception:  # a log handler or filter of the program failed
+                traceback.print_exc(limit=-3)
+            del report  # frees the task's variables while waiting
+
+
+def _is_logged() -> bool:
+    # Not a module variable: `dictConfig` disables the loggers that exist when it is called.
+    logger = logging.getLogger(DEAD_JOBS_LOGGER)
+    return logger.isEnabledFor(logging.ERROR) and has_program_handler(logger)
+
+
+def _send(fields: Mapping[str, str], settlement: Settlement, raised: BaseException | list[ErrorCopy] | None) -> None:
+    summary = ErrorCopy("builtins", settlement.error_kind, redact_and_cut(settlement.error_message, MAX_MESSAGE_BYTES))
+    error = raised if isinstance(raised, BaseException) else rebuild_error(raised or [summary])
+    if settlement.timed_out:  # the task raised only because the worker stopped it
+        error = TimeoutError(summary.message).with_traceback(error.__traceback__)
+    sentry.capture(error, {"job_id": fields["job_id"], "job_type": fields["type"], "queue": fields["queue"]})
+    if _is_logged():
+        logger = logging.getLogger(DEAD_JOBS_LOGGER)
+        message, arguments = (
+            "Job %s of type %s in queue %s is dead",
+            (fields["job_id"], fields["type"], fields["queue"]),
+        )
+        exc_info = (type(error), error, error.__traceback__)
+        record = logger.makeRecord(logger.name, logging.ERROR, __file__, 0, message, arguments, exc_info, extra=fields)
+        # Formatters print this text instead of the exception, whose message is not masked.
+        text = settlement.traceback.rstrip() or f"{summary.kind}: {summary.message}"
+        record.exc_text = redact_and_cut(text, MAX_TRACEBACK_BYTES, keep_end=True)
+        logger.handle(record)

@@ -19,7 +19,7 @@ export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-all test-system test-kubernetes test-fast test-newest check e2e docs screenshots bench bench-peers matrix proto
+.PHONY: help run test test-all test-system test-kubernetes test-fast test-newest test-oldest check e2e docs screenshots bench bench-peers matrix proto
 .PHONY: lock build images clean browser programs
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
@@ -96,6 +96,9 @@ build: .venv/.installed-dev ## make the sdist and the wheel in dist/ and try the
 
 test-newest: .venv/.installed-dev ## try the wheel with the newest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=newest $(BIN)/pytest tests/contracts/test_wheel.py
+
+test-oldest: .venv/.installed-dev ## try the wheel with the oldest base packages that pyproject.toml allows
+	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)
 	for target in server worker; do \

@@ -5,7 +5,7 @@ import os
 import sys
 import traceback
 from collections.abc import Sequence
-from typing import NoReturn, cast
+from typing import Any, NoReturn, cast
 
 import click
 
@@ -80,14 +80,18 @@ def leaseforge() -> None:
     """
 
 
+_NO_ARGUMENTS: Any = getattr(click.exceptions, "NoArgsIsHelpError", ())
+"""Older versions of click print the help themselves."""
+
+
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Runs a command line and exits. Entry point of the `leaseforge` script."""
     try:
         result = leaseforge.main(args=arguments, prog_name="leaseforge", standalone_mode=False)
-    except click.exceptions.NoArgsIsHelpError as error:
-        error.show()
-        sys.exit(ExitCode.USAGE)
     except click.ClickException as error:
+        if isinstance(error, _NO_ARGUMENTS):
+            error.show()
+            sys.exit(ExitCode.USAGE)
         command = error.ctx.command_path if isinstance(error, click.UsageError) and error.ctx else "leaseforge"
         click.echo(f"leaseforge: {error.format_message()} (see {command} --help)", err=True)
         sys.exit(error.exit_code)

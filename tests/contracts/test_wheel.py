@@ -1,8 +1,8 @@
 """The wheel as its users get it: everything in it, nothing beside it, and no clash with a task author's own modules.
 
 `make build` runs this with the wheel it made (LEASEFORGE_TEST_WHEEL) and the locked packages. `make test-newest` runs
-it with the newest packages that pyproject.toml allows (LEASEFORGE_TEST_PACKAGES=newest). Otherwise the wheel borrows
-the packages of the developer's environment, so that the test needs no network.
+it with the newest packages that pyproject.toml allows (LEASEFORGE_TEST_PACKAGES=newest), and `make test-oldest` with
+the oldest base packages. Otherwise the wheel borrows the packages of the developer's environment, without a network.
 """
 
 import os
@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tomllib
 import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -88,13 +89,17 @@ def scripts(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         run(*pip, f"{wheel}[all]")
         print(run(*with_pip, "freeze"))
         return environment / "bin"
-    if os.environ.get("LEASEFORGE_TEST_WHEEL"):
+    is_oldest = os.environ.get("LEASEFORGE_TEST_PACKAGES") == "oldest"
+    if is_oldest or os.environ.get("LEASEFORGE_TEST_WHEEL"):
         run(*pip, "--no-deps", "--require-hashes", "-r", ROOT / "deploy/locks/run.lock")
     else:
         purelib = run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))").strip()
         # A .pth file is not read in a folder that another one named: the editable checkout stays out.
         borrowed = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
         (Path(purelib) / "borrowed.pth").write_text("\n".join(sorted(borrowed)) + "\n")
+    if is_oldest:
+        base = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+        run(*pip, *(requirement.split(",")[0].replace(">=", "==") for requirement in base))
     run(*pip, "--no-deps", "--no-index", wheel)
     return environment / "bin"
 

@@ -25,7 +25,7 @@ def check_list_limits(body: bytes, model: type) -> None:
         return
     try:
         _decoder(model).decode(body)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         if found := _TOO_LONG.fullmatch(str(error)):
             raise BadInput([FieldProblem(found[2], found[1])]) from None
 

@@ -71,7 +71,7 @@ class Response(msgspec.Struct, frozen=True):
         """Parses the body. Raises CommandFailed if it is not JSON, because then the URL is not a Leaseforge server."""
         try:
             return msgspec.json.decode(self.body) if self.body else None
-        except msgspec.DecodeError as error:
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise CommandFailed(f"the response is not JSON; is this a Leaseforge server? ({error})") from error
 
 
@@ -237,7 +237,7 @@ def printable(text: str) -> str:
 def _problem(body: bytes) -> dict[str, Any]:
     try:
         return msgspec.json.decode(body, type=dict[str, Any])
-    except msgspec.MsgspecError:
+    except (msgspec.MsgspecError, UnicodeDecodeError):
         return {}
 
 

@@ -167,7 +167,7 @@ def for_each(ids: Sequence[str], action: Callable[[str], object], *, done: str) 
     return code
 
 
-class SettingType(click.ParamType[Any]):
+class SettingType(click.ParamType):  # type: ignore[type-arg]  # not generic in older versions
     """An option that is parsed like a setting, with the same error messages."""
 
     name = "text"

@@ -14,7 +14,7 @@ from leaseforge_cli.commands.server_context import connect_store, server_setting
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 
-class HeadText(click.ParamType[Head]):
+class HeadText(click.ParamType):  # type: ignore[type-arg]  # not generic in older versions
     """The option --head, in the format that `verify` prints: sequence:seal."""
 
     name = "sequence:seal"

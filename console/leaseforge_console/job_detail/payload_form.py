@@ -118,7 +118,7 @@ def texts_of(form: PayloadForm, payload: str) -> dict[str, str] | None:
         return None
     try:
         members = msgspec.json.decode(payload, type=dict[str, msgspec.Raw])
-    except (msgspec.MsgspecError, RecursionError):
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return None
     by_name = {field.name: field for field in form.fields}
     texts = {}

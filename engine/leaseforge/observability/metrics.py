@@ -11,7 +11,6 @@ from importlib.metadata import version
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4 as CONTENT_TYPE
 
 from leaseforge.compat import add_old_loops
 from leaseforge.model.typed_text import unquote
@@ -34,6 +33,7 @@ __all__ = [
     "render_metrics",
 ]
 
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OTHER = "other"
 MAX_SERIES = 100
 """Different values of one label."""

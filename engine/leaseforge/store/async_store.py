@@ -90,7 +90,7 @@ class Store(BaseStore):
 
     async def _wait(self, queues: Sequence[str], timeout_s: float) -> str | None:
         names = {queue_key(queue, "wake").encode(): queue for queue in queues}
-        sender = self._kept_waiting if self.address.kind == "single" else self._waiting
+        sender = self._kept_waiting if self._keeps_connections else self._waiting
         try:
             # This timeout ends the wait if the connection is dead.
             async with asyncio.timeout(timeout_s + self.timeout_s):
@@ -278,7 +278,7 @@ class Store(BaseStore):
         """Does not use `_connection`, which returns the kept connections to the pool."""
         self._open()
         command = call.command()
-        sender = self._kept if self.address.kind == "single" else self._client
+        sender = self._kept if self._keeps_connections else self._client
         async with self._slots:
             try:
                 async with asyncio.timeout(self.timeout_s):

@@ -5,7 +5,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.call import KNOWN_QUEUE_S, Call
-from leaseforge.store.connections import Client
+from leaseforge.store.connections import IS_REDIS_PY_RECENT, Client, check_redis_py
 
 T = TypeVar("T")
 
@@ -26,10 +26,12 @@ class BaseStore:
     """
 
     def __init__(self, address: RedisUrl, retry_s: float, timeout_s: float, connections: int) -> None:
+        check_redis_py(address)
         self.address = address
         self.retry_s = retry_s
         self.timeout_s = timeout_s
         self._max_connections = connections
+        self._keeps_connections = address.kind == "single" and IS_REDIS_PY_RECENT
         self._registrations: dict[str, Registration[Any]] = {}
 
     def _recent_registration(self, call: Call[T]) -> Registration[T] | None:

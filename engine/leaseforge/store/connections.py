@@ -15,6 +15,7 @@ import redis.retry
 import redis.sentinel
 from redis.backoff import NoBackoff
 
+from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.redis_url import RedisUrl
 
 Client = Any
@@ -22,7 +23,9 @@ Client = Any
 
 _SENTINEL_TIMEOUTS = {"socket_timeout": 0.5, "socket_connect_timeout": 0.5}
 """Shorter than the timeout of a call, which must reach the next Sentinel if one hangs."""
-_DRIVER = redis.DriverInfo(lib_version=redis.__version__)
+IS_REDIS_PY_RECENT = redis.VERSION[:2] >= (8, 2)
+"""Only then can the pool check a connection that we keep, and a cluster's client leave a node that hangs."""
+_DRIVER = {"driver_info": redis.DriverInfo(lib_version=redis.__version__)} if IS_REDIS_PY_RECENT else {}
 """Without this, each new client searches the installed packages for the version of redis-py."""
 
 
@@ -58,24 +61,38 @@ BLOCKING = ClientClasses(
 
 def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float | None, connections: int) -> Client:
     """Creates a client that connects on first use. `timeout_s` None means no limit for a reply."""
-    options = address.connection_options() | {
+    options = _known_options(address.connection_options()) | {
         "socket_timeout": timeout_s,
         "socket_connect_timeout": timeout_s or 5.0,
         "retry": classes.retry(NoBackoff(), 0),
         "max_connections": connections,
-        "driver_info": _DRIVER,
+        **_DRIVER,
     }
     if address.kind == "cluster":
         nodes = [classes.node(host, port) for host, port in address.hosts]
         return classes.cluster(startup_nodes=nodes, **options)
     if address.kind == "sentinel":
-        sentinel_options = {**_SENTINEL_TIMEOUTS, **address.sentinel_options(), "driver_info": _DRIVER}
+        sentinel_options = {**_SENTINEL_TIMEOUTS, **_known_options(address.sentinel_options()), **_DRIVER}
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return _pack_in_c(classes, sentinel.master_for(address.service))
     if address.path is not None:
         return _pack_in_c(classes, classes.single(unix_socket_path=address.path, **options))
     host, port = address.hosts[0]
     return _pack_in_c(classes, classes.single(host=host, port=port, **options))
+
+
+def _known_options(options: dict[str, Any]) -> dict[str, Any]:
+    if redis.VERSION[:1] < (7,):
+        options.pop("ssl_exclude_verify_flags", None)
+    return options
+
+
+def check_redis_py(address: RedisUrl) -> None:
+    """Raises StoreUnsuitable if the installed redis-py is too old for this kind of server."""
+    if address.kind == "cluster" and not IS_REDIS_PY_RECENT:
+        raise StoreUnsuitable(
+            f"Redis Cluster needs redis-py 8.2 or newer, not {redis.__version__}. Run: pip install 'redis>=8.2'"
+        )
 
 
 def with_sentinels(client: Client) -> list[Client]:

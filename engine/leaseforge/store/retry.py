@@ -63,6 +63,11 @@ _CERTIFICATE_ADVICE = {
     "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
     "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
     "has expired": "Its certificate has expired. Renew it, and check the clock of this machine",
+    **dict.fromkeys(
+        ("key identifier", "key usage", "not marked critical"),
+        "Its certificate lacks extensions that Python 3.13 demands. Add ca_certs=FILE with the provider's certificate "
+        "authority to the URL, and use redis-py 7 or newer",
+    ),
     "certificate verify failed": "Its certificate is not trusted. Add ca_certs=FILE with the provider's certificate "
     "authority to the URL. If the provider offers none, as on Heroku, add cert_reqs=none, which accepts any server",
     "certificate required": "It requires a client certificate. Add certfile=FILE and keyfile=FILE to the URL",

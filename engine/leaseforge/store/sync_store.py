@@ -166,7 +166,7 @@ class SyncStore(BaseStore):
     def _send(self, call: Call[Any]) -> Any:
         command = call.command()
         client = self._client
-        sender = self._kept if self.address.kind == "single" else client
+        sender = self._kept if self._keeps_connections else client
         try:
             return sender.execute_command("EVALSHA", call.script.sha, *command)
         except NoScriptError:

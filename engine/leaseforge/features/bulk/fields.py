@@ -110,6 +110,6 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
 
 
 def _decoded(text: str | None, kind: type[T], default: T) -> T:
-    with suppress(msgspec.MsgspecError):
+    with suppress(msgspec.MsgspecError, UnicodeDecodeError):
         return msgspec.json.decode(text, type=kind) if text else default
     return default

@@ -1,0 +1,29 @@
+"""The stores with a redis-py before 8.2. `make test-oldest` runs a real one."""
+
+import pytest
+
+from leaseforge import AsyncClient, Client, StoreUnsuitable
+from leaseforge.store import base_store, connections
+from leaseforge.store.kept_connection import KeptConnections, SyncKeptConnection
+
+
+@pytest.fixture(autouse=True)
+def older_redis_py(monkeypatch):
+    for module in (base_store, connections):
+        monkeypatch.setattr(module, "IS_REDIS_PY_RECENT", False)
+    for kept in (KeptConnections, SyncKeptConnection):
+        monkeypatch.delattr(kept, "execute_command")
+
+
+@pytest.mark.parametrize("client", [Client, AsyncClient])
+def test_a_cluster_is_refused_before_the_first_call(client):
+    with pytest.raises(StoreUnsuitable, match=r"Cluster needs redis-py 8\.2 or newer"):
+        client("cluster://127.0.0.1:1")
+
+
+async def test_a_single_server_is_reached_through_the_pool(own_line):
+    with Client(own_line.url) as client:
+        job = client.enqueue("work", queue=own_line.name)
+    async with AsyncClient(own_line.url) as client:
+        assert (await client.job(job)).type == "work"
+        assert await client.store.wait([own_line.name], timeout_s=1) == own_line.name

@@ -81,6 +81,17 @@ API_TOKENS = _key("tokens")
 SERVICES = _key("services")
 """Hash: name of a service token -> id."""
 
+FIXED_KEYS = {
+    "guard": GUARD,
+    "accounts": ACCOUNTS,
+    "entries": AUDIT,
+    "head": AUDIT_HEAD,
+    "open": AUDIT_OPEN,
+    "services": SERVICES,
+    "tokens": API_TOKENS,
+}
+"""The keys of scripts that are the same in every call."""
+
 
 def api_token(token_id: str) -> str:
     """Hash: digest, name, kind, owner, roles, permissions, created_at, expires_at, last_used_at, login_within."""
@@ -143,11 +154,6 @@ def oidc_logout(jti: str) -> str:
 def person(digest: str) -> str:
     """String: username of the user with this issuer and subject at the provider."""
     return _key(f"person:{digest}")
-
-
-def named(**script_keys: str) -> tuple[tuple[str, str], ...]:
-    """Returns the keys of a script in the order of its header, the guard first."""
-    return (("guard", GUARD), *script_keys.items())
 
 
 def _digest(*parts: str) -> str:

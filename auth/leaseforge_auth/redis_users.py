@@ -10,7 +10,7 @@ from leaseforge.store.permissions import (
 )
 from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge_auth import keys
-from leaseforge_auth.accounts.store import SCRIPTS
+from leaseforge_auth.scripts import SCRIPTS
 
 
 def server_permissions() -> Permissions:

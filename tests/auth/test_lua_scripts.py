@@ -15,7 +15,6 @@ from leaseforge_auth.accounts.saved_views import (
     save_view_call,
 )
 from leaseforge_auth.accounts.store import (
-    SCRIPTS,
     Account,
     account_info,
     change_account,
@@ -48,6 +47,7 @@ from leaseforge_auth.oidc.store import (
     store_provider_session,
     take_login,
 )
+from leaseforge_auth.scripts import SCRIPTS
 from leaseforge_auth.sessions.store import (
     close_session,
     list_sessions,
@@ -121,7 +121,7 @@ async def test_the_throttle_names_keys_and_arguments_as_the_headers_do(store: St
 
     assert tuple(name for name, _ in attempt.keys) == attempt.script.header.keys
     assert tuple(name for name, _ in attempt.args) == attempt.script.header.args
-    assert tuple(name for name, _ in _counter_keys("a", "b")) == SCRIPTS.load("login_success").header.keys
+    assert ("guard", *_counter_keys("a", "b")) == SCRIPTS.load("login_success").header.keys
 
 
 @pytest.mark.parametrize("name", SCRIPTS.names())

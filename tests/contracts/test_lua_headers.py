@@ -9,7 +9,7 @@ import pytest
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
 from leaseforge.store.scripts import SCRIPTS, Header, ScriptLibrary, parse_header
-from leaseforge_auth.accounts.store import SCRIPTS as AUTH
+from leaseforge_auth.scripts import SCRIPTS as AUTH
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls
 
 ALL_SCRIPTS = [(library, name) for library in (SCRIPTS, AUTH) for name in library.names()]

@@ -21,7 +21,8 @@ from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_auth import keys as auth_keys
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import SCRIPTS, create_account, read_token
+from leaseforge_auth.accounts.store import create_account, read_token
+from leaseforge_auth.scripts import SCRIPTS
 from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_auth.tokens.jwt import TokenKeys
 from leaseforge_cli.commands.acl import acl, user_rules

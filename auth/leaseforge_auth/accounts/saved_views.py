@@ -10,8 +10,8 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
-from leaseforge_auth.accounts.store import SCRIPTS
 from leaseforge_auth.errors import UserNotFound, ViewNotFound
+from leaseforge_auth.scripts import script_call
 
 MAX_VIEWS_PER_ACCOUNT = 50
 MAX_NAME = 60
@@ -84,7 +84,7 @@ def list_views_call(username: str) -> Call[tuple[SavedView, ...]]:
             sorted(itertools.starmap(SavedView, rows), key=lambda view: (view.list, view.name.lower(), view.name))
         )
 
-    return Call(SCRIPTS.load("view_list"), keys.named(views=keys.views_of(username)), (), read)
+    return script_call("view_list", (), read, views=keys.views_of(username))
 
 
 def save_view_call(username: str, view: SavedView) -> Call[ResultCode]:
@@ -96,21 +96,20 @@ def save_view_call(username: str, view: SavedView) -> Call[ResultCode]:
         ("query", view.query),
         ("limit", MAX_VIEWS_PER_ACCOUNT),
     )
-    view_keys = keys.named(account=keys.account(username), views=keys.views_of(username))
-    return Call(SCRIPTS.load("view_save"), view_keys, args, read_result_code)
+    return script_call(
+        "view_save", args, read_result_code, account=keys.account(username), views=keys.views_of(username)
+    )
 
 
 def rename_view_call(username: str, view_id: str, name: str) -> Call[ResultCode]:
     """Renames a view. Returns ok, not_found or conflict (name taken)."""
     args: tuple[tuple[str, Arg], ...] = (("id", view_id), ("name", name))
-    return Call(SCRIPTS.load("view_rename"), keys.named(views=keys.views_of(username)), args, read_result_code)
+    return script_call("view_rename", args, read_result_code, views=keys.views_of(username))
 
 
 def delete_view_call(username: str, view_id: str) -> Call[ResultCode]:
     """Deletes a view. Returns ok or not_found."""
-    return Call(
-        SCRIPTS.load("view_delete"), keys.named(views=keys.views_of(username)), (("id", view_id),), read_result_code
-    )
+    return script_call("view_delete", (("id", view_id),), read_result_code, views=keys.views_of(username))
 
 
 def _name_taken(name: str) -> BadInput:

@@ -3,20 +3,16 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from importlib.resources import files
 from typing import Any, Literal
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
-from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
-from leaseforge.store.scripts import ScriptLibrary
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.scripts import script_call
 
 Origin = Literal["cli", "api", "oidc"]
 """The source of an account. Accounts from the settings have the origin `settings`."""
-
-SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE_SCRIPTS, key_types=keys.SCRIPT_KEYS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,19 +70,17 @@ def read_account(username: str) -> Call[Account | None]:
         password, roles, epoch, origin, disabled = (value.decode() for value in raw)
         return Account(username, password, decode_roles(roles), int(epoch), origin, disabled == "1")
 
-    return Call(SCRIPTS.load("account_read"), keys.named(account=keys.account(username)), (), read)
+    return script_call("account_read", (), read, account=keys.account(username))
 
 
 def find_username(username: str) -> Call[str]:
     """Returns the name of the only account that differs from `username` in letter case, or else `username`."""
-    return Call(
-        SCRIPTS.load("account_find"), keys.named(accounts=keys.ACCOUNTS), (("username", username),), bytes.decode
-    )
+    return script_call("account_find", (("username", username),), bytes.decode)
 
 
 def count_accounts() -> Call[int]:
     """Counts all accounts."""
-    return Call(SCRIPTS.load("account_count"), keys.named(accounts=keys.ACCOUNTS), (), int)
+    return script_call("account_count", (), int)
 
 
 def declare_account(
@@ -103,8 +97,7 @@ def declare_account(
         ("password", password_hash),
         ("roles", encode_roles(roles)),
     )
-    account_keys = keys.named(accounts=keys.ACCOUNTS, account=keys.account(username))
-    return Call(SCRIPTS.load("account_declare"), account_keys, args, read_result_code)
+    return script_call("account_declare", args, read_result_code, account=keys.account(username))
 
 
 def create_account(
@@ -118,8 +111,7 @@ def create_account(
         ("origin", origin),
         ("ends_at", ends_at_ms or ""),
     )
-    account_keys = keys.named(accounts=keys.ACCOUNTS, account=keys.account(username))
-    return Call(SCRIPTS.load("account_create"), account_keys, args, read_result_code)
+    return script_call("account_create", args, read_result_code, account=keys.account(username))
 
 
 def change_account(
@@ -151,9 +143,7 @@ def change_account(
         ("expected", "" if expected_epoch is None else str(expected_epoch)),
         ("everywhere", int(everywhere)),
     )
-    return Call(
-        SCRIPTS.load("account_change"), keys.named(account=keys.account(username)), args, read_result_code, rest
-    )
+    return script_call("account_change", args, read_result_code, rest, account=keys.account(username))
 
 
 def delete_account(username: str) -> Call[ResultCode]:
@@ -161,15 +151,15 @@ def delete_account(username: str) -> Call[ResultCode]:
 
     Returns ok, not_found, or refused (the last administrator).
     """
-    account_keys = keys.named(
-        accounts=keys.ACCOUNTS,
+    return script_call(
+        "account_delete",
+        (("username", username),),
+        read_result_code,
         account=keys.account(username),
-        tokens=keys.API_TOKENS,
         owned=keys.api_tokens_of(username),
         sessions=keys.sessions_of(username),
         views=keys.views_of(username),
     )
-    return Call(SCRIPTS.load("account_delete"), account_keys, (("username", username),), read_result_code)
 
 
 def list_accounts(*, offset: int, count: int) -> Call[tuple[tuple[AccountInfo, ...], int]]:
@@ -180,7 +170,7 @@ def list_accounts(*, offset: int, count: int) -> Call[tuple[tuple[AccountInfo, .
         return tuple(_account_info(*row) for row in rows), int(raw[0])
 
     args: tuple[tuple[str, Arg], ...] = (("offset", offset), ("count", count))
-    return Call(SCRIPTS.load("account_list"), keys.named(accounts=keys.ACCOUNTS), args, read)
+    return script_call("account_list", args, read)
 
 
 def account_info(username: str) -> Call[AccountInfo | None]:
@@ -189,14 +179,12 @@ def account_info(username: str) -> Call[AccountInfo | None]:
     def read(raw: Sequence[bytes]) -> AccountInfo | None:
         return _account_info(*(value.decode() for value in raw)) if raw else None
 
-    return Call(
-        SCRIPTS.load("account_show"), keys.named(account=keys.account(username)), (("username", username),), read
-    )
+    return script_call("account_show", (("username", username),), read, account=keys.account(username))
 
 
 def note_login(username: str) -> Call[ResultCode]:
     """Sets the time of the last login to now."""
-    return Call(SCRIPTS.load("account_seen"), keys.named(account=keys.account(username)), (), read_result_code)
+    return script_call("account_seen", (), read_result_code, account=keys.account(username))
 
 
 def read_token(username: str, jti: str) -> Call[AccountStatus | None]:
@@ -205,15 +193,12 @@ def read_token(username: str, jti: str) -> Call[AccountStatus | None]:
     def read(raw: Sequence[bytes]) -> AccountStatus | None:
         return AccountStatus(username, decode_roles(raw[0].decode()), int(raw[1])) if raw else None
 
-    token_keys = keys.named(account=keys.account(username), spent=keys.spent_token(jti))
-    return Call(SCRIPTS.load("token_read"), token_keys, (), read)
+    return script_call("token_read", (), read, account=keys.account(username), spent=keys.spent_token(jti))
 
 
 def revoke_token(jti: str, *, ttl_ms: int) -> Call[ResultCode]:
     """Revokes an access token. Returns ok, or already_done if it was revoked before."""
-    return Call(
-        SCRIPTS.load("token_spend"), keys.named(spent=keys.spent_token(jti)), (("ttl_ms", ttl_ms),), read_result_code
-    )
+    return script_call("token_spend", (("ttl_ms", ttl_ms),), read_result_code, spent=keys.spent_token(jti))
 
 
 @lru_cache(256)
@@ -257,5 +242,6 @@ def _account_info(
 
 def set_time_zone(username: str, time_zone: str) -> Call[ResultCode]:
     """Sets the time zone in which the console shows times to this user. Returns ok or not_found."""
-    account = keys.named(account=keys.account(username))
-    return Call(SCRIPTS.load("account_time_zone"), account, (("time_zone", time_zone),), read_result_code)
+    return script_call(
+        "account_time_zone", (("time_zone", time_zone),), read_result_code, account=keys.account(username)
+    )

@@ -11,8 +11,8 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
-from leaseforge_auth.accounts.store import SCRIPTS
 from leaseforge_auth.errors import TooManyAttempts
+from leaseforge_auth.scripts import script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +47,8 @@ class LoginThrottle:
         With `is_account=False` the address is not remembered, because `username` does not name an account.
         """
         args: tuple[tuple[str, Arg], ...] = (("known_ms", self._rate.known_ms if is_account else 0),)
-        call: Call[ResultCode] = Call(
-            SCRIPTS.load("login_success"), _counter_keys(username, address), args, read_result_code
+        call: Call[ResultCode] = script_call(
+            "login_success", args, read_result_code, **_counter_keys(username, address)
         )
         await self._store.run(call)
 
@@ -62,13 +62,13 @@ class LoginThrottle:
             ("cap_ms", rate.cap_ms),
             ("forget_ms", rate.forget_ms),
         )
-        return Call(SCRIPTS.load("login_attempt"), _counter_keys(username, address), args, int)
+        return script_call("login_attempt", args, int, **_counter_keys(username, address))
 
 
-def _counter_keys(username: str, address: str) -> tuple[tuple[str, str], ...]:
-    return keys.named(
-        pair=keys.attempts(username, address),
-        address=keys.attempts(address),
-        account=keys.attempts(username, "any address"),
-        known=keys.attempts(username, address, "known"),
-    )
+def _counter_keys(username: str, address: str) -> dict[str, str]:
+    return {
+        "pair": keys.attempts(username, address),
+        "address": keys.attempts(address),
+        "account": keys.attempts(username, "any address"),
+        "known": keys.attempts(username, address, "known"),
+    }

@@ -6,10 +6,9 @@ from typing import Any
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
-from leaseforge_auth import keys
-from leaseforge_auth.accounts.store import SCRIPTS
 from leaseforge_auth.audit.chain import Head
 from leaseforge_auth.audit.entries import Step, Stored
+from leaseforge_auth.scripts import script_call
 
 BATCH_SIZE = 200
 _NEWEST = 2**53
@@ -50,7 +49,7 @@ def read_chain_state() -> Call[ChainState]:
         words = [value.decode() for value in raw[1:]]
         return ChainState(int(raw[0]), _head(words[:3]), _head(words[3:]))
 
-    return Call(SCRIPTS.load("audit_head"), _keys("entries", "head"), (), read)
+    return script_call("audit_head", (), read)
 
 
 def append_entry(before: Head, after: Head, entries: Sequence[LinkedEntry]) -> Call[tuple[ResultCode, int]]:
@@ -63,7 +62,7 @@ def append_entry(before: Head, after: Head, entries: Sequence[LinkedEntry]) -> C
     def read(raw: Sequence[Any]) -> tuple[ResultCode, int]:
         return read_result_code(raw[0]), int(raw[1])
 
-    return Call(SCRIPTS.load("audit_append"), _keys("entries", "head", "open"), args, read, rest)
+    return script_call("audit_append", args, read, rest)
 
 
 def trim_entries(anchor: Head) -> Call[ResultCode]:
@@ -73,7 +72,7 @@ def trim_entries(anchor: Head) -> Call[ResultCode]:
         ("mac", anchor.mac),
         ("seal", anchor.seal),
     )
-    return Call(SCRIPTS.load("audit_trim"), _keys("entries", "head", "open"), args, read_result_code)
+    return script_call("audit_trim", args, read_result_code)
 
 
 def read_newest_entries(before: int | None = None, *, count: int = BATCH_SIZE) -> Call[EntryBatch]:
@@ -93,14 +92,9 @@ def _read(start: int, count: int, *, backward: bool) -> Call[EntryBatch]:
         return EntryBatch(int(raw[0]), tuple(entries))
 
     args: tuple[tuple[str, Arg], ...] = (("from", max(start, 0)), ("count", count), ("backward", int(backward)))
-    return Call(SCRIPTS.load("audit_read"), _keys("entries", "open"), args, read)
+    return script_call("audit_read", args, read)
 
 
 def _head(words: Sequence[str]) -> Head:
     sequence, mac, seal = words
     return Head(int(sequence) if sequence.isdecimal() else 0, mac, seal)
-
-
-def _keys(*names: str) -> tuple[tuple[str, str], ...]:
-    known = {"entries": keys.AUDIT, "head": keys.AUDIT_HEAD, "open": keys.AUDIT_OPEN}
-    return keys.named(**{name: known[name] for name in names})

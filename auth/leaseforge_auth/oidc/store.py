@@ -7,10 +7,11 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import SCRIPTS, Account, decode_roles, encode_roles
+from leaseforge_auth.accounts.store import Account, decode_roles, encode_roles
 from leaseforge_auth.oidc.claims import Person, digest_of
 from leaseforge_auth.oidc.logout_tokens import MAX_AGE_S, LogoutToken
 from leaseforge_auth.oidc.return_url import ReturnUrl
+from leaseforge_auth.scripts import script_call
 
 LOGIN_TTL_MS = 10 * 60_000
 CODE_TTL_MS = 60_000
@@ -63,8 +64,9 @@ def begin_login(state: str, browser: str, login: PendingLogin, *, address: str) 
         ("ttl_ms", LOGIN_TTL_MS),
         ("limit", MAX_LOGINS_PER_ADDRESS),
     )
-    login_keys = keys.named(login=keys.oidc_login(state), begun=keys.oidc_begun(address))
-    return Call(SCRIPTS.load("oidc_begin"), login_keys, args, read_result_code)
+    return script_call(
+        "oidc_begin", args, read_result_code, login=keys.oidc_login(state), begun=keys.oidc_begun(address)
+    )
 
 
 def take_login(state: str, browser: str) -> Call[TakenLogin | None]:
@@ -78,8 +80,9 @@ def take_login(state: str, browser: str) -> Call[TakenLogin | None]:
             PendingLogin(nonce, verifier, ReturnUrl(target, is_local == "1"), challenge) if is_same else None
         )
 
-    login_keys = keys.named(login=keys.oidc_login(state))
-    return Call(SCRIPTS.load("oidc_take"), login_keys, (("browser", keys.oidc_browser_digest(browser)),), read)
+    return script_call(
+        "oidc_take", (("browser", keys.oidc_browser_digest(browser)),), read, login=keys.oidc_login(state)
+    )
 
 
 def sign_in(person: Person, roles: Sequence[Role]) -> Call[SignedIn]:
@@ -96,24 +99,22 @@ def sign_in(person: Person, roles: Sequence[Role]) -> Call[SignedIn]:
         ("name", name),
         ("second_name", second_name),
     )
-    account_keys = keys.named(accounts=keys.ACCOUNTS, person=keys.person(person.digest))
-    return Call(SCRIPTS.load("oidc_sign_in"), account_keys, args, read)
+    return script_call("oidc_sign_in", args, read, person=keys.person(person.digest))
 
 
 def store_provider_session(digest: str, person: Person, *, has_token: bool) -> Call[ResultCode]:
     """Remembers the user of a session at the provider. `has_token` tells that the login ends with an access token."""
     args = (("person", person.digest), ("has_token", int(has_token)), ("ttl_ms", PROVIDER_SESSION_TTL_MS))
-    return Call(
-        SCRIPTS.load("oidc_session_store"), keys.named(session=keys.oidc_session(digest)), args, read_result_code
-    )
+    return script_call("oidc_session_store", args, read_result_code, session=keys.oidc_session(digest))
 
 
 def log_out(token: LogoutToken) -> Call[str]:
     """Ends the sessions that a logout token names. Returns the username, '' for an unknown user or a used token."""
     sid = digest_of(token.iss, token.sid)
     args = (("person", digest_of(token.iss, token.sub)), ("sid", sid), ("ttl_ms", 2 * MAX_AGE_S * 1000))
-    logout_keys = keys.named(spent=keys.oidc_logout(token.jti), session=keys.oidc_session(sid))
-    return Call(SCRIPTS.load("oidc_logout"), logout_keys, args, bytes.decode)
+    return script_call(
+        "oidc_logout", args, bytes.decode, spent=keys.oidc_logout(token.jti), session=keys.oidc_session(sid)
+    )
 
 
 def store_code(code: str, account: Account, code_challenge: str = "") -> Call[ResultCode]:
@@ -124,7 +125,7 @@ def store_code(code: str, account: Account, code_challenge: str = "") -> Call[Re
         ("ttl_ms", CODE_TTL_MS),
         ("challenge", code_challenge),
     )
-    return Call(SCRIPTS.load("oidc_code_store"), keys.named(code=keys.oidc_code(code)), args, read_result_code)
+    return script_call("oidc_code_store", args, read_result_code, code=keys.oidc_code(code))
 
 
 def spend_code(code: str, code_challenge: str = "") -> Call[Account | None]:
@@ -139,6 +140,4 @@ def spend_code(code: str, code_challenge: str = "") -> Call[Account | None]:
         username, roles, epoch = (value.decode() for value in raw)
         return Account(username, "", decode_roles(roles), int(epoch), origin="oidc", is_disabled=False)
 
-    return Call(
-        SCRIPTS.load("oidc_code_spend"), keys.named(code=keys.oidc_code(code)), (("challenge", code_challenge),), read
-    )
+    return script_call("oidc_code_spend", (("challenge", code_challenge),), read, code=keys.oidc_code(code))

@@ -7,7 +7,8 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import SCRIPTS, decode_roles
+from leaseforge_auth.accounts.store import decode_roles
+from leaseforge_auth.scripts import script_call
 
 MAX_SESSIONS_PER_ACCOUNT = 50
 PUBLIC_ID_DIGITS = 16
@@ -59,10 +60,14 @@ def open_session(
         ("sid", provider_session.digest if provider_session else ""),
         ("id_token", provider_session.id_token if provider_session else ""),
     )
-    session_keys = keys.named(
-        session=keys.session(session_id), account=keys.account(username), sessions=keys.sessions_of(username)
+    return script_call(
+        "session_open",
+        args,
+        read_result_code,
+        session=keys.session(session_id),
+        account=keys.account(username),
+        sessions=keys.sessions_of(username),
     )
-    return Call(SCRIPTS.load("session_open"), session_keys, args, read_result_code)
 
 
 def read_session(
@@ -74,7 +79,7 @@ def read_session(
         return (raw[0].decode(), decode_roles(raw[1].decode()), raw[2].decode()) if raw else None
 
     args: tuple[tuple[str, Arg], ...] = (("idle_ms", idle_ms), ("absolute_ms", absolute_ms), ("extend", int(extend)))
-    return Call(SCRIPTS.load("session_read"), keys.named(session=keys.session(session_id)), args, read)
+    return script_call("session_read", args, read, session=keys.session(session_id))
 
 
 def sessions_valid(session_ids: Sequence[str], *, absolute_ms: int) -> Call[list[bool]]:
@@ -84,12 +89,12 @@ def sessions_valid(session_ids: Sequence[str], *, absolute_ms: int) -> Call[list
         return [status == b"valid" for status in raw]
 
     digests = [keys.session_digest(session_id) for session_id in session_ids]
-    return Call(SCRIPTS.load("session_valid"), keys.named(), (("absolute_ms", absolute_ms),), read, rest=digests)
+    return script_call("session_valid", (("absolute_ms", absolute_ms),), read, digests)
 
 
 def close_session(session_id: str) -> Call[str]:
     """Ends a session. Returns the ID token of its login, or ''."""
-    return Call(SCRIPTS.load("session_close"), keys.named(session=keys.session(session_id)), (), bytes.decode)
+    return script_call("session_close", (), bytes.decode, session=keys.session(session_id))
 
 
 def list_sessions(username: str) -> Call[tuple[SessionInfo, ...]]:
@@ -102,11 +107,9 @@ def list_sessions(username: str) -> Call[tuple[SessionInfo, ...]]:
             for digest, created, seen, address, agent in rows
         )
 
-    session_keys = keys.named(account=keys.account(username), sessions=keys.sessions_of(username))
-    return Call(SCRIPTS.load("session_list"), session_keys, (), read)
+    return script_call("session_list", (), read, account=keys.account(username), sessions=keys.sessions_of(username))
 
 
 def revoke_session(username: str, public_id: str) -> Call[ResultCode]:
     """Ends one session of an account. Returns ok or not_found."""
-    session_keys = keys.named(sessions=keys.sessions_of(username))
-    return Call(SCRIPTS.load("session_revoke"), session_keys, (("id", public_id),), read_result_code)
+    return script_call("session_revoke", (("id", public_id),), read_result_code, sessions=keys.sessions_of(username))

@@ -21,8 +21,9 @@ from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth import keys
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
-from leaseforge_auth.accounts.store import SCRIPTS, decode_roles, encode_roles
+from leaseforge_auth.accounts.store import decode_roles, encode_roles
 from leaseforge_auth.errors import NotAuthenticated, NotPermitted, TokenNameTaken, TokenNotFound, TooManyTokens
+from leaseforge_auth.scripts import script_call
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.jwt import Claims
 
@@ -231,8 +232,7 @@ def _read(token_id: str, digest: str) -> Call[_StoredToken | Literal["login_due"
         granted = permissions_of(decode_roles(roles)) | _decode_permissions(permissions)
         return name, TokenKind(kind), owner, granted, _ms(expires), decode_roles(account_roles)
 
-    token_keys = keys.named(token=keys.api_token(token_id))
-    return Call(SCRIPTS.load("api_token_read"), token_keys, (("digest", digest),), read)
+    return script_call("api_token_read", (("digest", digest),), read, token=keys.api_token(token_id))
 
 
 def _create(
@@ -259,14 +259,14 @@ def _create(
         ("limit", MAX_TOKENS_PER_ACCOUNT),
         ("login_within", login_within_ms),
     )
-    token_keys = keys.named(
-        tokens=keys.API_TOKENS,
+    return script_call(
+        "api_token_create",
+        args,
+        lambda raw: (read_result_code(raw[0]), int(raw[1])),
         owned=keys.api_tokens_of(owner),
-        services=keys.SERVICES,
         token=keys.api_token(token_id),
         account=keys.account(owner),
     )
-    return Call(SCRIPTS.load("api_token_create"), token_keys, args, lambda raw: (read_result_code(raw[0]), int(raw[1])))
 
 
 def _list(owner: str | None, *, offset: int, count: int) -> Call[tuple[tuple[ApiToken, ...], int]]:
@@ -276,20 +276,20 @@ def _list(owner: str | None, *, offset: int, count: int) -> Call[tuple[tuple[Api
 
     listed = keys.API_TOKENS if owner is None else keys.api_tokens_of(owner)
     args: tuple[tuple[str, Arg], ...] = (("offset", offset), ("count", count))
-    return Call(SCRIPTS.load("api_token_list"), keys.named(list=listed), args, read)
+    return script_call("api_token_list", args, read, list=listed)
 
 
 def _show(token_id: str, *, owner: str) -> Call[ApiToken | None]:
     def read(raw: Sequence[bytes]) -> ApiToken | None:
         return _token(*(value.decode() for value in raw)) if raw else None
 
-    token_keys = keys.named(token=keys.api_token(token_id))
-    return Call(SCRIPTS.load("api_token_show"), token_keys, (("id", token_id), ("owner", owner)), read)
+    return script_call("api_token_show", (("id", token_id), ("owner", owner)), read, token=keys.api_token(token_id))
 
 
 def _revoke(token_id: str, *, owner: str) -> Call[ResultCode]:
-    token_keys = keys.named(tokens=keys.API_TOKENS, services=keys.SERVICES, token=keys.api_token(token_id))
-    return Call(SCRIPTS.load("api_token_revoke"), token_keys, (("id", token_id), ("owner", owner)), read_result_code)
+    return script_call(
+        "api_token_revoke", (("id", token_id), ("owner", owner)), read_result_code, token=keys.api_token(token_id)
+    )
 
 
 def _token(

@@ -4,7 +4,7 @@ import click
 
 from leaseforge.features.migrations.step import SCRIPTS as MIGRATION_SCRIPTS
 from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
-from leaseforge_auth.accounts.store import SCRIPTS as AUTH_SCRIPTS
+from leaseforge_auth.scripts import SCRIPTS as AUTH_SCRIPTS
 
 
 @click.command()

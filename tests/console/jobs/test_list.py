@@ -119,7 +119,7 @@ async def test_a_long_search_stops_and_continues(
     monkeypatch.setattr(limits, "MAX_SEARCHED", 50)
     jobs = await store.run(enqueue_jobs([*(new_job("echo") for _ in range(70)), new_job("rare")]))
 
-    first = (await viewer.get("/console/jobs?q=type:rare+created:1h")).text
+    first = (await viewer.get("/console/jobs?q=-type:echo+created:1h")).text
 
     assert re.search(r"Searched \d+ of 71 jobs. Continue search", live_regions(first)["jobs"])
     assert listed(await next_page(viewer, first)) == [jobs[-1].id]

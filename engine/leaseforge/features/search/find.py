@@ -2,12 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import isnan
 from typing import Any
 
 from leaseforge.core.queries.jobs import check_page
+from leaseforge.features.search.rare_types import can_narrow, narrow_to_types
 from leaseforge.features.search.scanner import Match, Position, SetScanner
-from leaseforge.features.search.sets import JobSet, choose_sets
+from leaseforge.features.search.sets import JobSet, Selection, choose_sets
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.decoding import read_fields, read_job
@@ -21,6 +23,8 @@ _SECTIONS: dict[str, int] = {JobState.RUNNING: 0, JobState.READY: 1, JobState.SC
 """A list shows its sections one after another. The sets of a section have comparable scores and are merged."""
 _LAST_SECTION = 3
 """All other states, and indexes: newest first."""
+_RARE = 100
+"""If fewer jobs than one in this many have the searched types, scanning for them would rarely fill a page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +32,9 @@ class JobPage:
     """One page of jobs, without payloads.
 
     `next` is the cursor of the following page, or None at the end. A page checks about 5,000 jobs at most, so it can be
-    short or empty before the end: it checked `searched` of `candidates` jobs. `total` is None unless the number of all
-    matches is known without more work; see `count_jobs`. No queue was read before `as_of_ms` (Redis time).
+    short or empty before the end: it checked `searched` of `candidates` jobs. Jobs of other types than a rare searched
+    one do not count. `total` is None unless the number of all matches is known without more work; see `count_jobs`.
+    No queue was read before `as_of_ms` (Redis time).
     """
 
     items: tuple[Job, ...]
@@ -49,7 +54,8 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
     """
     check_page(0, limit)
     source, first_section, after = (None, 0, None) if cursor is None else _parse_cursor(cursor)
-    selection = yield from choose_sets((yield from resolve_query(query)), source=source)
+    query = yield from resolve_query(query)
+    selection = yield from choose_sets(query, source=source)
     if source not in (None, selection.source):
         raise _bad_cursor()
     scan_matcher = b"" if selection.is_exact else selection.matcher
@@ -63,18 +69,45 @@ def find_jobs(query: JobQuery, *, cursor: str | None = None, limit: int = 50) ->
         if len(matches) == limit or searched >= limits.MAX_SEARCHED:
             next_cursor = f"{selection.source}:{section}"
             break
-        scanners = [SetScanner(job_set, scan_matcher, after if section == first_section else None) for job_set in sets]
-        found, stop = yield from _merge(scanners, limit - len(matches), limits.MAX_SEARCHED - searched)
+        wanted, budget = limit - len(matches), limits.MAX_SEARCHED - searched
+        start = after if section == first_section else None
+        scan = partial(_scan, matcher=scan_matcher, after=start, limit=wanted, budget=budget)
+        is_rare = can_narrow(sets, budget) and _is_rare(sets)
+        found, stop, checked = yield from scan((yield from narrow_to_types(sets, query.types)) if is_rare else sets)
+        if stop is not None and len(found) < wanted and not is_rare and can_narrow(sets, budget):
+            # The jobs of these types are not spread evenly.
+            found, stop, checked = yield from scan((yield from narrow_to_types(sets, query.types)))
         matches += found
-        searched += sum(scanner.searched for scanner in scanners)
+        searched += checked
         if stop is not None:
             next_cursor = f"{selection.source}:{section}:{stop.score!r}:{stop.member.hex()}"
             break
 
     jobs = yield from _read_jobs(matches, selection.matcher)
     is_only_page = cursor is None and next_cursor is None
-    total = len(jobs) if is_only_page else selection.size if selection.is_exact else None
+    total = len(jobs) if is_only_page else _known_total(query, selection)
     return JobPage(jobs, total, searched, selection.size, next_cursor, selection.as_of_ms)
+
+
+def _is_rare(sets: Sequence[JobSet]) -> bool:
+    return _RARE * sum(job_set.of_types or 0 for job_set in sets) < sum(job_set.size for job_set in sets)
+
+
+def _known_total(query: JobQuery, selection: Selection) -> int | None:
+    if selection.is_exact:
+        return selection.size
+    counts = [job_set.of_types for job_set in selection.sets]
+    conditions = query.without("queue", "state").conditions
+    return sum(filter(None, counts)) if query.types and len(conditions) == 1 and None not in counts else None
+
+
+def _scan(
+    sets: Sequence[JobSet], *, matcher: bytes, after: tuple[float, bytes] | None, limit: int, budget: int
+) -> Plan[tuple[list[Match], Position | None, int]]:
+    """Returns the result of `_merge`, and the number of entries that it checked."""
+    scanners = [SetScanner(job_set, matcher, after) for job_set in sets]
+    found, stop = yield from _merge(scanners, limit, budget)
+    return found, stop, sum(scanner.searched for scanner in scanners)
 
 
 def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tuple[list[Match], Position | None]]:

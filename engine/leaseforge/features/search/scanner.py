@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 
 from leaseforge.features.search.sets import JobSet
 from leaseforge.model.jobs import JobState
-from leaseforge.model.keys import queue_key
 from leaseforge.store.call import Call, script_call
 
 _ASCENDING = frozenset({JobState.RUNNING, JobState.READY, JobState.SCHEDULED, JobState.RETRYING})
@@ -59,9 +58,7 @@ class SetScanner:
             ("limit", limit),
             ("matcher", self._matcher),
         )
-        return script_call(
-            "scan_set", self.job_set.queue, args, list, set=queue_key(self.job_set.queue, self.job_set.name)
-        )
+        return script_call("scan_set", self.job_set.queue, args, list, set=self.job_set.key)
 
     def advance(self, reply: Sequence[Any]) -> None:
         """Adds the matches of a step and moves to its end."""

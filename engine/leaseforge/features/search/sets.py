@@ -11,6 +11,7 @@ from leaseforge.core.queries.search_fields import read_declared_fields
 from leaseforge.features.search.matcher import pack_matcher
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import ENDED, JobState
+from leaseforge.model.keys import queue_key
 from leaseforge.model.query import WORD, Condition, JobQuery, word_tags
 from leaseforge.model.ranges import parse_range
 from leaseforge.model.validation import is_job_id
@@ -22,12 +23,23 @@ _ALL_SCORES = (-inf, inf)
 
 @dataclass(frozen=True, slots=True)
 class JobSet:
-    """A sorted set of a queue. Only the `size` jobs within `scores` can match."""
+    """A sorted set of a queue. Only the `size` jobs within `scores` can match.
+
+    `of_types` is the number of all its jobs with the types of the query, if known. With `only_type` it stands for the
+    subset that `narrow_to_types` has made.
+    """
 
     queue: str
     name: str
     size: int
     scores: tuple[float, float] = _ALL_SCORES
+    of_types: int | None = None
+    only_type: str = ""
+
+    @property
+    def key(self) -> str:
+        """The Redis key of its entries."""
+        return queue_key(self.queue, f"index:type:{self.name}:{self.only_type}" if self.only_type else self.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,16 +73,16 @@ def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection
         del sources[0]  # All states together are never smaller than an index.
     queues = yield from select_queues(query)
 
-    now_ms = (yield from _read_sizes(queues, {}))[1] if query.values("finished") else 0
+    now_ms = (yield from _read_sizes(queues, {}))[2] if query.values("finished") else 0
     scores = {name: _score_range(conditions, name, now_ms) for names in sources.values() for name in names}
-    sizes, as_of_ms = yield from _read_sizes(queues, scores, query.types)
+    sizes, of_types, as_of_ms = yield from _read_sizes(queues, scores, query.types)
     if source is None or source not in sources:
         totals = {key: sum(row[name] for row in sizes.values() for name in names) for key, names in sources.items()}
         # An index wins a tie, so that the jobs of a tag are newest first even if there are no others.
         source = min(reversed(totals), key=totals.__getitem__)
 
     sets = tuple(
-        JobSet(queue, name, by_name[name], scores[name])
+        JobSet(queue, name, by_name[name], scores[name], of_types.get((queue, name)))
         for queue, by_name in sizes.items()
         for name in sources[source]
         if by_name[name]
@@ -112,7 +124,10 @@ def index_names(condition: Condition, fields: Iterable[str] = ()) -> tuple[str, 
 
 
 def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()) -> Call[list[int]]:
-    """Reads the Redis time, then the number of entries of each set within its scores. Empty for an unknown queue."""
+    """Reads the Redis time, then the number of entries of each set within its scores. Empty for an unknown queue.
+
+    With `types`, the number of jobs of these types in each set follows, or -1 if it is unknown.
+    """
     rest = [part for name, (low, high) in scores.items() for part in (name, str(low), str(high))]
     args = (("types", msgspec.msgpack.encode(types)),)
     return script_call("read_set_sizes", queue, args, list, rest)
@@ -120,11 +135,18 @@ def sizes_call(queue: str, scores: Mapping[str, tuple[float, float]], types: Seq
 
 def _read_sizes(
     queues: Sequence[str], scores: Mapping[str, tuple[float, float]], types: Sequence[str] = ()
-) -> Plan[tuple[dict[str, dict[str, int]], int]]:
+) -> Plan[tuple[dict[str, dict[str, int]], dict[tuple[str, str], int], int]]:
+    """Returns the sizes, the known numbers of jobs of the types, and the Redis time."""
     replies = yield from read_each(queues, lambda queue: sizes_call(queue, scores, types), lambda *_: [])
     found = {queue: reply for queue, reply in zip(queues, replies, strict=True) if reply}
-    sizes = {queue: dict(zip(scores, reply[1:], strict=True)) for queue, reply in found.items()}
-    return sizes, min((reply[0] for reply in found.values()), default=0)
+    sizes = {queue: dict(zip(scores, reply[1:], strict=False)) for queue, reply in found.items()}
+    of_types = {
+        (queue, name): count
+        for queue, reply in found.items()
+        for name, count in zip(scores, reply[1 + len(scores) :], strict=False)
+        if count >= 0
+    }
+    return sizes, of_types, min((reply[0] for reply in found.values()), default=0)
 
 
 def _score_range(conditions: Iterable[Condition], set_name: str, now_ms: int) -> tuple[float, float]:

@@ -202,7 +202,7 @@ def test_a_page_scans_a_limited_number_of_jobs_and_returns_a_cursor(
     other.add_many(330)
     wanted.insert(0, other.add(type="rare"))
 
-    seen = list(pages(live_queue, JobQuery().narrow(type="rare"), limit=10))
+    seen = list(pages(live_queue, parse_query("-type:work"), limit=10))
 
     assert [job.id for page in seen for job in page.items] == wanted
     assert len(seen) > 2

@@ -44,8 +44,11 @@ local function entries_after(key, is_descending, score, member, limit)
   return redis.call(is_descending and 'ZREVRANGE' or 'ZRANGE', key, first, first + limit - 1, 'WITHSCORES')
 end
 
+local READY_OF_TYPE = ':index:type:ready:'
+
 local function member_id(key, member)
-  return key == PREFIX .. 'ready' and entry_id(member) or member
+  local is_ready = key == PREFIX .. 'ready' or string.find(key, READY_OF_TYPE, #PREFIX, true) == #PREFIX
+  return is_ready and entry_id(member) or member
 end
 
 -- Returns whether a JSON list has one of the tags.

@@ -8,6 +8,7 @@ import pytest
 
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import QUEUE_KEYS, SYSTEM, queue_key
+from leaseforge.store.permissions import reader_permissions
 from leaseforge.store.scripts import SCRIPTS, Header, ScriptLibrary, parse_header
 from leaseforge_auth.scripts import SCRIPTS as AUTH
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, QUEUE, sample_calls
@@ -17,6 +18,7 @@ CALLS = sample_calls()
 OF_NO_QUEUE = {"add_statistics", "bulk_create", "bulk_change_state", "bulk_save_progress", "bulk_list"}
 WITHOUT_ENTRY = {"trim"}
 """Scripts that change jobs without an entry in the journal: Postgres keeps ended jobs for longer than Redis."""
+READING_COMMANDS = {command.upper() for command in reader_permissions().commands}
 TYPES = {"none", "hash", "zset", "list", "string", "set", "stream"}
 _FUNCTION = re.compile(r"^local function (\w+)\(([^)]*)\)\n(.*?)^end$", re.MULTILINE | re.DOTALL)
 
@@ -96,9 +98,9 @@ def test_only_scripts_that_store_new_jobs_are_refused_by_a_full_server(subtests:
                 assert script.text.startswith("#!lua\n")
             elif flags == "optional-writes":
                 assert not script.text.startswith("#!")
-                assert set(re.findall(r"redis\.call\('(\w+)'", library.source(name))) == {"HMGET"}
+                assert set(re.findall(r"redis\.call\('(\w+)'", library.source(name))) <= READING_COMMANDS
             else:
-                assert flags in ("allow-oom", "no-writes")
+                assert flags in ("allow-oom", "no-writes", "no-writes,allow-cross-slot-keys")
                 assert script.text.startswith(f"#!lua flags={flags}\n")
 
 

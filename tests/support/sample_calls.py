@@ -5,6 +5,7 @@ from typing import Any
 
 from leaseforge.core.queries.due_times import due_call
 from leaseforge.core.queries.error_groups import error_groups_call, list_error_groups
+from leaseforge.core.queries.find_queues import filter_call, find_queues_call
 from leaseforge.core.queries.held_keys import held_keys_call
 from leaseforge.core.queries.jobs import get_job_log, job_call, list_jobs
 from leaseforge.core.queries.journal import read_journal_call
@@ -12,6 +13,7 @@ from leaseforge.core.queries.moves import read_move_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.queries.restorable import DeletionPeriod, restorable_call
 from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.queries.watch import watch_call
 from leaseforge.core.transitions.batch_reports import (
     Report,
     mark_reported_call,
@@ -84,6 +86,7 @@ from leaseforge.features.search.composition import composition_call
 from leaseforge.features.search.counts import common_call, counters_call
 from leaseforge.features.search.find import matches_call
 from leaseforge.features.search.matcher import pack_matcher
+from leaseforge.features.search.rare_types import collect_type_call
 from leaseforge.features.search.reindex import prune_index, reindex_call
 from leaseforge.features.search.scanner import SetScanner
 from leaseforge.features.statistics.history import (
@@ -163,6 +166,10 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "restore": restore_call(queue, job_id, action_id="undo"),
         "read_move": read_move_call(queue, job_id),
         "read_job": job_call(queue, job_id),
+        "watch_job": watch_call(queue, job_id, "0123456789ab"),
+        "find_queues": find_queues_call([queue], f"job:{job_id}"),
+        "find_changed_queues": filter_call("find_changed_queues", [queue]),
+        "collect_type": collect_type_call(sets.JobSet(queue, "ready", 1), "work", 5),
         "read_jobs": _first(list_jobs(queue, JobState.READY)),
         "read_set_sizes": sets.sizes_call(queue, {"ready": (0, 1)}),
         "scan_set": SetScanner(sets.JobSet(queue, "ready", 1), b"").next_call(5),

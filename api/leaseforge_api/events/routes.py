@@ -13,7 +13,7 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
 from leaseforge_api.events.feed import EventFeed
-from leaseforge_api.events.job_stream import follow_job, topic_of
+from leaseforge_api.events.job_stream import follow_job
 from leaseforge_api.events.schemas import EventTopic
 from leaseforge_api.events.stream import Bearer, TokenValidity, stream_events
 from leaseforge_auth.access.identity import Identity
@@ -68,8 +68,8 @@ async def watch(
         content = stream_events(event_feed, listener, token_validity, _bearer(request), wanted, last_event_id)
     else:
         followed = await _followed(store, job, topics, identity)
-        listener = live.subscribe(topic_of(followed), user=identity.username)
-        content = follow_job(listener, token_validity, _bearer(request), followed)
+        reservation = live.reserve_job_stream(identity.username)
+        content = follow_job(store, live, reservation, token_validity, _bearer(request), followed)
     # The second header stops proxies from buffering events.
     headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
     return Stream(content, media_type="text/event-stream", headers=headers)

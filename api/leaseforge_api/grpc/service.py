@@ -4,10 +4,11 @@ import asyncio
 import base64
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
-from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.core.queries.watch import has_changed, watch_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ENDED, Job, NewJob, ResultCode
@@ -23,9 +24,9 @@ from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer
 from leaseforge_api.grpc.requests import job_from
 from leaseforge_api.grpc.task_buffer import TaskBuffer
 from leaseforge_api.jobs.requests import convert_jobs
-from leaseforge_api.jobs.routes import readable
+from leaseforge_api.jobs.routes import check_readable, readable
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import can_view, may_read_payload
+from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import content_size, run_sized
@@ -35,7 +36,7 @@ QUEUED = "QUEUED"
 MAX_STREAMS = 500
 """Open streams of this process."""
 WATCH_S = 1.0
-"""Time between two reads of a watched job."""
+"""Time between two reads of a watched job, unless it ends."""
 _KEY_TAKEN = "the idempotency_key was used for another job in the last 24 h"
 _STOPPING = "this gateway is stopping: call again to reach another one"
 _OUTCOMES = {
@@ -99,32 +100,25 @@ class QueueService(QueueServiceServicer):
 
     async def GetJob(self, request: messages.GetJobRequest, context: Any) -> messages.Job:
         """Returns one job."""
-        return await self._read(request.id, CALLER.get().identity)
+        identity = CALLER.get().identity
+        return await _sized_message(await readable(request.id, self._store, identity), identity)
 
     async def WatchJob(self, request: messages.GetJobRequest, context: Any) -> None:
         """Sends the job now and after each change. Ends with the job, or if the token is no longer valid."""
         caller = CALLER.get()
         with self._stream():
-            sent = await self._read(request.id, caller.identity)
+            job = await readable(request.id, self._store, caller.identity)
+            sent = await _sized_message(job, caller.identity)
             await context.write(sent)
-            while sent.state not in ENDED:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(WATCH_S):
-                        await self._stopping.wait()
-                        raise TooBusy(_STOPPING)
+            while job.state not in ENDED:
+                if self._stopping.is_set():
+                    raise TooBusy(_STOPPING)
                 identity = await self._access.identify("WatchJob", caller.authorization)
-                job = await self._store.run(get_job_summary(sent.id, queue=sent.queue))
-                if job.state in ENDED or not can_view(identity, job):
-                    message = await self._read(sent.id, identity)  # a summary has no result
-                else:
-                    message = job_message(job, identity)
-                if message != sent:
+                plan = watch_job(job.id, queue=job.queue, until=partial(has_changed, job), pause_s=WATCH_S)
+                job = check_readable(identity, await self._store.run(plan))
+                if (message := await _sized_message(job, identity)) != sent:
                     await context.write(message)
                     sent = message
-
-    async def _read(self, job_id: str, identity: Identity) -> messages.Job:
-        job = await readable(job_id, self._store, identity)
-        return await run_sized(content_size(job), job_message, job, identity)
 
     @contextmanager
     def _stream(self) -> Iterator[None]:
@@ -174,6 +168,10 @@ def _convert_each(tasks: Sequence[messages.NewTask], caller: Caller) -> list[New
         except BadInput as error:
             converted.append(error)
     return converted
+
+
+async def _sized_message(job: Job, identity: Identity) -> messages.Job:
+    return await run_sized(content_size(job), job_message, job, identity)
 
 
 def job_message(job: Job, identity: Identity) -> messages.Job:

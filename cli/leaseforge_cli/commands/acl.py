@@ -50,6 +50,6 @@ def acl(generate: bool, aclfile: bool) -> None:
 def _rules(role: str) -> str:
     needed = ROLES[role]()
     keys = (f"~{pattern}" for pattern in needed.keys)
-    commands = (f"+{command}" for command in sorted(needed.commands))
+    commands = (*(f"+{command}" for command in sorted(needed.commands)), *needed.optional_rules)
     report = _SERVER_REPORT if role == "server" else ()
     return " ".join(("resetkeys", "resetchannels", *keys, "-@all", *_CONNECT, "+wait", *report, *commands))

@@ -38,6 +38,9 @@ LOOP = "live"
 MAX_TOPICS = 500
 """Different pages with live updates in one process. Further ones get a 503 and try again."""
 
+MAX_JOB_STREAMS = 1000
+"""Streams of single jobs in one process. Further ones get a 503 and try again."""
+
 MAX_STREAMS_PER_USER = 60
 """Open streams of one account in one process. Further ones get a 503 and try again."""
 
@@ -128,6 +131,7 @@ class Live:
         self._always_polled = always_polled
         self._feeds: dict[Topic, _Feed] = {}
         self._streams: Counter[str] = Counter()
+        self._job_streams = 0
         self._sessions: Counter[str] = Counter()
         self._acted: dict[str, float] = {}
         self._over: frozenset[str] = frozenset()
@@ -184,14 +188,29 @@ class Live:
         """Registers one more stream for this account until the stream ends. Raises TooManyStreams."""
         if topic not in self._feeds and len(self._feeds) >= MAX_TOPICS:
             raise TooManyStreams(f"this server already updates {MAX_TOPICS} different pages")
-        if self._streams[user] >= MAX_STREAMS_PER_USER:
-            raise TooManyStreams(f"you already have {MAX_STREAMS_PER_USER} open streams")
+        self._count_stream(user)
         feed = self._feeds.setdefault(topic, _Feed())
         feed.listeners += 1
-        self._streams[user] += 1
         self._sessions[session] += 1
         self._wake.set()
         return Listener(self, feed, session, Reservation(lambda: self._release(topic, feed, user, session)))
+
+    def reserve_job_stream(self, user: str) -> Reservation:
+        """Counts a stream that waits for one job and needs no topic. Raises TooManyStreams."""
+        if self._job_streams >= MAX_JOB_STREAMS:
+            raise TooManyStreams(f"this server already follows {MAX_JOB_STREAMS:,} jobs")
+        self._count_stream(user)
+        self._job_streams += 1
+        return Reservation(lambda: self._release_job_stream(user))
+
+    def _count_stream(self, user: str) -> None:
+        if self._streams[user] >= MAX_STREAMS_PER_USER:
+            raise TooManyStreams(f"you already have {MAX_STREAMS_PER_USER} open streams")
+        self._streams[user] += 1
+
+    def _release_job_stream(self, user: str) -> None:
+        self._job_streams -= 1
+        _count_down(self._streams, user)
 
     def _release(self, topic: Topic, feed: _Feed, user: str, session: str) -> None:
         feed.listeners -= 1
@@ -202,7 +221,7 @@ class Live:
         if session not in self._sessions:
             self._acted.pop(session, None)
 
-    def is_open(self, session: str) -> bool:
+    def is_open(self, session: str = "") -> bool:
         """False if the server stops or the session has ended."""
         return not self._closed and session not in self._over
 

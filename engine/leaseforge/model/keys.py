@@ -81,6 +81,11 @@ def worker_command_key(worker_id: str) -> str:
     return system_key(f"command:{worker_id}")
 
 
+def waiter_channel(subscriber: str) -> str:
+    """The Pub/Sub channel of a client that waits for jobs. lib/waiters.lua builds the same name."""
+    return f"lf:waiter:{subscriber}"
+
+
 def old_layout(stored: bytes | None) -> int | None:
     """Returns the layout that `leaseforge migrate` must convert, or None if it is current or unknown."""
     version = (stored or b"").removesuffix(MIGRATING.encode())

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Self, TypeVar, cast, overload
 
 from redis.exceptions import NoScriptError
@@ -12,13 +13,14 @@ from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
-from leaseforge.store.call import PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
+from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, Replicated, Step, Watch
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_report, layout_call
 from leaseforge.store.server_report import SendCommand, ServerReport, read_report
+from leaseforge.store.subscriptions import Subscription
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -143,6 +145,7 @@ class Store(BaseStore):
         """Closes all connections. A later call opens new ones."""
         if self._loop is not None:
             self._open()
+            await self._subscription.aclose()
             for client in (self._client, self._waiting, *self._nodes.values()):
                 for part in with_sentinels(client):
                     await part.aclose()
@@ -168,6 +171,7 @@ class Store(BaseStore):
         self._waiting = self._open_client(self.address)
         self._kept_waiting = KeptConnections(self._waiting)
         self._nodes: dict[RedisUrl, Client] = {}
+        self._subscription = Subscription(self.timeout_s)
 
     def _open_client(self, address: RedisUrl) -> Client:
         # No timeout in redis-py: on Python 3.11 it loses a cancellation that arrives while it sends.
@@ -181,8 +185,27 @@ class Store(BaseStore):
             return await self.run_many(step.calls)
         if isinstance(step, Replicated):
             return await self._replicated(step)
+        if isinstance(step, Watch):
+            return await self._watch(step)
+        if isinstance(step, GroupByServer):
+            self._open()
+            return self._group_by_server(self._client, step.queues)
         await asyncio.sleep(step.seconds)
         return None
+
+    async def _watch(self, step: Watch[T]) -> T:
+        self._open()
+        subscription = self._subscription
+        with subscription.listen(step.topic) as waiter:
+            call = step.call_for(subscription.subscriber)
+            reply = await self._call(call)
+            if step.seconds > 0 and not step.is_done(reply):
+                await subscription.wait(waiter, step.seconds, partial(self._open_subscriber, call))
+        return reply
+
+    def _open_subscriber(self, call: Call[Any]) -> Client:
+        """A cluster passes messages to all its nodes. The node of the call is known to answer."""
+        return self._open_client(self.node_address(call.keys[0][1]) if self.address.kind == "cluster" else self.address)
 
     async def _replicated(self, step: Replicated[T]) -> T:
         return read_confirmed(step, *await self._retry(self._send_replicated, step))

@@ -1,11 +1,15 @@
 """The part of `Store` and `SyncStore` that sends nothing."""
 
 import time
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Generic, NamedTuple, TypeVar
 
+from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.call import KNOWN_QUEUE_S, Call
 from leaseforge.store.connections import IS_REDIS_PY_RECENT, Client, check_redis_py
+from leaseforge.store.retry import CLIENT_ERRORS
 
 T = TypeVar("T")
 
@@ -33,6 +37,8 @@ class BaseStore:
         self._max_connections = connections
         self._keeps_connections = address.kind == "single" and IS_REDIS_PY_RECENT
         self._registrations: dict[str, Registration[Any]] = {}
+        self._servers: dict[str, str] = {}
+        self._servers_expire_at = 0.0
 
     def _recent_registration(self, call: Call[T]) -> Registration[T] | None:
         registration = self._registrations.get(call.registers)
@@ -43,6 +49,21 @@ class BaseStore:
         if call.registers:
             self._registrations[call.registers] = Registration(result, time.monotonic() + KNOWN_QUEUE_S)
         return result
+
+    def _group_by_server(self, client: Client, queues: Sequence[str]) -> list[Sequence[str]]:
+        """Remembers the node of each queue for a while, because redis-py needs milliseconds for 1,000 of them."""
+        if self.address.kind != "cluster":
+            return [queues]
+        if time.monotonic() >= self._servers_expire_at:
+            self._servers, self._servers_expire_at = {}, time.monotonic() + KNOWN_QUEUE_S
+        servers = self._servers
+        groups: dict[str, list[str]] = {}
+        for queue in queues:
+            if queue not in servers:
+                with suppress(*CLIENT_ERRORS):  # during a failover redis-py may know no node
+                    servers[queue] = client.get_node_from_key(queue_key(queue, "guard")).name
+            groups.setdefault(servers.get(queue, ""), []).append(queue)
+        return list(groups.values())
 
     def _node_address(self, client: Client, key: str) -> RedisUrl:
         node = client.get_node_from_key(key)

@@ -103,7 +103,37 @@ class Pause:
         yield self
 
 
-Step = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause
+@dataclass(frozen=True, slots=True)
+class Watch(Generic[T]):
+    """A call, then a pause unless `is_done` accepts its reply. A notification for `topic` ends the pause early.
+
+    `call_for` gets the id by which scripts can notify this store, or "" while they cannot.
+    """
+
+    topic: str
+    call_for: Callable[[str], Call[T]]
+    is_done: Callable[[T], bool]
+    seconds: float
+
+    def __iter__(self) -> Generator["Watch[Any]", Any, T]:
+        """Allows `reply = yield from Watch(...)` in a plan."""
+        reply: T = yield self
+        return reply
+
+
+@dataclass(frozen=True, slots=True)
+class GroupByServer:
+    """Splits queues into one list for each server that holds them. In a cluster the answer may be out of date."""
+
+    queues: Sequence[str]
+
+    def __iter__(self) -> Generator["GroupByServer", Any, list[Sequence[str]]]:
+        """Allows `groups = yield from GroupByServer(queues)` in a plan."""
+        groups: list[Sequence[str]] = yield self
+        return groups
+
+
+Step = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause | Watch[Any] | GroupByServer
 Plan = Generator[Step, Any, T]
 """A generator of steps that returns a T."""
 

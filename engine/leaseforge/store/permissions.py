@@ -5,12 +5,13 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key
+from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key, waiter_channel
 from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
 from leaseforge.store.server_report import SendCommand
 
 JOB_KEYS = "lf:*"
 JOB_STEPS = ("enqueue", "claim", "settle", "delete")
+_NOTIFICATION_RULES = (f"&{waiter_channel('*')}", "+publish", "+subscribe")
 # Commands that the stores send outside of scripts.
 _STORE_COMMANDS = frozenset({"eval", "evalsha", "info", "type"})
 _COMMAND = re.compile(r"redis\.p?call\('([A-Z]+)'")
@@ -31,6 +32,11 @@ class Permissions:
     commands: frozenset[str]
     scripts: tuple[tuple[ScriptLibrary, str], ...]
     job_steps: tuple[str, ...] = ()
+
+    @property
+    def optional_rules(self) -> tuple[str, ...]:
+        """ACL rules for roles that end jobs or wait for them. Without these, clients learn of an end by polling."""
+        return _NOTIFICATION_RULES if self.job_steps else ()
 
 
 def worker_permissions() -> Permissions:
@@ -64,7 +70,7 @@ def library_commands(library: ScriptLibrary) -> frozenset[str]:
 
 
 def _commands(texts: Iterable[str]) -> frozenset[str]:
-    return _STORE_COMMANDS | {word.lower() for text in texts for word in _COMMAND.findall(text)}
+    return _STORE_COMMANDS | {word.lower() for text in texts for word in _COMMAND.findall(text)} - {"publish"}
 
 
 async def find_missing(send: SendCommand, needed: Permissions) -> list[str]:
@@ -77,3 +83,9 @@ async def find_missing(send: SendCommand, needed: Permissions) -> list[str]:
     probes |= {f"~{pattern}": ["eval", "", "1", pattern.replace("*", "check")] for pattern in needed.keys}
     allowed = await send("EVAL", _PROBE, 0, json.dumps(list(probes.values())))
     return [rule for rule, is_allowed in zip(probes, allowed, strict=True) if not is_allowed]
+
+
+async def allows_notifications(send: SendCommand) -> bool:
+    """Returns whether the connected user has the optional rules."""
+    channel = waiter_channel("check")
+    return all(await send("EVAL", _PROBE, 0, json.dumps([["publish", channel, ""], ["subscribe", channel]])))

@@ -1,5 +1,6 @@
 """Executes calls and plans with blocking connections, from any number of threads."""
 
+import os
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -10,12 +11,13 @@ from redis.exceptions import NoScriptError
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
-from leaseforge.store.call import PIPELINE_CALLS, Call, Pipeline, Plan, Replicated, Step
+from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, Replicated, Step, Watch
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
 from leaseforge.store.retry import CLIENT_ERRORS, Retries, to_store_error
 from leaseforge.store.server_check import check_report, layout_call
+from leaseforge.store.subscriptions import SyncSubscription
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -31,6 +33,7 @@ class SyncStore(BaseStore):
         self._opening = threading.Lock()
         self._nodes: dict[tuple[RedisUrl, float], Client] = {}
         self._opened: Client | None = None
+        self._subscription = SyncSubscription()
 
     @overload
     def run(self, work: Call[T]) -> T: ...
@@ -82,6 +85,7 @@ class SyncStore(BaseStore):
 
     def close(self) -> None:
         """Closes all connections."""
+        self._subscription.close()
         with self._opening:
             for client in (self._opened, *self._nodes.values()):
                 if client is not None:
@@ -101,8 +105,23 @@ class SyncStore(BaseStore):
             return self.run_many(step.calls)
         if isinstance(step, Replicated):
             return self._replicated(step)
+        if isinstance(step, Watch):
+            return self._watch(step)
+        if isinstance(step, GroupByServer):
+            return self._group_by_server(self._client, step.queues)
         time.sleep(step.seconds)
         return None
+
+    def _watch(self, step: Watch[T]) -> T:
+        if self._subscription.pid != os.getpid():
+            self._subscription = SyncSubscription()
+        subscription = self._subscription
+        with subscription.listen(step.topic) as waiter:
+            call = step.call_for(subscription.subscriber)
+            reply = self._call(call)
+            if step.seconds > 0 and not step.is_done(reply):
+                subscription.wait(waiter, step.seconds, lambda: self._open(self._node_of(call), self.timeout_s))
+        return reply
 
     def _replicated(self, step: Replicated[T]) -> T:
         return read_confirmed(step, *self._retry(self._send_replicated, step))

@@ -72,6 +72,16 @@ def test_an_error_comes_with_a_fix(redis_url: str, admin: Any, change: str, role
     assert "Fix: " in result.stdout.partition(expected)[2]
 
 
+@pytest.mark.parametrize("rule", ["resetchannels", "-publish", "-subscribe"])
+def test_a_user_without_pub_sub_gets_only_a_warning(redis_url: str, admin: Any, rule: str) -> None:
+    admin.execute_command("ACL", "SETUSER", "leaseforge-worker", rule)
+
+    result = run(as_user(redis_url, "worker"))
+
+    assert result.return_value == 0
+    assert "needs &lf:waiter:* +publish +subscribe" in " ".join(result.stdout.split())
+
+
 def test_an_unreachable_server_is_a_finding() -> None:
     result = run(f"redis://127.0.0.1:{free_port()}/0", "--json")
 

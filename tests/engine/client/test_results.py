@@ -8,7 +8,7 @@ import pytest
 from leaseforge import BadInput, Context, JobFailed, JobNotFound, JobRef, task
 from leaseforge.client.results import JobPoller, wait_for_end
 from leaseforge.core.transitions.worker import Outcome, progress_call
-from leaseforge.store.call import Pause, Pipeline
+from leaseforge.store.call import Watch
 from tests.support.live_queue import LiveQueue
 
 
@@ -100,6 +100,6 @@ def test_pauses_between_reads_double_up_to_a_second(live_queue: LiveQueue) -> No
     job = live_queue.job(live_queue.add())
     plan = wait_for_end(JobRef(job.id, job.queue, created=True), None)
 
-    for seconds in (0.05, 0.1, 0.2, 0.4, 0.8, 1, 1):
-        assert isinstance(next(plan), Pipeline)
-        assert plan.send([job]) == Pause(seconds)
+    steps = [next(plan), *(plan.send(job) for _ in range(6))]
+
+    assert [step.seconds for step in steps if isinstance(step, Watch)] == [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1]

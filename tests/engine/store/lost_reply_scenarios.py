@@ -6,6 +6,7 @@ from typing import Any
 from leaseforge.core.queries.jobs import get_job, get_job_log
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.queries.watch import watch_call
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job, requeue_job, restore_job
 from leaseforge.core.transitions.job_actions import promote_job as engine_promote_job
@@ -27,7 +28,9 @@ from leaseforge.features.bulk.steps import (
 )
 from leaseforge.features.incidents.calls import closed_incidents_call, save_incident_call
 from leaseforge.features.journal.changes import read_changes, read_records, restore_jobs, trim_changes
+from leaseforge.features.search.rare_types import Progress, collect_type_call
 from leaseforge.features.search.reindex import reindex_queue
+from leaseforge.features.search.sets import JobSet
 from leaseforge.features.statistics.history import BucketSize, get_throughput, roll_up_all
 from leaseforge.features.statistics.trends import record_history
 from leaseforge.features.workers.registration import command_worker, register_worker
@@ -189,6 +192,17 @@ async def count_moved(door: AnyStore, live_queue: LiveQueue) -> None:
     live_queue.raw.delete(live_queue.key("bulk:op"))
 
 
+async def wait_and_search(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add()
+
+    await door.run(watch_call(live_queue.name, job_id, "0123456789ab"))
+    progress = await door.run(collect_type_call(JobSet(live_queue.name, "ready", 1), "work", 10))
+
+    assert live_queue.field(job_id, "waiters") == "0123456789ab "
+    assert progress == Progress(1, None)
+    live_queue.raw.delete(live_queue.key("index:type:ready:work"))
+
+
 async def promote_job(door: AnyStore, live_queue: LiveQueue) -> None:
     job_id = live_queue.add(delay_ms=60_000)
 
@@ -270,6 +284,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     change_waiting: {"reprioritise", "reschedule"},
     count_moved: {"bulk_count_moved"},
     promote_job: {"promote_job"},
+    wait_and_search: {"watch_job", "collect_type"},
     explain: {"explain_loss"},
     purge_dead: {"purge_dead"},
     journal: {"set_journal", "set_queue_journal", "read_changes", "restore_jobs", "trim_changes"},

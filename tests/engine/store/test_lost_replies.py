@@ -237,7 +237,7 @@ async def test_a_call_whose_reply_was_lost_is_safe_to_repeat(
 
 
 def test_every_script_that_writes_loses_its_reply_here() -> None:
-    writing = {name for name, call in sample_calls().items() if call.script.header.flags != "no-writes"}
+    writing = {name for name, call in sample_calls().items() if "no-writes" not in call.script.header.flags}
 
     assert set().union(*SCENARIOS.values()) == writing - PARTS
 

@@ -1,10 +1,10 @@
 """Reads jobs, pages of jobs and job logs. One script reads each of them, so its parts always match."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model import limits
 from leaseforge.model.decoding import read_fields, read_job, read_log_line
 from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
@@ -41,13 +41,18 @@ def get_job_summary(job_id: str, *, queue: str | None = None, with_deleted: bool
 
 def _job(job_id: str, queue: str | None, *, content: bool, with_deleted: bool = False) -> Plan[Job]:
     if is_job_id(job_id):
-        names = [queue] if queue is not None else (yield from list_queue_names())
-        replies = yield from Pipeline([job_call(name, job_id, content=content) for name in names])
-        # The id of a deleted job may be in use again in another queue.
-        for job in sorted(filter(None, replies), key=lambda job: job.state is JobState.DELETED):
-            if with_deleted or job.state is not JobState.DELETED:
-                return job
+        for job in (yield from find_jobs_by_id(job_id, queue, content=content, with_deleted=with_deleted)):
+            return job
     raise JobNotFound(job_id)
+
+
+def find_jobs_by_id(job_id: str, queue: str | None, *, content: bool, with_deleted: bool) -> Plan[list[Job]]:
+    """The jobs with this id in `queue`, or else in all queues. Usually one or none; deleted ones are last."""
+    names = [queue] if queue is not None else (yield from find_queues_with(f"job:{job_id}"))
+    replies = yield from Pipeline([job_call(name, job_id, content=content) for name in names])
+    # The id of a deleted job may be in use again in another queue.
+    jobs = [job for job in replies if job and (with_deleted or job.state is not JobState.DELETED)]
+    return sorted(jobs, key=lambda job: job.state is JobState.DELETED)
 
 
 def list_jobs(queue: str, state: JobState, *, offset: int = 0, limit: int = 50) -> Plan[Page[Job]]:
@@ -93,6 +98,11 @@ def get_job_log(queue: str, job_id: str) -> Plan[list[LogLine]]:
 
 def job_call(queue: str, job_id: str, *, content: bool = True) -> Call[Job | None]:
     """One job of a queue, or None. Without `content` it has no payload, result and history."""
+    return script_call("read_job", queue, (("id", job_id), ("content", int(content))), job_reader(queue, job_id))
+
+
+def job_reader(queue: str, job_id: str) -> Callable[[Sequence[Any]], Job | None]:
+    """Returns a function that reads the reply of read_job.lua."""
 
     def read(raw: Sequence[Any]) -> Job | None:
         if not raw:
@@ -102,4 +112,4 @@ def job_call(queue: str, job_id: str, *, content: bool = True) -> Call[Job | Non
             queue, job_id, read_fields(record), payload=payload, result=result, history=history, score=score
         )
 
-    return script_call("read_job", queue, (("id", job_id), ("content", int(content))), read)
+    return read

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.call import Call, Pause, Pipeline, Plan, script_call
@@ -37,7 +37,7 @@ def _find_new_queue(job_id: str, origin: str | None, deadline: float) -> Plan[st
     # Queues are not read at the same instant, so one pass can miss a job that is just arriving.
     misses = 0
     while misses < 2:
-        names = yield from list_queue_names()
+        names = yield from find_queues_with(f"job:{job_id}", "outbox")
         replies = yield from Pipeline([read_move_call(name, job_id) for name in names])
         for name, (earlier, _) in zip(names, replies, strict=True):
             if earlier and (origin is None or origin in earlier):

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import lru_cache
 from math import isfinite
 from typing import Any, TypeVar
 
@@ -98,13 +99,13 @@ SIZES = ("ready", "running", "scheduled", "retrying", "completed", "cancelled", 
 
 def list_queue_names() -> Plan[list[str]]:
     """The sorted names of all queues, at most 1,000. Invalid names are left out."""
-    call: Call[list[str]] = script_call(
-        "read_queues",
-        SYSTEM,
-        (),
-        lambda raw: [name for entry in raw if not queue_name_problem(name := entry.decode("utf-8", "replace"))],
-    )
+    call: Call[list[str]] = script_call("read_queues", SYSTEM, (), lambda raw: list(_read_names(tuple(raw))))
     return (yield from call)
+
+
+@lru_cache(maxsize=4)  # the list rarely changes, and checking 1,000 names takes longer than reading them
+def _read_names(entries: tuple[bytes, ...]) -> list[str]:
+    return sorted(name for entry in entries if not queue_name_problem(name := entry.decode("utf-8", "replace")))
 
 
 def get_queue(name: str) -> Plan[QueueInfo]:

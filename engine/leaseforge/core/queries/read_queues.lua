@@ -1,10 +1,8 @@
 -- read_queues: reads the names of all queues
 --
 -- keys queues
--- returns names in alphabetical order
+-- returns their names
 -- flags no-writes
 local function read_queues(K, A)
-  local names = redis.call('ZRANGE', K.queues, 0, -1)
-  table.sort(names)
-  return names
+  return redis.call('ZRANGE', K.queues, 0, -1)
 end

@@ -15,8 +15,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.core.queries.jobs import get_job_summary, job_call
-from leaseforge.core.queries.queues import list_queue_names
+from leaseforge.core.queries.jobs import find_jobs_by_id, get_job_summary
 from leaseforge.core.queries.search_fields import list_search_fields, search_tags
 from leaseforge.model.decoding import TracedTransition, read_traced_transitions
 from leaseforge.model.errors import (
@@ -27,7 +26,7 @@ from leaseforge.model.errors import (
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
-from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
+from leaseforge.store.call import Arg, Call, Plan, script_call
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,9 +217,9 @@ def act_on_job(
 
     A job that is deleted in between gives the result `if_gone`, or JobNotFound if that is None.
     """
-    for name in (yield from _find_queues(job_id, queue, with_deleted=with_deleted)):
+    for job in (yield from find_jobs_by_id(job_id, queue, content=False, with_deleted=with_deleted)):
         started_ns = time.time_ns()
-        result = yield from act(name, job_id)
+        result = yield from act(job.queue, job_id)
         tracing.record_transitions(result.moves, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)
@@ -233,10 +232,3 @@ def act_on_job(
         if result.answer is not ResultCode.NOT_FOUND:
             return result.answer
     raise JobNotFound(job_id)
-
-
-def _find_queues(job_id: str, queue: str | None, *, with_deleted: bool) -> Plan[list[str]]:
-    """Searches `queue`, or else all queues, for the job. Usually returns one queue or none."""
-    names = [queue] if queue is not None else (yield from list_queue_names())
-    jobs = yield from Pipeline([job_call(name, job_id, content=False) for name in names])
-    return [job.queue for job in jobs if job is not None and (with_deleted or job.state is not JobState.DELETED)]

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from leaseforge.core.queries.find_queues import find_queues_with
 from leaseforge.core.queries.jobs import job_call
-from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.jobs import Job, JobState, Parent
@@ -59,9 +59,9 @@ def get_family(job: Job) -> Plan[Family]:
 
     parents = {(found.parent.queue, found.parent.id): found.parent for found in jobs.values() if found.parent}
     wanted = set(parents)
-    if unlocated := {root, job.batch or root} - {job_id for _, job_id in (*jobs, *parents)}:
-        queues = yield from list_queue_names()
-        wanted.update((queue, job_id) for queue in queues for job_id in unlocated)
+    for unlocated in {root, job.batch or root} - {job_id for _, job_id in (*jobs, *parents)}:
+        queues = yield from find_queues_with(f"job:{unlocated}")
+        wanted.update((queue, unlocated) for queue in queues)
     replies = yield from Pipeline([job_call(*key, content=False) for key in wanted - jobs.keys()])
     jobs |= {(found.queue, found.id): found for found in replies if found}
 

@@ -11,7 +11,7 @@ from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
 from leaseforge.store.checks.probe import APPLY_ACL, probe_job, probe_lua, probe_scripts, scratch_queues
 from leaseforge.store.checks.topology import check_password, check_sentinels, check_slots, find_missing_slots
-from leaseforge.store.permissions import Permissions, find_missing
+from leaseforge.store.permissions import Permissions, allows_notifications, find_missing
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable, to_store_error
 from leaseforge.store.server_check import Finding, check_info, check_layout, check_timing, enforce, layout_call
 from leaseforge.store.server_report import SendCommand
@@ -113,6 +113,7 @@ async def _measure(send: SendCommand) -> tuple[float, float]:
 async def _check_permissions(send: SendCommand, needed: Permissions) -> Finding:
     try:
         missing = await find_missing(send, needed)
+        must_poll = not missing and bool(needed.optional_rules) and not await allows_notifications(send)
     # Some hosted servers lack the probe. redis-py raises TypeError if COMMAND INFO does not know a command.
     except (faults.ResponseError, TypeError) as error:
         if is_retryable(error):
@@ -123,4 +124,7 @@ async def _check_permissions(send: SendCommand, needed: Permissions) -> Finding:
         return Finding("permissions", "warning", f"Redis cannot confirm the permissions ({error})", fix)
     if missing:
         return Finding("permissions", "error", f"the Redis user lacks {' '.join(missing)}", APPLY_ACL)
+    if must_poll:
+        detail = f"results reach clients up to a second late: the Redis user needs {' '.join(needed.optional_rules)}"
+        return Finding("permissions", "warning", detail, APPLY_ACL)
     return Finding("permissions", "ok", f"all {len(needed.commands)} commands and all keys of the role are allowed")

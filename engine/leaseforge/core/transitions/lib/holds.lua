@@ -1,5 +1,5 @@
 -- Takes and frees what a job occupies until it ends: a unique key, a slot of its key, a place in a batch.
--- uses records, fairness, batch
+-- uses records, fairness, batch, waiters
 
 -- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
 local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
@@ -31,8 +31,11 @@ local function free_resources(id, to)
   if not ENDED[to] and to ~= 'moved' then
     return
   end
-  local unique_key, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'schedule', 'batch',
-    'batch_queue'))
+  local waiters, unique_key, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'waiters', 'unique_key',
+    'schedule', 'batch', 'batch_queue'))
+  if waiters then
+    notify_waiters(id, waiters)
+  end
   if unique_key and redis.pcall('GET', PREFIX .. 'unique:' .. unique_key) == id then
     redis.call('DEL', PREFIX .. 'unique:' .. unique_key)
   end

@@ -1,0 +1,18 @@
+-- watch_job: reads a job, with its content if it has ended; otherwise asks for a notification of its end
+--
+-- keys guard, running, scheduled, retrying
+-- ARGV[1] id         text the job
+-- ARGV[2] subscriber text the client to notify; empty: none
+-- returns the same as read_job
+-- flags optional-writes
+-- uses queue, read_job
+local function watch_job(K, A)
+  local record = read_record(A[1], 'waiters')
+  if not record or ENDED[record[1]] then
+    return read_job(K, { A[1], '1' })
+  end
+  if A[2] ~= '' then
+    add_waiter(A[1], record[2], A[2])
+  end
+  return read_job(K, { A[1], '0' })
+end

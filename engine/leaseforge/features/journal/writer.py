@@ -5,9 +5,11 @@ import secrets
 import time
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
+from leaseforge.core.queries.find_queues import filter_call, filter_queues
 from leaseforge.core.queries.journal import QueueJournal
 from leaseforge.features.journal.changes import queues_to_copy
 from leaseforge.features.journal.copying import copy_changes
@@ -16,13 +18,11 @@ from leaseforge.features.journal.postgres import Connection, connect
 from leaseforge.features.journal.reconcile import compare_queue, sync_setting
 from leaseforge.features.journal.tables import Coverage, delete_old_jobs
 from leaseforge.model.errors import LeaseforgeError
-from leaseforge.model.keys import queue_key
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.store.leader import elect_leader
-from leaseforge.store.retry import CLIENT_ERRORS
 
 KEEP_DAYS = 90
 _LEADER_MS = 10_000
@@ -30,9 +30,12 @@ _CLEAN_EVERY_S = 60.0
 _URGENT = 0.1
 """Copies without pauses while more than this share of a stream's maximum length waits."""
 _LONGEST_PAUSE_S = 1.0
-_MANY_QUEUES = 10
 _READ_ALL_EVERY_S = 2.0
 """Queues without new entries are still read this often, to notice that Redis has lost their last ones."""
+_READ_PER_S = 100
+"""With more queues, reading all of them happens less often: every 10 seconds for 1,000."""
+_CHECKED_PER_ROUND = 400
+"""With more queues, an idle writer pauses longer: half a second for 1,000."""
 
 log = structlog.get_logger()
 
@@ -82,7 +85,8 @@ async def run_journal(
                     writer.progress.error = ""
                     if time.monotonic() >= clean_at and await delete_old_jobs(connection, keep_days=keep_days) == 0:
                         clean_at = time.monotonic() + _CLEAN_EVERY_S
-                    await _pause(stop, pause_after_copy(time.monotonic() - started, waiting, every_s=every_s))
+                    pause_s = pause_after_copy(time.monotonic() - started, waiting, every_s=every_s)
+                    await _pause(stop, pause_s * writer.pause_factor())
         except LeaseforgeError as error:
             writer.progress.error = str(error)
             delay_s = delays.next_s()
@@ -103,6 +107,8 @@ class _Writer:
         self._holder = secrets.token_hex(8)
         self._idle: list[QueueJournal] = []
         self._read_all_at = 0.0
+        self._queues = 0
+        self._has_copied = False
 
     async def copy_all(self, connection: Connection) -> float:
         """Copies the next changes of each queue.
@@ -112,30 +118,30 @@ class _Writer:
         if not await self._is_leader():
             return 0.0
         state, cursors = await sync_setting(self._store, connection, await self._find_unchanged())
-        self._idle = []
+        self._idle, self._queues, self._has_copied = [], len(state.queues), False
         waiting = 0
         for queue in await self._store.run(queues_to_copy(state, cursors)):
             cursor = cursors.get(queue.queue)
             # Redis remembers the last copied entry. If it is another one than in Postgres, one of them has lost data.
             if queue.waiting or not cursor or cursor.entry != queue.copied or cursor.coverage is not Coverage.COMPLETE:
+                self._has_copied = True
                 waiting = max(waiting, await self._copy_queue(connection, queue.queue))
             elif queue.is_on and queue.copied:
                 self._idle.append(queue)
         return waiting / max(state.max_entries, 1)
 
     async def _find_unchanged(self) -> list[QueueJournal]:
-        """Finds the idle queues that still have no new entry, with one command. A cluster does not allow that."""
-        is_useful = len(self._idle) >= _MANY_QUEUES and self._store.address.kind != "cluster"
-        if not is_useful or time.monotonic() >= self._read_all_at:
-            self._read_all_at = time.monotonic() + _READ_ALL_EVERY_S
+        """Finds the idle queues that still have no new entry, without a call for each."""
+        if time.monotonic() >= self._read_all_at:
+            self._read_all_at = time.monotonic() + max(_READ_ALL_EVERY_S, self._queues / _READ_PER_S)
             return []
-        streams = {queue_key(queue.queue, "changes"): queue for queue in self._idle}
-        entries = [queue.copied for queue in self._idle]
-        try:
-            changed = dict(await self._store.sender()("XREAD", "COUNT", 1, "STREAMS", *streams, *entries) or ())
-        except CLIENT_ERRORS:
-            return []  # perhaps a failover: reading each queue retries, and notices lost data
-        return [queue for key, queue in streams.items() if key.encode() not in changed]
+        names = [queue.queue for queue in self._idle]
+        changed = set(await self._store.run(filter_queues(names, partial(filter_call, "find_changed_queues"))))
+        return [queue for queue in self._idle if queue.queue not in changed]
+
+    def pause_factor(self) -> float:
+        """Returns how much longer than usual to pause, because the last round checked many queues in vain."""
+        return 1 if self._has_copied else max(1, self._queues / _CHECKED_PER_ROUND)
 
     async def _is_leader(self) -> bool:
         self.heartbeats.beat("journal")

@@ -11,6 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from leaseforge import Client
+from leaseforge.core.queries.find_queues import filter_queues
 from leaseforge.core.queries.journal import read_journal_call
 from leaseforge.core.transitions.enqueue import enqueue_call, register_queue
 from leaseforge.core.transitions.job_actions import delete_job
@@ -91,7 +92,6 @@ async def test_first_job_of_a_new_queue_is_copied_also_if_it_ends_at_once(
     assert await states(database) == {job.id: "completed"}
 
 
-@pytest.mark.one_server
 async def test_among_many_idle_queues_only_the_changed_one_is_read(
     journal_dsn: str, store: Store, live_queue: LiveQueue, database: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,10 +100,10 @@ async def test_among_many_idle_queues_only_the_changed_one_is_read(
     with Client(live_queue.url) as client:
         for number in range(10):
             client.enqueue("work", {}, queue=f"idle-{number}")
-    live_queue.raw.config_resetstat()
 
     async with writing(store, journal_dsn) as progress:
-        await eventually(lambda: "cmdstat_xread" in live_queue.raw.info("commandstats"), within_s=30)
+        with patch("leaseforge.features.journal.writer.filter_queues", wraps=filter_queues) as checks:
+            await eventually(lambda: any(len(call.args[0]) == 11 for call in checks.call_args_list), within_s=30)
         with patch("leaseforge.features.journal.changes.read_journal_call", wraps=read_journal_call) as reads:
             copied, job_id = progress.copied, live_queue.add()
             await eventually(lambda: progress.copied > copied, within_s=30)

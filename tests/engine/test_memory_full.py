@@ -11,17 +11,20 @@ from leaseforge.core.queries.queues import get_queue, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
+from leaseforge.core.transitions.steps import decide_step, signal_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.statistics.history import get_throughput
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.features.workers.registration import deregister_worker, register_worker
 from leaseforge.model.errors import StoreFull
 from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.scripts import SCRIPTS
 from tests.support import OwnServer, start_server
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
+from tests.support.steps import save, start, suspend
 
 
 @pytest.fixture(scope="module")
@@ -99,6 +102,16 @@ def test_operators_pause_replay_delete_and_purge(live_queue: LiveQueue) -> None:
         assert live_queue.run(purge_queue(live_queue.name, sequence=info.sequence, as_of_ms=info.as_of_ms)).removed == 4
 
     assert live_queue.ready() == []
+
+
+def test_a_full_redis_refuses_signals_but_takes_steps_and_decisions(live_queue: LiveQueue) -> None:
+    job = start(live_queue)
+
+    with without_memory(live_queue):
+        assert save(live_queue, job, "charge") is suspend(live_queue, job, StepKind.APPROVAL) is ResultCode.OK
+        assert live_queue.run(decide_step(job.id, "wait", approved=True)) is ResultCode.OK
+        with pytest.raises(StoreFull):
+            live_queue.run(signal_job(job.id, "paid", b"1"))
 
 
 def test_workers_register_and_everything_can_be_looked_at(live_queue: LiveQueue) -> None:

@@ -8,7 +8,7 @@ from leaseforge.model.jobs import JobState
 
 STATES = tuple(str(state) for state in JobState)
 TERMINAL = frozenset({"completed", "dead", "cancelled", "deleted"})
-PARTS = ("in", "out", "log", "history", "corrupt")
+PARTS = ("in", "out", "log", "history", "corrupt", "steps")
 """What may stand behind a job's record key."""
 SEQUENCE_DIGITS = 16
 
@@ -65,7 +65,7 @@ def snapshot(client: Any, queue: str) -> Snapshot:
     kinds = pipeline.execute()
     for name, key, kind in zip(names, keys, kinds, strict=True):
         # DUMP of a large hash changes its order while Redis rehashes it.
-        if kind == b"hash" and (_is_record(name) or not name.startswith("job:")):
+        if kind == b"hash" and (_is_record(name) or not name.startswith("job:") or name.endswith(":steps")):
             pipeline.hgetall(key)
         else:
             pipeline.dump(key)
@@ -73,7 +73,7 @@ def snapshot(client: Any, queue: str) -> Snapshot:
         if _is_record(name) and kind == b"hash":
             records[name.removeprefix("job:")] = _text(value)
         elif name.startswith("job:"):
-            parts[name.removeprefix("job:")] = value
+            parts[name.removeprefix("job:")] = repr(sorted(value.items())).encode() if type(value) is dict else value
         elif name not in (*STATES, "meta", "counts", "wake") and not name.startswith("stats:"):
             others[name] = repr(sorted(value.items())).encode() if kind == b"hash" else value
     for state in STATES:

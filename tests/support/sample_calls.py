@@ -13,7 +13,9 @@ from leaseforge.core.queries.moves import read_move_call
 from leaseforge.core.queries.queues import get_queue, list_queue_names
 from leaseforge.core.queries.restorable import DeletionPeriod, restorable_call
 from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.queries.steps import approvals_call, steps_call
 from leaseforge.core.queries.watch import watch_call
+from leaseforge.core.transitions import steps
 from leaseforge.core.transitions.batch_reports import (
     Report,
     mark_reported_call,
@@ -121,7 +123,7 @@ JOB = "00000000-0000-4000-8000-000000000001"
 PARTS = frozenset({"claim", "settle", "promote", "recover", "trim"})
 """Transitions that only travel inside a composed script."""
 MAY_REFUSE_ON_A_FULL_SERVER = frozenset(
-    {"enqueue", "enqueue_plain", "start_batch", "add_members", "fire_schedule", "restore_jobs"}
+    {"enqueue", "enqueue_plain", "start_batch", "add_members", "fire_schedule", "restore_jobs", "signal_job"}
 )
 
 REPORT = WorkerReport(
@@ -151,6 +153,13 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         ),
         "renew": renew_call(queue, lease_ms=10_000, leases=[(job_id, token), (job_id, "1.w2")]),
         "explain_loss": explain_loss(queue, [(job_id, token)], kind=HELD_GIL, message="why"),
+        "save_step": steps.save_step_call(queue, job_id, token, "charge", b"1", duration_ms=1),
+        "load_steps": steps.load_steps_call(queue, job_id, token),
+        "signal_job": steps.signal_call(queue, job_id, "paid", b"1"),
+        "answer_wait": steps.answer_wait_call(queue, job_id, "#1", b""),
+        "receive_replies": steps.receive_replies_call(queue, [(job_id, JOB, b"completed 1")]),
+        "read_steps": steps_call(queue, job_id, with_values=False),
+        "read_approvals": approvals_call(queue, 10),
         "check_idle": check_idle_call(queue),
         "sweep": sweep_call(queue),
         "trim": trim_call(queue),

@@ -36,3 +36,4 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     batch_queue: str | None = None
     members: Members | None = None
     has_key_limit: bool = False
+    is_child: bool = False

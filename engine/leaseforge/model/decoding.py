@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 import msgspec
 
@@ -19,11 +19,12 @@ from leaseforge.model.jobs import (
     Options,
     Parent,
     Progress,
+    WaitReason,
 )
 
 Fields = dict[str, str]
 _EXACT = 2**53
-_WAITS: dict[str | None, Literal["batch", "key"]] = {"batch": "batch", "key": "key"}
+_WAITS: dict[str | None, WaitReason] = {reason: reason for reason in get_args(WaitReason)}
 
 
 def read_fields(flat: Sequence[bytes]) -> Fields:
@@ -131,6 +132,8 @@ def read_job(
         cancel_requested=fields.get("cancel_requested") == "1",
         progress=read_progress(fields.get("progress"), fields.get("progress_at")),
         group=fields.get("fp"),
+        step=fields["step"].partition(":")[2] if "step" in fields else None,
+        earlier_failures=int_or_zero(fields.get("earlier_failures")),
     )
 
 

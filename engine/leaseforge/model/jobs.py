@@ -45,6 +45,8 @@ __all__ = [
     "to_ms",
 ]
 
+WaitReason = Literal["batch", "key", "sleep", "signal", "approval", "children"]
+
 
 @dataclass(frozen=True, slots=True)
 class JobError:
@@ -177,8 +179,8 @@ class Job:
     """For a member of a batch: the queue of the job that waits for it."""
     members: Members | None = None
     """For the `then` job of a batch: the counts of its members."""
-    waits_for: Literal["batch", "key"] | None = None
-    """Why a scheduled job waits: for the members of its batch, or for a free slot of its key."""
+    waits_for: WaitReason | None = None
+    """Why a scheduled job waits: for the members of its batch, for a free slot of its key, or at a step."""
     follow_ups: int = 0
     """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None
@@ -191,3 +193,12 @@ class Job:
     is_in_journal: bool = False
     unique_for: float | None = None
     """The longest time for which the job holds its `unique_key`, in seconds."""
+    step: str | None = None
+    """Name of the job's open wait, or else of its newest step."""
+    earlier_failures: int = 0
+    """Failures since the last replay that `failures` no longer counts, because each step starts again at 0."""
+
+    @property
+    def has_steps(self) -> bool:
+        """Whether the job has a finished step or an open wait."""
+        return self.step is not None

@@ -134,7 +134,7 @@ def _make_plain(job: NewJob) -> None:
 
 def check_action_id(action_id: str) -> None:
     """Raises BadInput if the id of an operator's action is invalid."""
-    problems = _name_problems("action_id", action_id, limits.MAX_OPERATION_BYTES)
+    problems = name_problems("action_id", action_id, limits.MAX_OPERATION_BYTES)
     if problems:
         raise BadInput(problems)
 
@@ -208,12 +208,12 @@ def _job_problems(job: NewJob) -> list[FieldProblem]:
     if job.idempotency_key is not None:
         problems += _key_problems("idempotency_key", job.idempotency_key, limits.MAX_KEY_BYTES)
     if job.unique_key is not None:
-        problems += _name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
+        problems += name_problems("unique_key", job.unique_key, limits.MAX_KEY_BYTES)
         problems += _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
     if job.key is not None or job.key_limit is not None:
         problems += _fairness_problems(job)
     if job.created_by is not None:
-        problems += _name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
+        problems += name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
     if job.traceparent is not None and not is_traceparent(job.traceparent):
         problems.append(FieldProblem("traceparent", "must be a W3C traceparent"))
     if job.tracestate is not None and not is_tracestate(job.tracestate):
@@ -245,8 +245,8 @@ def _check_common_fields(queue: str, job_type: str, content_type: str, priority:
 def _common_problems(queue: str, job_type: str, content_type: str, priority: int) -> Iterator[FieldProblem]:
     if message := queue_name_problem(queue if type(queue) is str else None):
         yield FieldProblem("queue", message)
-    yield from _name_problems("type", job_type, limits.MAX_TYPE_BYTES)
-    yield from _name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
+    yield from name_problems("type", job_type, limits.MAX_TYPE_BYTES)
+    yield from name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
     yield from _integer_problems("priority", priority, limits.MIN_PRIORITY, limits.MAX_PRIORITY)
 
 
@@ -257,12 +257,12 @@ def _tag_problems(job: NewJob) -> Iterator[FieldProblem]:
     if len(job.tags) > limits.MAX_TAGS:
         yield FieldProblem("tags", f"must have at most {limits.MAX_TAGS} items")
     for tag in job.tags[: limits.MAX_TAGS]:
-        yield from _name_problems("tags", tag, limits.MAX_TAG_BYTES)
+        yield from name_problems("tags", tag, limits.MAX_TAG_BYTES)
 
 
 def _fairness_problems(job: NewJob) -> Iterator[FieldProblem]:
     if job.key is not None:
-        yield from _name_problems("key", job.key, limits.MAX_KEY_BYTES)
+        yield from name_problems("key", job.key, limits.MAX_KEY_BYTES)
     if job.key_limit is not None:
         yield from _integer_problems("key_limit", job.key_limit, 1, limits.MAX_KEY_LIMIT)
         if job.key is None:
@@ -299,7 +299,7 @@ def _integer_problems(field: str, value: object, low: int, high: int) -> list[Fi
     return [FieldProblem(field, f"must be a whole number from {low:,} to {high:,}")]
 
 
-def _name_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem]:
+def name_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem]:
     """Checks a text that operators read: invisible characters could make two names look the same."""
     if type(value) is str and value.isprintable() and 0 < len(value.encode()) <= max_bytes:
         return []

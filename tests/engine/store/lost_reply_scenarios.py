@@ -13,6 +13,13 @@ from leaseforge.core.transitions.job_actions import promote_job as engine_promot
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.queue_actions import configure_queue, purge_dead_jobs
 from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.steps import (
+    load_steps_call,
+    receive_replies_call,
+    save_step_call,
+    signal_job,
+    skip_step,
+)
 from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import LEASE_LOST, Outcome, explain_loss, log_call, progress_call
 from leaseforge.features.alerts.calls import rules_call, save_rule_call
@@ -45,6 +52,7 @@ from tests.support.bulk_steps import order
 from tests.support.index_audit import audit_index
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
+from tests.support.steps import load, start, start_children, steps_of
 
 
 async def requeue(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -110,6 +118,20 @@ async def forward(door: AnyStore, live_queue: LiveQueue) -> None:
     assert (await door.run(forward_follow_ups(live_queue.name))).left == 0
     assert (await door.run(get_job(there.id))).state is JobState.READY
     assert live_queue.count("forwarded") == 1
+
+
+async def steps(door: AnyStore, live_queue: LiveQueue) -> None:
+    job = start(live_queue)
+
+    assert await door.run(save_step_call(job.queue, job.id, job.token, "a", b"1", duration_ms=1)) is ResultCode.OK
+    assert await door.run(load_steps_call(job.queue, job.id, job.token)) == load(live_queue, job)
+    assert await door.run(signal_job(job.id, "paid", b"1")) is ResultCode.ALREADY_DONE
+    child, _ = start_children(live_queue, job, ["elsewhere"] * 2)
+    await door.run(receive_replies_call(job.queue, [(job.id, child, b"completed 1")]))
+    assert await door.run(skip_step(job.id, "map")) is ResultCode.ALREADY_DONE
+
+    step = steps_of(live_queue, job.id)["map"]
+    assert (step.number, [child.state for child in step.children]) == (2, ["completed", "cancelled"])
 
 
 async def add_up(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -275,6 +297,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     configure: {"configure"},
     speak: {"progress", "log"},
     forward: {"register_queue", "read_outbox", "enqueue", "remove_forwarded", "expire_forwarded"},
+    steps: {"save_step", "load_steps", "signal_job", "receive_replies", "answer_wait"},
     change_alert_rule: {"save_alert_rule"},
     open_and_close_incident: {"save_incident"},
     add_up: {"elect_leader", "roll_up", "add_statistics", "sample_waiting", "record_releases"},

@@ -34,7 +34,7 @@ local COLUMNS = { token = TOKEN, attempts = ATTEMPTS, type = TYPE, created_at = 
   payload = PAYLOAD, seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit' }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
-  batch = true, batch_queue = true, members = true }
+  batch = true, batch_queue = true, members = true, reply_as = true }
 
 local function add_optional(job, name, value)
   local fields = job[OPTIONALS]

@@ -28,6 +28,7 @@ _OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
     b"batch_queue": ("batch_queue", _read_text),
     b"scheduled_at": ("scheduled_at_ms", lambda raw: int_or_zero(raw) or None),
     b"members": ("members", read_members),
+    b"reply_as": ("is_child", bool),
     b"key_limit": ("has_key_limit", bool),
 }
 """For each optional field of claim.lua: the attribute of `Claim`, and the function that reads its value."""

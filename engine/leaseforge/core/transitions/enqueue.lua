@@ -15,7 +15,7 @@
 -- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
-  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from' }
+  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from', 'reply_as' }
 local NO_FIELDS = {}
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,
@@ -62,7 +62,7 @@ local function store_extra(id, payload, priority, extra, due)
     end
   end
   index_job(id, extra, NOW_TEXT)
-  if extra.unique or extra.key or extra.batch_queue then
+  if extra.unique or extra.key or extra.batch_queue or extra.reply_as then
     set('holds', '1')
   end
   if extra.batch_queue then

@@ -2,6 +2,7 @@
 
 The script that settles the parent stores follow-ups for the same queue. It writes those for other queues to the outbox
 of the parent's queue, because in Redis Cluster one script cannot write to two queues. A worker then forwards them.
+The outbox also carries the outcomes of children to their parents, and cancellations to children.
 """
 
 import struct
@@ -15,6 +16,8 @@ from leaseforge.core.queries.search_fields import FieldsByType, search_tags
 from leaseforge.core.transitions.batch_reports import batch_name, report_batch, report_batches
 from leaseforge.core.transitions.enqueue import PackedJob, enqueue_packed_call, pack_job, register_queue
 from leaseforge.core.transitions.idempotency import key_digest
+from leaseforge.core.transitions.job_actions import cancel_call
+from leaseforge.core.transitions.steps import receive_replies_call
 from leaseforge.model import limits
 from leaseforge.model.errors import (
     BadInput,
@@ -34,6 +37,8 @@ FORWARDED_KEY_MS = 600_000
 """After a follow-up has left the outbox, its queue refuses a second copy for this long."""
 _MOVED = "move:"
 """Start of the `parent` of a job that an operator moves. The rest tells its moves apart."""
+_REPLY, _CANCEL = "reply:", "cancel:"
+"""The `parent` of a message of lib/children.lua. Its id is this word and the id of the child."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +60,11 @@ class _Waiting:
     """The digest of its idempotency key, if that is only its id."""
 
 
-def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
+def pack_follow_ups(queue: str, jobs: Sequence[NewJob], *, are_children: bool = False) -> bytes:
     """Packs follow-ups of a job of `queue` for the settle script: strings, each with its length in front.
 
     A follow-up for another queue may be forwarded twice. Its id is also its idempotency key, so that it does not run
-    again if it ran and was deleted in between.
+    again if it ran and was deleted in between. A child of a step replies under its first id, also after a move.
     """
     parts: list[bytes] = []
     for job in jobs:
@@ -67,7 +72,8 @@ def pack_follow_ups(queue: str, jobs: Sequence[NewJob]) -> bytes:
         parts.append(_packed("" if is_own else job.queue))
         if not is_own and job.idempotency_key is None:
             job = replace(job, idempotency_key=job.id)
-        parts += [_packed(word) for word in pack_job(job)]
+        packed = _with_defaults(pack_job(job), reply_as=job.id) if are_children else pack_job(job)
+        parts += [_packed(word) for word in packed]
     return b"".join(parts)
 
 
@@ -82,8 +88,13 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     refused = 0
     own_keys: dict[str, list[str]] = {}
     by_queue: dict[str, list[_Waiting]] = {}
+    messages: dict[str, list[_Waiting]] = {}
     for entry in waiting:
-        by_queue.setdefault(entry.queue, []).append(entry)
+        (messages if entry.parent in (_REPLY, _CANCEL) else by_queue).setdefault(entry.queue, []).append(entry)
+    for target, entries in messages.items():
+        with suppress(StoreUnavailable, ScriptFault):
+            yield from _deliver(target, entries)
+            done += [(entry.job[0], entry.parent, "") for entry in entries]
     for target, entries in by_queue.items():
         try:
             check_queue_name(target)
@@ -117,14 +128,28 @@ def forward_follow_ups(queue: str, *, limit: int = 50) -> Plan[ForwardResult]:
     return ForwardResult(len(done) - refused, refused, max(0, total - len(done)))
 
 
+def _deliver(queue: str, messages: Sequence[_Waiting]) -> Plan[None]:
+    replies = []
+    for message in messages:
+        message_id, parent, outcome = message.job[:3]
+        child = message_id.removeprefix(message.parent)
+        if message.parent == _REPLY:
+            replies.append((parent, child, outcome))
+        else:
+            yield from cancel_call(queue, child, action_id=message_id)
+    if replies:
+        yield from receive_replies_call(queue, replies)
+
+
 def _add_search_tags(job: PackedJob, fields: FieldsByType) -> PackedJob:
     """Completes a follow-up whose task the parent's worker does not have."""
-    _, job_type, payload, _, _, extra = job
-    tags = search_tags(payload, fields.get(job_type, ()))
-    if not tags:
-        return job
-    values = {"search": msgspec.json.encode(tags).decode()} | msgspec.msgpack.decode(extra)
-    return (*job[:5], msgspec.msgpack.encode(values))
+    tags = search_tags(job[2], fields.get(job[1], ()))
+    return _with_defaults(job, search=msgspec.json.encode(tags).decode()) if tags else job
+
+
+def _with_defaults(job: PackedJob, **fields: str) -> PackedJob:
+    extra = msgspec.msgpack.decode(job[5]) if job[5] else {}
+    return (*job[:5], msgspec.msgpack.encode(fields | extra))
 
 
 def _read(queue: str, limit: int) -> Plan[tuple[int, list[_Waiting], int]]:

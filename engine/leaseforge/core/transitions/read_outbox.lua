@@ -2,6 +2,7 @@
 --
 -- A random sample decides how many jobs each queue gets, so that a queue that takes none does not block the others.
 -- Some workers of this layout keep no order: their jobs are returned as sampled, and the ids that they left are removed.
+-- Messages of lib/children.lua have no order either. A cancellation waits until its child has left the outbox.
 --
 -- keys guard, outbox, reports
 -- ARGV[1] limit int maximum number, 1 to 200
@@ -31,7 +32,7 @@ local function read_outbox(K, A)
     local order_key = outbox_order_key(sample[i + 1])
     if type(redis.pcall('ZSCORE', order_key, sample[i])) == 'string' then
       shares[order_key] = (shares[order_key] or 0) + 1
-    else
+    elseif string.sub(sample[i], 1, 7) ~= 'cancel:' or redis.call('HEXISTS', K.outbox, string.sub(sample[i], 8)) == 0 then
       entries[#entries + 1] = sample[i + 1]
     end
   end

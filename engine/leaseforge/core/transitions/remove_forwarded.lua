@@ -1,6 +1,6 @@
 -- remove_forwarded: removes follow-ups from the outbox after their own queue stored or refused them
 --
--- A refusal is counted, and noted in the log of the parent job.
+-- A refusal is counted, and noted in the log of the parent job. A step that waits for the job gets it as the outcome.
 --
 -- keys guard, counts, outbox
 -- ARGV[1...] id text | parent text | refusal text or empty
@@ -23,10 +23,11 @@ local function remove_forwarded(K, A)
       left = left + 1
       if is_move then
         changed(A[i])
-      elseif A[i + 2] == '' then
-        count('forwarded')
-      else
+      elseif A[i + 2] ~= '' then
         refuse_follow_up(A[i + 1], A[i + 2])
+        receive_reply(A[i + 1], A[i], failed_outcome('refused', 'refused', A[i + 2]))
+      elseif A[i + 1] ~= 'reply:' and A[i + 1] ~= 'cancel:' then
+        count('forwarded')
       end
     end
   end

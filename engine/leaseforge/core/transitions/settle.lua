@@ -1,28 +1,30 @@
--- settle: running -> completed | retrying | dead | ready | cancelled
+-- settle: running -> completed | retrying | scheduled | dead | ready | cancelled
 --
 -- Ends up to 200 attempts. Each needs the token of its claim, so a worker that lost the lease can change nothing: it
 -- gets fenced. A token that has settled its job already gets already_done. Both leave the job as it is.
 --
--- complete   completed; the only outcome that stores follow-ups, and `keep_until` for trim.lua
+-- complete   completed; stores follow-ups, and `keep_until` for trim.lua
 -- fail       retrying, or dead when no attempts are left or the failure is permanent; a snooze instead for the
 --            first `spare` failures that name this limit, with a delay that grows by `spare_step` up to `spare_delay`
 -- snooze     retrying, without counting a failure
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
 -- release    ready at its old place, without charge
--- cancelled  cancelled; a crash, a release, a snooze or a failure that would be retried leads there too if an operator
---            has cancelled the running job
+-- suspend    scheduled until its wait ends; a new wait stores follow-ups as its children (lib/suspension.lua)
+-- cancelled  cancelled; a crash, a release, a snooze, a suspension or a failure that would be retried leads there too if
+--            an operator has cancelled the running job
 --
 -- Everything that may raise is read or checked before the first write, because Redis does not undo writes.
 --
 -- keys guard, meta, counts, types, ready, running, scheduled, retrying, completed, cancelled, dead, groups, outbox
 -- keys wake
--- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
+-- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release, suspend or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
 -- returns per job: the state it has now, or fenced, or already_done
 -- flags allow-oom
--- uses queue, crash_budget, enqueue, outbox
+-- uses queue, crash_budget, enqueue, outbox, suspension
 
 -- Names of the outcomes in a job's history.
-local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled' }
+local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled',
+  suspend = 'cancelled' }
 
 -- Ends one attempt that did not complete, and returns the new state.
 local function settle_unsuccessful(K, id, outcome, detail)
@@ -144,7 +146,10 @@ local function settle(K, A)
     if A[i + 4] ~= '' then
       details[i] = cmsgpack.unpack(A[i + 4])
     end
-    if A[i + 5] ~= '' and A[i + 2] == 'complete' then
+    if A[i + 2] == 'suspend' then
+      redis.call('HLEN', RECORDS .. A[i] .. ':steps')
+    end
+    if A[i + 5] ~= '' and (A[i + 2] == 'complete' or A[i + 2] == 'suspend') then
       follow_ups[i] = read_follow_ups(K, A[i], A[i + 1], A[i + 5])
     end
   end
@@ -160,6 +165,9 @@ local function settle(K, A)
       if A[i + 2] == 'complete' then
         if detail and detail.keep then
           redis.call('HSET', key, 'keep_until', text(NOW + int_or_zero(detail.keep)))
+        end
+        if detail and detail.unused then
+          mark_unused_steps(id, detail.unused)
         end
         if A[i + 3] ~= '' then
           redis.call('SET', key .. ':out', A[i + 3])
@@ -177,6 +185,11 @@ local function settle(K, A)
           redis.call('HDEL', key, 'cancel_requested')
         end
         if follow_ups[i] then
+          families[#families + 1] = follow_ups[i]
+        end
+      elseif A[i + 2] == 'suspend' and cancel_requested ~= '1' then
+        reply = 'scheduled'
+        if suspend(id, detail) then
           families[#families + 1] = follow_ups[i]
         end
       else

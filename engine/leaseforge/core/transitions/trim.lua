@@ -60,7 +60,7 @@ local function trim(K, A)
             count('dropped')
           elseif job and state == 'completed' and int_or_zero(job.keep_until) > NOW then
             unlist_job(id, job)
-            for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+            for _, suffix in ipairs(job_key_suffixes()) do
               redis.call('PEXPIREAT', record_key(id) .. suffix, text(int_or_zero(job.keep_until)))
             end
             removed = removed + 1

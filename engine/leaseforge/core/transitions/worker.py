@@ -10,6 +10,7 @@ import msgspec
 from leaseforge.core.transitions.claim import read_claim
 from leaseforge.core.transitions.fingerprints import fingerprint
 from leaseforge.core.transitions.follow_ups import pack_follow_ups
+from leaseforge.core.transitions.steps import describe_wait
 from leaseforge.model import limits
 from leaseforge.model.claim import Claim
 from leaseforge.model.decoding import TracedTransition, read_traced_transitions
@@ -17,6 +18,7 @@ from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import JobState, NewJob, ResultCode
 from leaseforge.model.keys import claim_key
 from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.steps import Wait
 from leaseforge.model.text import first_line, truncate
 from leaseforge.store.call import Arg, Call, read_result_code, script_call
 
@@ -39,6 +41,8 @@ class Outcome(StrEnum):
     """The child process died. Counts as a lost lease, not as a failure."""
     RELEASE = "release"
     """The worker stops and returns the unfinished job. Does not count against the job."""
+    SUSPEND = "suspend"
+    """The task has reached an open wait. The job is scheduled until the wait ends."""
     CANCELLED = "cancelled"
 
 
@@ -54,6 +58,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     Snooze: the job waits for `delay_ms`. The error is stored in its history only.
     `abandoned`: the code of the attempt has not ended. `is_spared`: the worker is at fault, not the job. The first 100
     such failures of a job are snoozes.
+    Suspension: `wait`, and as `follow_ups` the children that it starts. With a suspension or a completion,
+    `unused_steps` has the numbers of the loaded steps that the attempt did not reach.
     """
 
     id: str
@@ -75,6 +81,8 @@ class Settlement(msgspec.Struct, frozen=True, gc=False):
     release: str = ""
     abandoned: bool = False
     is_spared: bool = False
+    wait: Wait | None = None
+    unused_steps: tuple[int, ...] | None = None
 
 
 class ExchangeResult(msgspec.Struct, frozen=True):
@@ -136,13 +144,17 @@ def exchange_call(
     follow_ups = 0
     for settlement in settlements:
         outcome = settlement.outcome
+        if outcome is _SUSPEND and settlement.wait is None:
+            raise ValueError("a suspension needs a wait")
         packed += (
             settlement.id,
             settlement.token,
             _OUTCOME_BYTES[outcome],
             settlement.result,
             _pack_error(settlement) if outcome in _WITH_ERROR else _pack_detail(settlement),
-            pack_follow_ups(queue, settlement.follow_ups) if settlement.follow_ups else b"",
+            pack_follow_ups(queue, settlement.follow_ups, are_children=outcome is _SUSPEND)
+            if settlement.follow_ups
+            else b"",
         )
         follow_ups += len(settlement.follow_ups)
     if follow_ups > limits.MAX_FOLLOW_UPS:
@@ -249,6 +261,7 @@ def _read_sweep(raw: Sequence[Any]) -> SweepResult:
     )
 
 
+_SUSPEND = Outcome.SUSPEND
 _WITH_ERROR = frozenset({Outcome.FAIL, Outcome.SNOOZE, Outcome.CRASH})
 _SPARE = {"spare": 100, "spare_step": 250, "spare_delay": 10_000}
 """The limit of spared failures, and their delays in milliseconds: about 13 minutes in all."""
@@ -256,8 +269,11 @@ _OUTCOME_BYTES = {outcome: outcome.value.encode() for outcome in Outcome}
 
 
 def _pack_detail(settlement: Settlement) -> bytes:
-    if settlement.abandoned:
+    if settlement.abandoned and settlement.wait is None:
         return _pack({"abandoned": True})
+    if settlement.wait is not None or settlement.unused_steps is not None:
+        detail = describe_wait(settlement.wait) if settlement.wait else {}
+        return _pack(detail | {"unused": settlement.unused_steps, "keep": settlement.keep_result_ms or None})
     return _pack({"keep": settlement.keep_result_ms}) if settlement.keep_result_ms else b""
 
 

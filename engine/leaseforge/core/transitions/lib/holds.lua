@@ -1,5 +1,6 @@
 -- Takes and frees what a job occupies until it ends: a unique key, a slot of its key, a place in a batch.
--- uses records, fairness, batch, waiters
+-- A child of a step holds its parent's wait, and a parent holds its children and its open approval.
+-- uses records, fairness, batch, waiters, children
 
 -- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
 local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
@@ -31,8 +32,14 @@ local function free_resources(id, to)
   if not ENDED[to] and to ~= 'moved' then
     return
   end
-  local waiters, unique_key, schedule, batch, home = unpack(redis.call('HMGET', record_key(id), 'waiters', 'unique_key',
-    'schedule', 'batch', 'batch_queue'))
+  local waiters, unique_key, schedule, batch, home, reply_as, step = unpack(redis.call('HMGET', record_key(id), 'waiters',
+    'unique_key', 'schedule', 'batch', 'batch_queue', 'reply_as', 'step'))
+  if reply_as and to ~= 'moved' then
+    reply_to_parent(id, reply_as, to)
+  end
+  if step then
+    leave_waits(id, to)
+  end
   if waiters then
     notify_waiters(id, waiters)
   end
@@ -55,8 +62,11 @@ end
 
 -- Call it when an ended or deleted job is to run again. The caller checks `unique_holder` first.
 local function retake_resources(id, from)
-  local unique_key, unique_ttl, batch, home, due = unpack(redis.call('HMGET', record_key(id), 'unique_key', 'unique_ttl',
-    'batch', 'batch_queue', 'due'))
+  local unique_key, unique_ttl, batch, home, due, step = unpack(redis.call('HMGET', record_key(id), 'unique_key',
+    'unique_ttl', 'batch', 'batch_queue', 'due', 'step'))
+  if step then
+    index_approval(id, step)
+  end
   if batch and home and ENDED[from] then
     count_member(home .. '/' .. batch, from == 'deleted' and 'removed' or from, 'open')
   end

@@ -1,24 +1,26 @@
 -- Keeps or deletes all keys of a job.
--- uses records, index
+-- uses records, settings, index
 
-local JOB_KEY_SUFFIXES = { '', ':in', ':out', ':log', ':history', ':corrupt' }
+local function job_key_suffixes()
+  return { '', ':in', ':out', ':log', ':history', ':corrupt', read_meta().steps and ':steps' }
+end
 
 -- Removes the expiry that trim.lua may have set, and lists the job again.
 local function persist_job(id)
   if redis.call('HDEL', record_key(id), 'keep_until') == 1 and redis.call('PTTL', record_key(id)) >= 0 then
     list_job(id)
-    for _, suffix in ipairs(JOB_KEY_SUFFIXES) do
+    for _, suffix in ipairs(job_key_suffixes()) do
       redis.call('PERSIST', record_key(id) .. suffix)
     end
   end
 end
 
 local function delete_job_keys(ids)
-  local keys, n = {}, 0
+  local keys, n, suffixes = {}, 0, job_key_suffixes()
   for _, id in ipairs(ids) do
-    for i = 1, #JOB_KEY_SUFFIXES do
+    for i = 1, #suffixes do
       n = n + 1
-      keys[n] = RECORDS .. id .. JOB_KEY_SUFFIXES[i]
+      keys[n] = RECORDS .. id .. suffixes[i]
     end
   end
   if n > 0 then

@@ -14,6 +14,14 @@ local function read_meta()
   return meta
 end
 
+-- Until a queue has stored a step, no script names the key `job:<id>:steps` of its jobs.
+local function note_steps_in_queue()
+  if not read_meta().steps then
+    meta.steps = '1'
+    ignore_damage(redis.pcall('HSET', PREFIX .. 'meta', 'steps', '1'))
+  end
+end
+
 -- Returns how many of `want` jobs may be claimed now and whether the queue is paused. For a queue with a rate limit it
 -- also returns the tokens in its bucket and the rate per second. The limit for running jobs uses the size of `running`,
 -- not a counter, so it stays right after any crash.

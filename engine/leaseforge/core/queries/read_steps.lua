@@ -1,0 +1,27 @@
+-- read_steps: reads the steps of one job
+--
+-- keys guard
+-- ARGV[1] id          text the job
+-- ARGV[2] with_values int  0: without results and signals
+-- returns fields and values of the steps; nil if there is no such job
+-- flags no-writes
+-- uses queue
+local function read_steps(K, A)
+  local job = read_record(A[1], 'steps')
+  if not job then
+    return false
+  end
+  local flat = job[2] and redis.call('HGETALL', steps_key(A[1])) or {}
+  if A[2] ~= '0' then
+    return flat
+  end
+  local reply = {}
+  for i = 1, #flat, 2 do
+    local field, kind = flat[i], kind_of(flat[i])
+    if kind ~= 'early' and (kind ~= 'value' or string.find(field, '^value:approval:')) then
+      reply[#reply + 1] = field
+      reply[#reply + 1] = kind == 'child' and string.match(flat[i + 1], '^completed') or flat[i + 1]
+    end
+  end
+  return reply
+end

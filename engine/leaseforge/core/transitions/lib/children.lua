@@ -1,0 +1,94 @@
+-- The children of a step: their outcomes go to the parent, and its cancellation goes to them.
+--
+-- An outcome is a state, a space, and the result or the error as JSON. Messages to another queue go through the outbox.
+-- uses steps
+
+-- Returns the id and the queue of each child of a step.
+local function children_of(id, name)
+  return unpack_step_value(id, 'jobs:' .. name) or {}
+end
+
+local function is_completed(outcome)
+  return outcome and string.find(outcome, '^completed ') ~= nil
+end
+
+local function failed_outcome(state, kind, message)
+  return state .. ' ' .. cjson.encode({ kind = kind, message = message })
+end
+
+-- A message has the form of a job in the outbox. `kind` is `reply:` or `cancel:`. The first for a child stands.
+local function send_message(kind, queue, child, parent, outcome)
+  local entry = { kind, queue, kind .. child, parent, outcome, '0', '0', '' }
+  for i, value in ipairs(entry) do
+    entry[i] = struct.pack('>I4', #value) .. value
+  end
+  ignore_damage(redis.pcall('HSETNX', PREFIX .. 'outbox', kind .. child, table.concat(entry)))
+end
+
+-- Stores the outcome of an open child in its parent `id`. The last one ends the wait.
+local function receive_reply(id, child, outcome)
+  local parent = read_record(id, 'step_bytes')
+  local name = parent and read_step_value(id, 'open:' .. child)
+  local step = name and read_step(id, name)
+  if not step then
+    return
+  end
+  if not has_room(parent[2], outcome) then
+    outcome = failed_outcome('refused', 'bad_step',
+      'the steps of the parent job hold more than 4 MiB: return ids instead of data')
+  end
+  redis.call('HDEL', steps_key(id), 'open:' .. child)
+  add_step_value(id, 'child:' .. child, outcome)
+  step.open, step.has_failure = int_or_zero(step.open) - 1, step.has_failure or not is_completed(outcome)
+  if step.open > 0 then
+    write_step(id, name, step)
+    steps_changed(id)
+  else
+    end_wait(id, name, step, step.has_failure and 'failed' or 'done')
+  end
+end
+
+-- Call it when a child ends in `state`, after its result and its history are written. Its parent knows it as `child`.
+local function reply_to_parent(id, child, state)
+  local _, parent, queue, attempts = unpack(read_record(id, 'parent', 'parent_queue', 'attempts') or {})
+  local outcome = state .. ' '
+  if state == 'completed' then
+    outcome = outcome .. (redis.call('MGET', record_key(id) .. ':out')[1] or '')
+  elseif state == 'dead' then
+    local is_ok, last = pcall(cmsgpack.unpack, redis.pcall('LINDEX', record_key(id) .. ':history', -1))
+    if is_ok and type(last) == 'table' and last.n == int_or_zero(attempts) then
+      outcome = failed_outcome(state, last.k, last.m)
+    end
+  end
+  if parent and queue == string.match(PREFIX, '{(.-)}') then
+    receive_reply(parent, child, outcome)
+  elseif parent and queue then
+    send_message('reply:', queue, child, parent, outcome)
+  end
+end
+
+-- Children of this queue get a message too, so that one script never walks through a whole tree.
+local function cancel_children(id, name)
+  for _, child in ipairs(children_of(id, name)) do
+    if redis.call('HDEL', steps_key(id), 'open:' .. child[1]) == 1 then
+      add_step_value(id, 'child:' .. child[1], 'cancelled ')
+      send_message('cancel:', child[2], child[1], id, '')
+    end
+  end
+end
+
+-- Ends a wait without an answer.
+local function time_out(id, name, step)
+  cancel_children(id, name)
+  end_wait(id, name, step, kind_of(name) == 'sleep' and 'done' or 'timed_out')
+end
+
+-- Call it before a job that has waited changes to the state `to`, in which it no longer waits.
+local function leave_waits(id, to)
+  index_remove('approvals', id)
+  for name, step in pairs(to == 'cancelled' and read_all_steps(id) or {}) do
+    if step.state == 'waiting' then
+      cancel_children(id, name)
+    end
+  end
+end

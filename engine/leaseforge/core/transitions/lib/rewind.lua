@@ -1,0 +1,43 @@
+-- Removes steps of an ended job that an operator runs again.
+-- uses queue
+
+local function forget_children(id, name)
+  for _, child in ipairs(children_of(id, name)) do
+    remove_step_value(id, 'child:' .. child[1])
+  end
+  remove_step_value(id, 'jobs:' .. name)
+end
+
+-- Removes the open waits, the newest step if its failure killed the job, and all steps from the number `first` on.
+-- Without `first`, a completed job loses all steps and signals. Adds the changes of the record to `fields`.
+-- `steps` stays, so that no number is used twice.
+local function rewind_steps(job, first, fields)
+  local id = job.id
+  if job.state == 'completed' and not first then
+    redis.call('UNLINK', steps_key(id))
+    fields.step, fields.step_bytes, fields.early_signals = false, false, false
+    return
+  end
+  local steps, names = read_all_steps(id)
+  local newest
+  for name, step in pairs(steps) do
+    local has_killed = name == job.step and job.reason == 'step_failed' and step.state ~= 'done'
+    if has_killed or step.state == 'waiting' or step.n >= (first or math.huge) then
+      cancel_children(id, name)
+      remove_step_value(id, 'value:' .. name)
+      remove_step_value(id, 'error:' .. name)
+      redis.call('HDEL', steps_key(id), name)
+      steps[name] = nil
+    elseif not newest or step.n > steps[newest].n then
+      newest = name
+    end
+  end
+  -- Without `first`, the outcomes of children stay, so that those that completed do not run again.
+  for _, field in ipairs(first and names or {}) do
+    local name = string.match(field, '^jobs:(.*)$')
+    if name and not steps[name] then
+      forget_children(id, name)
+    end
+  end
+  fields.step = newest or false
+end

@@ -1,0 +1,136 @@
+-- Reads and changes the steps of a job, in the hash `job:<id>:steps`. A step is named `<kind>:<name>`.
+--
+-- The first outcome of a step stands. Only rewind.lua removes one. A damaged step counts as missing.
+-- uses records, settings, index, notify, journal, batch
+-- flush 0 after end_wait: if has_resumed_job then wake({ wake = PREFIX .. 'wake' }) end
+
+-- model/steps.py has the same number.
+local MAX_STEP_BYTES = 4194304
+
+local has_resumed_job = false
+
+local function steps_key(id)
+  return record_key(id) .. ':steps'
+end
+
+local function kind_of(field)
+  return string.match(field, '^%a*')
+end
+
+local function read_step_value(id, field)
+  local value = ignore_damage(redis.pcall('HGET', steps_key(id), field))
+  return type(value) == 'string' and value
+end
+
+local function unpack_step_value(id, field)
+  local is_ok, value = pcall(cmsgpack.unpack, read_step_value(id, field) or '')
+  return is_ok and type(value) == 'table' and value
+end
+
+-- A step has its number `n`, its `state`, and the times `started` and `ended`. A wait also has its deadline `due`, and
+-- may have a `question`, the number of its `open` children, and the flags `has_failure` and `skipped`.
+local function read_step(id, name)
+  local step = unpack_step_value(id, name)
+  return step and type(step.n) == 'number' and step
+end
+
+local function write_step(id, name, step)
+  redis.call('HSET', steps_key(id), name, cmsgpack.pack(step))
+end
+
+-- Returns the steps of a job by name, and the names of all fields.
+local function read_all_steps(id)
+  local kinds = { run = true, sleep = true, signal = true, approval = true, children = true }
+  local steps, fields = {}, ignore_damage(redis.pcall('HKEYS', steps_key(id)))
+  for _, field in ipairs(fields) do
+    steps[field] = kinds[kind_of(field)] and read_step(id, field) or nil
+  end
+  return steps, fields
+end
+
+-- Returns the name and the fields of the step `#<number>` or `=<name>`. Of several with one name, the newest counts.
+local function find_step(steps, selector)
+  local found
+  for name, step in pairs(steps) do
+    local is_match = selector == '#' .. text(step.n) or selector == '=' .. string.match(name, '^%a*:?(.*)$')
+    if is_match and (not found or step.n > steps[found].n) then
+      found = name
+    end
+  end
+  return found, steps[found]
+end
+
+-- A wait takes an answer only before its deadline, so that the sender and the task always agree.
+local function is_open(step)
+  return step.state == 'waiting' and int_or_zero(step.due) > NOW
+end
+
+local function has_room(step_bytes, value)
+  return value == '' or int_or_zero(step_bytes) + #value <= MAX_STEP_BYTES
+end
+
+-- Stores a result, an error, a signal or a list of children, and counts its size.
+local function add_step_value(id, field, value)
+  redis.call('HSET', steps_key(id), field, value)
+  ignore_damage(redis.pcall('HINCRBY', record_key(id), 'step_bytes', text(#value)))
+end
+
+-- Returns the value, or false.
+local function remove_step_value(id, field)
+  local value = read_step_value(id, field)
+  if value then
+    redis.call('HDEL', steps_key(id), field)
+    ignore_damage(redis.pcall('HINCRBY', record_key(id), 'step_bytes', text(0 - #value)))
+  end
+  return value
+end
+
+-- Call it before reading or writing the steps of a job that may have none.
+local function prepare_steps(job)
+  if not job.steps then
+    -- A process of an earlier release may have deleted a job with this id, but not its steps.
+    redis.call('UNLINK', steps_key(job.id))
+    note_steps_in_queue()
+  end
+end
+
+-- Numbers and stores a step. Returns the fields for the record: each step has its own attempts and crashes, and a job
+-- that has started its work no longer expires.
+local function add_step(job, name, step)
+  step.n = int_or_zero(job.steps) + 1
+  write_step(job.id, name, step)
+  return { steps = text(step.n), step = name, failures = false, recoveries = false, error = false, error_kind = false,
+    earlier_failures = job.failures and text(int_or_zero(job.earlier_failures) + int_or_zero(job.failures)),
+    expires_at = false }
+end
+
+-- Call it after changing the steps of a job without `update_job`.
+local function steps_changed(id)
+  ignore_damage(redis.pcall('HINCRBY', record_key(id), 'rev', '1'))
+  changed(id)
+end
+
+-- Lists the job in `index:approvals` if its newest step, `name`, is an open approval. Otherwise removes it.
+local function index_approval(id, name)
+  local step = kind_of(name) == 'approval' and read_step(id, name)
+  index_add('approvals', id, step and is_open(step) and text(step.due))
+end
+
+-- Ends a wait, and makes its job due if it is suspended there. A running job finds the outcome when it suspends.
+local function end_wait(id, name, step, state)
+  step.state, step.ended = state, NOW
+  write_step(id, name, step)
+  steps_changed(id)
+  local job_state, waits, newest = unpack(read_record(id, 'waits', 'step'))
+  if newest ~= name then
+    return
+  end
+  if kind_of(name) == 'approval' then
+    index_remove('approvals', id)
+  end
+  if waits == kind_of(name) then
+    redis.call('HDEL', record_key(id), 'waits')
+    set_due_time(id, job_state, NOW)
+    has_resumed_job = true
+  end
+end

@@ -1,0 +1,20 @@
+-- load_steps: ends the wait of a running job if its deadline has passed, and reads all its steps
+--
+-- keys guard
+-- ARGV[1] id    text the job
+-- ARGV[2] token text the token it was claimed with
+-- returns fields and values of the steps; nil if the token is stale
+-- flags allow-oom
+-- uses queue, steps
+local function load_steps(K, A)
+  local id = A[1]
+  local state, token, has_steps, name = unpack(read_record(id, 'token', 'steps', 'step') or {})
+  if state ~= 'running' or token ~= A[2] then
+    return false
+  end
+  local step = name and read_step(id, name)
+  if step and step.state == 'waiting' and not is_open(step) then
+    time_out(id, name, step)
+  end
+  return has_steps and redis.call('HGETALL', steps_key(id)) or {}
+end

@@ -1,0 +1,27 @@
+-- save_step: stores the outcome of a step of a running job, once
+--
+-- keys guard
+-- ARGV[1] id          text  the job
+-- ARGV[2] token       text  the token it was claimed with
+-- ARGV[3] name        text  kind and name of the step
+-- ARGV[4] state       text  done or failed
+-- ARGV[5] duration_ms int   how long the step ran
+-- ARGV[6] value       bytes its result or its error; an error is stored even if the job has no room
+-- returns ok, cancelled (stored, but the handler should stop), fenced, refused (the job has no room)
+-- flags allow-oom
+-- uses queue
+local function save_step(K, A)
+  local job, name, state, value = load_job(A[1]), A[3], A[4], A[6]
+  if not job or job.state ~= 'running' or job.token ~= A[2] then
+    return 'fenced'
+  end
+  prepare_steps(job)
+  if not read_step(job.id, name) then
+    if state == 'done' and not has_room(job.step_bytes, value) then
+      return 'refused'
+    end
+    add_step_value(job.id, (state == 'done' and 'value:' or 'error:') .. name, value)
+    update_job(job, add_step(job, name, { state = state, started = NOW - tonumber(A[5]), ended = NOW }))
+  end
+  return job.cancel_requested == '1' and 'cancelled' or 'ok'
+end

@@ -1,0 +1,163 @@
+"""Changes the steps of a job: a worker stores and loads them, and others answer its waits."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.queries.steps import find_queue, read_steps_reply
+from leaseforge.model import limits
+from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.payloads import sort_keys
+from leaseforge.model.redaction import redact_and_cut
+from leaseforge.model.steps import (
+    MAX_QUESTION_BYTES,
+    MAX_REASON_BYTES,
+    MAX_VALUE_BYTES,
+    SignalConflict,
+    SignalTooLate,
+    StepError,
+    StepKind,
+    StepNotFound,
+    StepState,
+    StoredSteps,
+    TooManySignals,
+    Wait,
+    check_step_name,
+    step_selector,
+)
+from leaseforge.model.text import truncate
+from leaseforge.store.call import Arg, Call, Plan, read_result_code, script_call
+
+Answer = tuple[bytes, bytes | None]
+"""The reply of a script that answers a wait: its result, and the earlier signal or decision."""
+
+
+def load_steps_call(queue: str, job_id: str, token: str) -> Call[StoredSteps | None]:
+    """Ends the job's wait if its deadline has passed, and returns all steps. None means that the worker is fenced."""
+    return script_call("load_steps", queue, (("id", job_id), ("token", token)), read_steps_reply)
+
+
+def save_step_call(
+    queue: str, job_id: str, token: str, name: str, outcome: bytes | StepError, *, duration_ms: int
+) -> Call[ResultCode]:
+    """Stores the result or the error of a step once, and resets the job's failures and recoveries.
+
+    Returns ok, cancelled (the handler should stop), fenced, or refused: the job has no room for the result.
+    """
+    args = (
+        ("id", job_id),
+        ("token", token),
+        ("name", f"{StepKind.RUN}:{name}"),
+        ("state", StepState.DONE.value if isinstance(outcome, bytes) else StepState.FAILED.value),
+        ("duration_ms", duration_ms),
+        ("value", outcome if isinstance(outcome, bytes) else _pack_error(outcome)),
+    )
+    return script_call("save_step", queue, args, read_result_code)
+
+
+def describe_wait(wait: Wait) -> dict[str, Any]:
+    """Returns a wait as `suspend` in lib/suspension.lua takes it."""
+    detail: dict[str, Any] = {"name": f"{wait.kind}:{wait.name}", "ms": wait.duration_ms}
+    if wait.until_ms is not None:
+        detail["until_ms"] = wait.until_ms
+    if wait.question:
+        detail["question"] = redact_and_cut(wait.question, MAX_QUESTION_BYTES)
+    if wait.kind is StepKind.CHILDREN:
+        detail["children"] = [(child.id, child.queue) for child in wait.children]
+    return detail
+
+
+def receive_replies_call(queue: str, replies: Sequence[tuple[str, str, bytes]]) -> Call[ResultCode]:
+    """Stores outcomes of children in their parents, given as (parent id, child id, outcome)."""
+    rest: list[Arg] = [word for reply in replies for word in reply]
+    return script_call("receive_replies", queue, (), read_result_code, rest)
+
+
+def signal_job(job_id: str, name: str, value: bytes, *, queue: str | None = None) -> Plan[ResultCode]:
+    """Gives a job the JSON value that it waits for, or will wait for: ok, or already_done for the same value again.
+
+    Raises BadInput, JobNotFound, SignalConflict, SignalTooLate, TooManySignals, StoreFull.
+    """
+    name = check_step_name(name)
+    if len(value) > MAX_VALUE_BYTES:
+        raise BadInput([FieldProblem("value", f"must be at most {MAX_VALUE_BYTES:,} bytes, not {len(value):,}")])
+    answer = yield from signal_call((yield from find_queue(job_id, queue)), job_id, name, value)
+    return _check_answer(answer, job_id, name, value, "wait")
+
+
+def decide_step(
+    job_id: str, step: int | str, *, approved: bool, by: str = "", reason: str = "", queue: str | None = None
+) -> Plan[ResultCode]:
+    """Decides an open approval, given by number or name: ok, or already_done for the same decision again.
+
+    Raises BadInput, JobNotFound, StepNotFound, SignalConflict, SignalTooLate.
+    """
+    selector = step_selector(step)
+    problems = _text_problems("by", by, limits.MAX_KEY_BYTES) + _text_problems("reason", reason, MAX_REASON_BYTES)
+    if not isinstance(approved, bool):
+        problems.append(FieldProblem("approved", "must be True or False"))
+    if problems:
+        raise BadInput(problems)
+    decision = msgspec.json.encode({"approved": approved, "by": by.strip(), "reason": reason.strip()})
+    answer = yield from answer_wait_call((yield from find_queue(job_id, queue)), job_id, selector, decision)
+    return _check_answer(answer, job_id, step, decision, "approval")
+
+
+def skip_step(job_id: str, step: int | str, *, queue: str | None = None) -> Plan[ResultCode]:
+    """Ends an open wait now: ok or already_done. A sleep is then done, and other waits time out.
+
+    Raises BadInput, JobNotFound, StepNotFound, SignalTooLate.
+    """
+    selector = step_selector(step)
+    answer = yield from answer_wait_call((yield from find_queue(job_id, queue)), job_id, selector, b"")
+    return _check_answer(answer, job_id, step, b"", "wait")
+
+
+def signal_call(queue: str, job_id: str, name: str, value: bytes) -> Call[Answer]:
+    """Stores a validated signal."""
+    args = (("id", job_id), ("name", f"{StepKind.SIGNAL}:{name}"), ("value", value))
+    return script_call("signal_job", queue, args, _read_answer)
+
+
+def answer_wait_call(queue: str, job_id: str, selector: str, decision: bytes) -> Call[Answer]:
+    """Decides an approval, or skips a wait if `decision` is empty."""
+    return script_call("answer_wait", queue, (("id", job_id), ("step", selector), ("decision", decision)), _read_answer)
+
+
+def _read_answer(raw: Sequence[bytes]) -> Answer:
+    return raw[0], raw[1] if len(raw) > 1 else None
+
+
+def _check_answer(answer: Answer, job_id: str, step: int | str, value: bytes, kind: str) -> ResultCode:
+    result, earlier = answer
+    if earlier is not None and sort_keys(earlier) == sort_keys(value):
+        return ResultCode.ALREADY_DONE
+    match result:
+        case b"not_found":
+            raise JobNotFound(job_id)
+        case b"no_step":
+            raise StepNotFound(job_id, step, kind)
+        case b"conflict":
+            raise SignalConflict(job_id, step)
+        case b"too_late":
+            raise SignalTooLate(job_id, step)
+        case b"refused":
+            raise TooManySignals(job_id)
+    return read_result_code(result)
+
+
+def _text_problems(field: str, value: object, max_bytes: int) -> list[FieldProblem]:
+    if isinstance(value, str) and truncate(value, max_bytes) == value:
+        return []
+    return [FieldProblem(field, f"must be a text of at most {max_bytes:,} bytes")]
+
+
+def _pack_error(error: StepError) -> bytes:
+    masked = StepError(
+        truncate(error.kind, limits.ERROR_HEAD_BYTES),
+        redact_and_cut(error.message, limits.MAX_MESSAGE_BYTES),
+        truncate(error.frame, limits.GROUP_TEXT_BYTES),
+    )
+    return msgspec.json.encode(masked)

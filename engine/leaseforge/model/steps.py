@@ -1,0 +1,302 @@
+"""The steps of a job: their values, limits and errors, and how to read them from Redis."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+
+from leaseforge.model.decoding import datetime_or_epoch, datetime_or_none
+from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
+from leaseforge.model.payloads import encode_json, to_plain
+from leaseforge.model.validation import encode_payload, name_problems
+
+MAX_STEPS = 1000
+MAX_EARLY_SIGNALS = 100
+"""Signals that have arrived before their wait. signal_job.lua has the same number."""
+MAX_NAME_BYTES = 128
+MAX_QUESTION_BYTES = 1024
+MAX_REASON_BYTES = 2048
+MAX_VALUE_BYTES = 256 * 1024
+MAX_TOTAL_BYTES = 4 * 1024 * 1024
+"""All results, signals and errors of one job, with those of its children. lib/steps.lua has the same number."""
+MAX_CHILDREN = 200
+MAX_WAIT_MS = 365 * 86_400_000
+DEFAULT_WAIT_MS = 30 * 86_400_000
+
+STEP_FAILED = "step_failed"
+"""Reason of a dead job whose task did not catch StepFailed. A retry removes the step that failed."""
+BAD_STEP = "bad_step"
+"""Reason of a dead job whose task broke a rule of steps."""
+
+
+class StepKind(StrEnum):
+    """A function that ran, or one of the four waits."""
+
+    RUN = "run"
+    SLEEP = "sleep"
+    SIGNAL = "signal"
+    APPROVAL = "approval"
+    CHILDREN = "children"
+
+
+class StepState(StrEnum):
+    """State of a step. A wait for children has failed if one of them did not complete."""
+
+    WAITING = "waiting"
+    DONE = "done"
+    FAILED = "failed"
+    TIMED_OUT = "timed_out"
+
+
+@dataclass(frozen=True, slots=True)
+class StepError:
+    """The error of a step or a child job. `frame` is `module:function:line`, or empty."""
+
+    kind: str
+    message: str
+    frame: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Child:
+    """A job that a step has started. `state` is open, completed, dead, cancelled, deleted or refused."""
+
+    id: str
+    queue: str
+    state: str = "open"
+    result: bytes | None = None
+    error: StepError | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Approval:
+    """A person's decision. It is true only if the person approved."""
+
+    approved: bool
+    by: str
+    reason: str
+    at: datetime
+
+    def __bool__(self) -> bool:
+        return self.approved
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A finished step or an open wait. A job never uses a `number` twice.
+
+    `value` is the JSON of the result or signal; empty bytes stand for None. `is_skipped`: an operator ended the wait.
+    `is_unused`: the task no longer reached the step when it last waited or completed.
+    """
+
+    number: int
+    kind: StepKind
+    name: str
+    state: StepState
+    started_at: datetime
+    ended_at: datetime | None = None
+    deadline: datetime | None = None
+    question: str = ""
+    value: bytes | None = None
+    error: StepError | None = None
+    children: tuple[Child, ...] = ()
+    is_skipped: bool = False
+    is_unused: bool = False
+
+    @property
+    def approval(self) -> Approval | None:
+        """The decision, if this is an approval that has one."""
+        if self.kind is StepKind.APPROVAL and self.value and self.ended_at:
+            with suppress(msgspec.MsgspecError, UnicodeDecodeError, TypeError):
+                return Approval(**msgspec.json.decode(self.value), at=self.ended_at)
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class OpenApproval:
+    """A job that waits for a person."""
+
+    job_id: str
+    queue: str
+    job_type: str
+    step: Step
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSteps:
+    """The steps of a job by kind and name, in the order of their numbers.
+
+    `earlier_children` has the children of each wait that a retry has removed. Those that completed need not run again.
+    """
+
+    steps: dict[tuple[StepKind, str], Step] = field(default_factory=dict)
+    earlier_children: dict[str, tuple[Child, ...]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """What a suspended job waits for. The deadline is `until_ms` in Unix time, or else `duration_ms` from now."""
+
+    kind: StepKind
+    name: str
+    duration_ms: int = 0
+    until_ms: int | None = None
+    question: str = ""
+    children: tuple[Child, ...] = ()
+
+
+class StepFailed(LeaseforgeError):
+    """A step has failed for good, with an error of the class `kind`. Every later attempt gets the same exception."""
+
+    def __init__(self, step: str, kind: str, message: str, *, frame: str = "") -> None:
+        self.step = step
+        self.frame = frame
+        self.kind = kind
+        self.message = message
+        super().__init__(f"step {step!r} failed: {kind}" + (f": {message}" if message else ""))
+
+
+class StepTimeout(StepFailed):
+    """A wait has reached its deadline, or an operator has skipped it."""
+
+    def __init__(self, step: str) -> None:
+        super().__init__(step, "StepTimeout", "the wait ended without an answer")
+
+
+class StepNotFound(LeaseforgeError):
+    """The job has no step with this number or name, or none of the kind that the action needs."""
+
+    def __init__(self, job_id: str, step: int | str, kind: str = "step") -> None:
+        self.job_id = job_id
+        self.step = step
+        super().__init__(f"job {job_id} has no {kind} {step!r}")
+
+
+class SignalConflict(LeaseforgeError):
+    """The wait already has another signal or decision. The first one stands."""
+
+    def __init__(self, job_id: str, step: int | str) -> None:
+        self.job_id = job_id
+        self.step = step
+        super().__init__(f"step {step!r} of job {job_id} already has another answer")
+
+
+class SignalTooLate(LeaseforgeError):
+    """The wait is over, or the job is completed or cancelled. Nothing was changed."""
+
+    def __init__(self, job_id: str, step: int | str) -> None:
+        self.job_id = job_id
+        self.step = step
+        super().__init__(f"job {job_id} no longer waits for step {step!r}")
+
+
+class TooManySignals(LeaseforgeError):
+    """The job has no room for the signal. Nothing was changed."""
+
+    def __init__(self, job_id: str) -> None:
+        self.job_id = job_id
+        super().__init__(
+            f"job {job_id} takes at most {MAX_EARLY_SIGNALS} signals that it does not wait for yet, and "
+            f"{MAX_TOTAL_BYTES >> 20} MiB of values: check the name, or send an id instead of the data"
+        )
+
+
+def check_step_name(name: object, field: str = "name") -> str:
+    """Returns the name as a plain string without spaces around it. Raises BadInput."""
+    plain = to_plain(name)
+    plain = plain.strip() if isinstance(plain, str) else plain
+    if problems := name_problems(field, plain, MAX_NAME_BYTES):
+        raise BadInput(problems)
+    return str(plain)
+
+
+def check_step(step: object, field: str = "step") -> int | str:
+    """Returns the number or the name of a step. Raises BadInput."""
+    return step if type(step) is int else check_step_name(step, field)
+
+
+def step_selector(step: object, field: str = "step") -> str:
+    """Returns the number or the name of a step as `find_step` in lib/steps.lua takes it. Raises BadInput."""
+    step = check_step(step, field)
+    return f"#{step}" if isinstance(step, int) else f"={step}"
+
+
+def encode_value(value: object) -> bytes:
+    """Returns the value of a signal as JSON. Raises BadInput."""
+    try:
+        return encode_json(value) if isinstance(value, bytes | bytearray | memoryview) else encode_payload(value)
+    except BadInput as error:
+        raise BadInput([FieldProblem("value", problem.message) for problem in error.problems]) from error
+
+
+class _Header(msgspec.Struct):
+    n: int
+    state: StepState
+    started: int
+    ended: int | None = None
+    due: int | None = None
+    question: str = ""
+    skipped: bool = False
+
+
+_KINDS = {kind.value: kind for kind in StepKind}
+_HEADER = msgspec.msgpack.Decoder(_Header)
+_CHILDREN = msgspec.msgpack.Decoder(list[tuple[str, str]])
+_NUMBERS = msgspec.msgpack.Decoder(frozenset[int])
+_ERROR = msgspec.json.Decoder(StepError)
+
+
+def read_steps(fields: Mapping[str, bytes]) -> StoredSteps:
+    """Reads the hash `job:<id>:steps`. A damaged step is left out, so that it runs again."""
+    unused = _decode(_NUMBERS, fields.get("unused")) or ()
+    steps, earlier_children = [], {}
+    for key, packed in fields.items():
+        kind, _, name = key.partition(":")
+        if kind == "jobs" and name not in fields:
+            earlier_children[name.partition(":")[2]] = _read_children(fields, name)
+        elif kind in _KINDS and (header := _decode(_HEADER, packed)):
+            steps.append(
+                Step(
+                    number=header.n,
+                    kind=_KINDS[kind],
+                    name=name,
+                    state=header.state,
+                    started_at=datetime_or_epoch(header.started),
+                    ended_at=datetime_or_none(header.ended),
+                    deadline=datetime_or_none(header.due),
+                    question=header.question,
+                    value=fields.get(f"value:{key}"),
+                    error=_decode(_ERROR, fields.get(f"error:{key}")),
+                    children=_read_children(fields, key),
+                    is_skipped=header.skipped,
+                    is_unused=header.n in unused,
+                )
+            )
+    steps.sort(key=lambda step: step.number)
+    return StoredSteps({(step.kind, step.name): step for step in steps}, earlier_children)
+
+
+def _read_children(fields: Mapping[str, bytes], step: str) -> tuple[Child, ...]:
+    children = _decode(_CHILDREN, fields.get(f"jobs:{step}")) or ()
+    return tuple(_read_child(job_id, queue, fields.get(f"child:{job_id}")) for job_id, queue in children)
+
+
+def _read_child(job_id: str, queue: str, outcome: bytes | None) -> Child:
+    if outcome is None:
+        return Child(job_id, queue)
+    word, has_body, body = outcome.partition(b" ")
+    state = word.decode(errors="replace")
+    if state == "completed":
+        return Child(job_id, queue, state, result=body if has_body else None)
+    return Child(job_id, queue, state, error=_decode(_ERROR, body) or StepError(state, f"the child job is {state}"))
+
+
+def _decode(decoder: "msgspec.msgpack.Decoder[Any] | msgspec.json.Decoder[Any]", packed: bytes | None) -> Any:
+    try:
+        return decoder.decode(packed) if packed else None
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None

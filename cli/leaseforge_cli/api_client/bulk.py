@@ -1,6 +1,5 @@
 """Runs a bulk operation on the server and shows its progress."""
 
-import sys
 import time
 import uuid
 from collections.abc import Iterator, Mapping
@@ -10,7 +9,7 @@ from typing import Any
 import click
 
 from leaseforge_cli.api_client.client import ApiClient, printable
-from leaseforge_cli.api_client.output import confirm, count_of
+from leaseforge_cli.api_client.output import confirm, count_of, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed
 
 POLL_INTERVAL_S = 0.2
@@ -69,7 +68,7 @@ def _abort_on_interrupt(client: ApiClient, operation_id: str) -> Iterator[None]:
 
 def _follow(client: ApiClient, path: str, operation: Any) -> Any:
     total = operation["counts"]["total"]
-    with click.progressbar(length=total, show_pos=True, file=sys.stderr, hidden=not sys.stderr.isatty()) as bar:
+    with progress_bar(total) as bar:
         left = total
         while operation["state"] == "running":
             operation = _poll(client, path)

@@ -1,9 +1,11 @@
 """Output of the commands: tables, JSON, and confirmation prompts. Also options that several commands share."""
 
+import io
 import re
 import shutil
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
@@ -165,6 +167,11 @@ def for_each(ids: Sequence[str], action: Callable[[str], object], *, done: str) 
         else:
             click.echo(f"{printable(id_)} {done}")
     return code
+
+
+def progress_bar(total: int) -> AbstractContextManager[Any]:
+    """Returns a progress bar on standard error, which is shown only on a terminal."""
+    return click.progressbar(length=total, show_pos=True, file=sys.stderr if sys.stderr.isatty() else io.StringIO())
 
 
 class SettingType(click.ParamType):  # type: ignore[type-arg]  # not generic in older versions

@@ -1,6 +1,5 @@
 """`leaseforge jobs import`: enqueues the jobs of a JSON Lines export again."""
 
-import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -17,7 +16,7 @@ from leaseforge.model.json_depth import MAX_JSON_DEPTH
 from leaseforge.model.typed_text import trim
 from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
-from leaseforge_cli.api_client.output import count_of
+from leaseforge_cli.api_client.output import count_of, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 MAX_LINE_LENGTH = 4 * 1024 * 1024
@@ -94,7 +93,7 @@ def _read_job(number: int, line: str) -> ExportedJob | None:
 
 def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str]:
     outcomes: Counter[str] = Counter()
-    with click.progressbar(length=total, show_pos=True, file=sys.stderr, hidden=not sys.stderr.isatty()) as bar:
+    with progress_bar(total) as bar:
         for jobs in _group_jobs(checked):
             try:
                 results = client.post("jobs/import", {"jobs": list(jobs.values())})["results"]

@@ -147,9 +147,10 @@ def enable(username: str) -> None:
 
 @users.command("end-date")
 @click.argument("username")
-@click.argument("ends_at", metavar="TIME", type=SettingType(_parse_end_date))
-def set_end_date(username: str, ends_at: datetime | None) -> None:
+@click.argument("time")
+def set_end_date(username: str, time: str) -> None:
     """Disable an account from TIME on, by default local time. `never` removes the end date."""
+    ends_at = SettingType(_parse_end_date)(time)  # click 8.1 would take the None of `never` for a missing argument
 
     async def work(users: Users, action: Action) -> str:
         action.note(ends_at=ends_at and ends_at.isoformat())

@@ -1,0 +1,23 @@
+"""The Lua scripts of this package, and calls of them."""
+
+from collections.abc import Callable, Sequence
+from importlib.resources import files
+from typing import Any, TypeVar
+
+from leaseforge.store.call import Arg, Call
+from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
+from leaseforge.store.scripts import ScriptLibrary
+from leaseforge_auth.keys import FIXED_KEYS, SCRIPT_KEYS
+
+T = TypeVar("T")
+
+SCRIPTS = ScriptLibrary(files("leaseforge_auth"), base=ENGINE_SCRIPTS, key_types=SCRIPT_KEYS)
+
+
+def script_call(
+    name: str, args: tuple[tuple[str, Arg], ...], read: Callable[[Any], T], rest: Sequence[Arg] = (), /, **passed: str
+) -> Call[T]:
+    """A call with the keys that the script's header names. `passed` has those that are not fixed."""
+    script = SCRIPTS.load(name)
+    keys = tuple([(key, FIXED_KEYS.get(key) or passed[key]) for key in script.header.keys])
+    return Call(script, keys, args, read, rest)

@@ -1,6 +1,6 @@
 """Leaseforge: background jobs on Redis with leases, fencing and a web console.
 
-Enqueue jobs with `Client` or `AsyncClient`. Write tasks with `task` and `Context`.
+Put `@task` before a function and call its `enqueue`. `Client` and `AsyncClient` manage jobs and queues.
 """
 
 # ruff: noqa: I001 -- it would put each `name as name`, an explicit export, in a separate statement
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from leaseforge.client import AsyncClient as AsyncClient, Client as Client
+    from leaseforge.client.default import configure as configure, default_client as default_client
     from leaseforge.core.queries.queues import QueueInfo as QueueInfo
     from leaseforge.features.bulk.model import BulkOperation as BulkOperation
     from leaseforge.features.schedules.model import ScheduleInfo as ScheduleInfo, ScheduleRun as ScheduleRun
@@ -52,14 +53,17 @@ if TYPE_CHECKING:
     from leaseforge.model.schedule import Schedule as Schedule
     from leaseforge.tasks.app import App as App
     from leaseforge.tasks.context import Context as Context, Interrupted as Interrupted
+    from leaseforge.tasks.current import current_context as current_context
     from leaseforge.tasks.decorator import task as task
-    from leaseforge.tasks.definition import Task as Task
+    from leaseforge.tasks.definition import FunctionTask as FunctionTask, Task as Task
+    from leaseforge.tasks.enqueuer import JobHandle as JobHandle
     from leaseforge.tasks.errors import PermanentFailure as PermanentFailure, TaskError as TaskError
     from leaseforge.tasks.middleware import Middleware as Middleware
     from leaseforge_worker.program import Worker as Worker
 
 _EXPORTS = {
     "leaseforge.client": ("AsyncClient", "Client"),
+    "leaseforge.client.default": ("configure", "default_client"),
     "leaseforge.core.queries.queues": ("QueueInfo",),
     "leaseforge.features.bulk.model": ("BulkOperation",),
     "leaseforge.features.schedules.model": ("ScheduleInfo", "ScheduleRun"),
@@ -95,8 +99,10 @@ _EXPORTS = {
     "leaseforge.model.schedule": ("Schedule",),
     "leaseforge.tasks.app": ("App",),
     "leaseforge.tasks.context": ("Context", "Interrupted"),
+    "leaseforge.tasks.current": ("current_context",),
     "leaseforge.tasks.decorator": ("task",),
-    "leaseforge.tasks.definition": ("Task",),
+    "leaseforge.tasks.definition": ("FunctionTask", "Task"),
+    "leaseforge.tasks.enqueuer": ("JobHandle",),
     "leaseforge.tasks.errors": ("PermanentFailure", "TaskError"),
     "leaseforge.tasks.middleware": ("Middleware",),
     "leaseforge_worker.program": ("Worker",),

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, JobState, task
+from leaseforge.model.job_request import SharedOptions
 from tests.support import eventually_sync
 
 PAGE = (Path(__file__).parents[2] / "docs" / "tasks.md").read_text(encoding="utf-8")
@@ -39,7 +40,7 @@ def test_its_lines_run(redis_url: str) -> None:
         eventually_sync(lambda: client.job(job_id).state is JobState.COMPLETED)
 
 
-@pytest.mark.parametrize("option", [name for name in inspect.signature(task).parameters if name != "function"])
+@pytest.mark.parametrize("option", [*list(inspect.signature(task).parameters)[1:-1], *SharedOptions.__annotations__])
 def test_every_option_of_a_task_is_explained(option: str) -> None:
     assert option in first_column(section("Options"))
 

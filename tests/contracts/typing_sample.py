@@ -4,12 +4,25 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TypedDict, assert_type
+from typing import Any, TypedDict, assert_type
 
 import msgspec
 from pydantic import BaseModel
 
-from leaseforge import App, AsyncClient, Client, Context, Job, JobRef, Retry, Schedule, Worker, task
+from leaseforge import (
+    App,
+    AsyncClient,
+    Client,
+    Context,
+    Job,
+    JobHandle,
+    JobRef,
+    Retry,
+    Schedule,
+    Worker,
+    current_context,
+    task,
+)
 
 
 @dataclass
@@ -70,6 +83,58 @@ async def nightly(ctx: Context) -> None: ...
 def clean_up(ctx: Context, days: int | None = None) -> None: ...
 
 
+@task
+def trim(ctx: Context, size: int = 500) -> int:
+    return size
+
+
+@task(queue="mail", key=lambda team: team)
+def invite(address: str, team: int, note: str = "") -> str:
+    current_context().progress(50)
+    return address
+
+
+@task
+async def export(filters: dict[str, Any], *, limit: int = 10) -> list[int]:
+    return [limit]
+
+
+@task
+def add(x, y):  # type: ignore[no-untyped-def]
+    return x + y
+
+
+async def correct_function_calls(client: Client, ctx: Context) -> None:
+    assert_type(invite("ada", 7), str)
+    assert_type(await export({}), list[int])
+    assert_type(invite.enqueue("ada", team=7), JobHandle[str])
+    assert_type(invite.using(delay=60).enqueue("ada", 7).result(timeout=10), str)
+    assert_type(await (await export.aenqueue({}, limit=1)).aresult(), list[int])
+    assert_type(client.enqueue_many(invite.job(address, 7) for address in "ab"), list[JobRef[str]])
+    assert_type(ctx.enqueue(invite.using(priority=5).job("ada", 7)), JobRef[str])
+    assert_type(charge.using(delay=5).enqueue(Order(1)).result(), str)
+    assert_type(client.enqueue(trim), JobRef[int])
+    await nightly.aenqueue()
+    trim.enqueue()
+    trim.enqueue(3)
+    add.enqueue(1, 2)
+    Worker([invite, export, charge])
+
+
+async def mistakes_with_arguments() -> None:
+    invite.enqueue("ada", "seven")  # mistake: wrong type
+    invite.enqueue("ada")  # mistake: missing argument
+    invite.enqueue("ada", 7, delay=60)  # mistake: an option belongs in using()
+    invite.using(dely=60)  # mistake: misspelt option
+    invite.using(delay=60).job(7, 7)  # mistake: wrong type
+    invite("ada")  # mistake: missing argument
+    await export.aenqueue({}, 5)  # mistake: keyword-only
+    charge.enqueue(Image(1))  # mistake: wrong payload type
+    charge.enqueue()  # mistake: no payload
+    trim.enqueue("many")  # mistake: wrong payload type
+    task(max_atempts=3)  # mistake: misspelt option
+
+
 def correct_calls(client: Client) -> None:
     ref = client.enqueue(charge, Order(1), delay=5)
     assert_type(ref, JobRef[str])
@@ -108,7 +173,3 @@ async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]
     ctx.add_to_batch(charge, Image(1))  # mistake: wrong payload type
     client.batch([], then=nightly)  # mistake: a task instead of a job
     print(ctx.state.onwer)  # mistake: misspelt attribute
-
-
-@task  # mistake: the first parameter is not a context
-async def without_context(number: int) -> None: ...

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.demo.tasks import TASKS as DEMO
 from leaseforge_worker.loader import LoadError, load_tasks
@@ -84,7 +85,7 @@ def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
         (GOOD, "", "is not a module name"),
         (GOOD, "./author_x.py", "is not a module name"),
         (
-            "from leaseforge import task\n@task\ndef t(a, b, c): ...\n",
+            "from leaseforge import task\n@task\ndef t(ctx, b, c): ...\n",
             "author_x",
             "module 'author_x': task 't' must take",
         ),
@@ -197,5 +198,6 @@ def test_tasks_that_join_an_authors_later_are_left_alone(write: Write, tmp_path:
     for one in DEMO:
         registry.add(one, with_app_middleware=False)
 
-    wrapped = [one.name for one in registry if registry.handler(one.name) is not one.function]
-    assert wrapped == ["t", "demo_report"]  # a task without a payload always has a wrapper
+    assert set(registry.names()) == {"t", *(one.name for one in DEMO)}
+    with pytest.raises(TaskError, match="cannot await"):
+        Registry(DEMO, app=registry.app)

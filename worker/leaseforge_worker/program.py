@@ -14,7 +14,8 @@ from leaseforge.core.transitions.worker import sweep_call
 from leaseforge.model.jobs import JobState, Seconds, to_ms
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.tasks.app import App
-from leaseforge.tasks.definition import AnyTask, TaskError
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loader import check_runtime
 from leaseforge_worker.settings import program_settings

@@ -86,6 +86,7 @@ class BaseWorker(BackgroundRunner):
     ) -> None:
         super().__init__(settings.concurrency)
         tasks.task_references()
+        tasks.redis_url = settings.redis_url
         self.run_id = run_id or new_run_id()
         self._monitor = Monitor(types=frozenset(tasks.names()))
         self.meters = self._monitor.metrics  # `metrics` is the method that formats them

@@ -25,6 +25,7 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import (
     ENDED,
     Durability,
@@ -105,7 +106,7 @@ class AsyncClient:
     async def enqueue(
         self,
         task: Task[Any, Any] | NewJob[Any] | str = BY_KEYWORD,
-        payload: object = None,
+        payload: object = NO_PAYLOAD,
         /,
         **options: Unpack[JobOptions],
     ) -> JobRef[Any]:

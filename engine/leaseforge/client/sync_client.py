@@ -21,6 +21,7 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
@@ -75,7 +76,7 @@ class Client:
     def enqueue(
         self,
         task: Task[Any, Any] | NewJob[Any] | str = BY_KEYWORD,
-        payload: object = None,
+        payload: object = NO_PAYLOAD,
         /,
         **options: Unpack[JobOptions],
     ) -> JobRef[Any]:

@@ -8,12 +8,24 @@ from leaseforge.model.config import EngineSettings, read_settings
 
 DEV_REDIS_FOLDER = Path(".leaseforge/redis")
 
+configured_url: str | None = None
+"""Set by `configure`."""
+test_url: str | None = None
+"""Set by the test fixtures."""
+
+
+def chosen_url() -> str | None:
+    """Returns the URL of a test, or that of `configure`."""
+    return test_url or configured_url
+
 
 def find_redis_url() -> str:
-    """Returns the URL from the environment, or that of `leaseforge dev` in this folder, or the default of workers.
+    """Returns the chosen URL, or that of the environment or of `leaseforge dev` in this folder, or the default.
 
     Raises SettingsError if a variable is invalid.
     """
+    if url := chosen_url():
+        return url
     is_set = os.environ.get("LEASEFORGE_REDIS_URL") or os.environ.get("LEASEFORGE_REDIS_URL_FILE")
     # The server need not be up: while `leaseforge dev` restarts, jobs must not go to another Redis.
     if not is_set and os.path.isdir(DEV_REDIS_FOLDER):  # noqa: PTH112 - `is_dir` raises for another user's folder

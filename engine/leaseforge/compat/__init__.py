@@ -65,11 +65,16 @@ def warn(old: str, new: str, category: type[Warning] = DeprecationWarning) -> No
     if old in warned:
         return
     warned.add(old)
-    frame: FrameType | None = sys._getframe()
+    warnings.warn(f"{old} is an old spelling: use {new}", category, stacklevel=caller_stacklevel())
+
+
+def caller_stacklevel() -> int:
+    """Returns the `stacklevel` that makes a warning point at the user's code."""
+    frame: FrameType | None = sys._getframe(1)
     level = 1
     while frame is not None and str(frame.f_globals.get("__name__")).startswith("leaseforge"):
         frame, level = frame.f_back, level + 1
-    warnings.warn(f"{old} is an old spelling: use {new}", category, stacklevel=level)
+    return level
 
 
 def find_old_name(module: str, name: str) -> Any:

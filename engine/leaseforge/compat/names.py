@@ -9,7 +9,7 @@ from leaseforge.compat import convert_backoff
 from leaseforge.model import jobs
 from leaseforge.model.job_options import job_from_options
 from leaseforge.tasks import registry
-from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.isolation import ImportPath, find_import_path, import_object
 from leaseforge.tasks.middleware import Middleware, check_middleware
 
@@ -107,13 +107,13 @@ def with_middleware(task: AnyTask, middleware: tuple[Middleware, ...]) -> AnyTas
     """Returns a copy of the task with more middleware outside its own. The same arguments give the same copy."""
     if not middleware:
         return task
+    task = task.original
     if task in _origins:
         task, inner = _origins[task]
         middleware = (*middleware, *inner)
     parts = (task, *middleware)
     if (key := tuple(map(id, parts))) not in _copies:
-        copy = _copies[key] = object.__new__(Task)
-        vars(copy).update(vars(task), middleware=(*middleware, *task.middleware))
+        copy = _copies[key] = task.copy(middleware=(*middleware, *task.middleware))
         _origins[copy] = task, middleware
         # A child process imports an isolated task by name. This name lists the parts, so `__getattr__` can rebuild it.
         if task.isolation is not None and all(paths := [find_import_path(part) for part in parts]):

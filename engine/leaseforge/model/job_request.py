@@ -18,6 +18,9 @@ if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
 else:
     Out = TypeVar("Out", covariant=True)
 
+NO_PAYLOAD: Any = msgspec.UNSET
+"""The caller gave no payload, so the default of the task's parameter applies. None can be a payload."""
+
 
 class Durability(StrEnum):
     """The places where a job must be stored before an enqueue returns."""
@@ -30,7 +33,19 @@ class Durability(StrEnum):
     """In Redis and in Postgres. Requires the journal (docs/journal.md)."""
 
 
-class JobOptions(TypedDict, total=False):
+class SharedOptions(TypedDict, total=False):
+    """Options that `@task` sets for all its jobs, and that one job can override. None leaves the default."""
+
+    key_limit: int | None
+    """At most this many jobs with the same key run at once in the queue."""
+    max_attempts: int | None
+    timeout: Seconds | None
+    retry_delay: Seconds | None
+    max_retry_delay: Seconds | None
+    keep_result: Seconds | None
+
+
+class JobOptions(SharedOptions, total=False):
     """Options of one job. They take precedence over the options of `@task`."""
 
     queue: str
@@ -41,18 +56,11 @@ class JobOptions(TypedDict, total=False):
     at: datetime
     key: str
     """Jobs with different keys take turns, so that one customer cannot delay the others."""
-    key_limit: int
-    """At most this many jobs with this key run at once in the queue."""
     unique: str
     """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored."""
     unique_for: Seconds
     idempotency_key: str
     """For 24 hours, the same request with this key returns the first job."""
-    max_attempts: int
-    timeout: Seconds
-    retry_delay: Seconds
-    max_retry_delay: Seconds
-    keep_result: Seconds
     durability: Durability | Literal["local", "replicated", "journal"]
     content_type: str
     created_by: str

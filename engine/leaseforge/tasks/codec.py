@@ -1,6 +1,7 @@
-"""Converts the payload of a task between JSON and the type that its function declares."""
+"""Converts between the JSON of a job and the call of its task's function."""
 
 import inspect
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
@@ -8,56 +9,62 @@ from typing import Any
 import msgspec
 
 from leaseforge.model import payloads
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.validation import encode_payload
 from leaseforge.tasks.errors import BadPayload, TaskError
-from leaseforge.tasks.signatures import resolve_annotation
+from leaseforge.tasks.middleware import Handler
+from leaseforge.tasks.signatures import payload_parameter, read_signature, resolve_annotation
+
+EMPTY_PAYLOADS = (b"null", b"")
+"""What a producer stores if it gives no payload."""
 
 
-class PayloadCodec:
-    """The payload type of one task. `parameter` is None for a task without a payload."""
+class Codec(ABC):
+    """The payload type of one task. The constructor raises TypeError for a signature that cannot be called."""
 
-    def __init__(
-        self, name: str, function: Callable[..., Any], parameter: inspect.Parameter | None, search: Sequence[str]
-    ) -> None:
+    takes_payload: bool
+    needs_payload: bool
+    """Whether a parameter has no default."""
+
+    def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
+        self.signature = read_signature(function)
         self.schema = b""
         self.has_models = False
         self._name = name
         self._function = function
-        self._parameter = parameter
         self._search = search
-        self._decode: Callable[[bytes], Any] = _discard_payload
-        self._is_prepared = False
+        self._decode: Callable[[bytes], Any] | None = None
 
-    def prepare(self) -> None:
-        """Resolves the annotation. Raises TaskError if its type does not exist or is not supported."""
-        if self._parameter is None or self._is_prepared:
-            return
-        annotation = self._parameter.annotation
-        try:
-            annotation = resolve_annotation(self._function, annotation)
-        except Exception as error:
-            raise TaskError(
-                f"task '{self._name}': cannot resolve its payload annotation {annotation!r}: {error}"
-            ) from error
-        try:
-            self._decode = payloads.decoder(annotation)
-        except (TypeError, NameError) as error:
-            raise TaskError(f"task '{self._name}': cannot decode JSON to its payload annotation: {error}") from error
-        self.schema = payloads.json_schema(annotation)
-        self.has_models = annotation is not bytes and payloads.has_models(annotation)
-        known = payloads.field_names(annotation) if self._search else None
-        if known is not None and (unknown := [field for field in self._search if field not in known]):
-            raise TaskError(
-                f"task '{self._name}': search field '{unknown[0]}' is not in its payload, which has {', '.join(known)}"
-            )
-        self._is_prepared = True
+    @abstractmethod
+    def handler(self) -> Handler:
+        """Returns a callable that calls the function for a context and a decoded payload."""
+
+    @abstractmethod
+    def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
+        """Returns the option `key` as a function of the decoded payload. Raises TypeError."""
+
+    @abstractmethod
+    def default_payload(self) -> object:
+        """Returns what to store if the caller gives no payload."""
+
+    @abstractmethod
+    def mismatch(self, error: BadPayload) -> BadInput:
+        """Returns the error for a caller whose payload cannot be decoded."""
+
+    @abstractmethod
+    def _create_decoder(self) -> Callable[[bytes], Any]: ...
+
+    def prepare(self) -> Callable[[bytes], Any]:
+        """Resolves the annotations once. Raises TaskError if a type does not exist or is not supported."""
+        if self._decode is None:
+            self._decode = self._create_decoder()
+        return self._decode
 
     def decode(self, payload: bytes) -> Any:
-        """Converts a payload to the type of the annotation: `bytes` unchanged, anything else from JSON.
-
-        Call `prepare` first. Raises BadPayload with the reason and the place in the JSON.
-        """
+        """Converts a stored payload. Raises BadPayload with the reason and the place in the JSON."""
+        decode = self._decode or self.prepare()
         try:
-            return self._decode(payload)
+            return decode(payload)
         except MemoryError:
             raise
         except Exception as error:  # validators of the payload's class can raise anything
@@ -77,6 +84,73 @@ class PayloadCodec:
                     return shorter
         return whole
 
+    def _resolve(self, annotation: Any, what: str) -> Any:
+        """Returns the annotation as a type that JSON can be decoded to. `what` names it in a TaskError."""
+        try:
+            annotation = resolve_annotation(self._function, annotation)
+        except Exception as error:
+            raise TaskError(f"task '{self._name}': cannot resolve {what} {annotation!r}: {error}") from error
+        try:
+            payloads.decoder(annotation)
+        except (TypeError, NameError) as error:
+            raise TaskError(f"task '{self._name}': cannot decode JSON to {what}: {error}") from error
+        return annotation
 
-def _discard_payload(_payload: bytes) -> None:
-    return None
+    def _describe(self, annotation: Any, *, has_other_fields: bool = False) -> None:
+        """Sets `schema` and `has_models`, and checks the search fields."""
+        self.schema = payloads.json_schema(annotation)
+        self.has_models = annotation is not bytes and payloads.has_models(annotation)
+        known = payloads.field_names(annotation) if self._search and not has_other_fields else None
+        if known is not None and (unknown := [field for field in self._search if field not in known]):
+            raise TaskError(
+                f"task '{self._name}': search field '{unknown[0]}' is not in its payload, which has {', '.join(known)}"
+            )
+
+
+class PayloadCodec(Codec):
+    """For a function that takes `(ctx)` or `(ctx, payload)`."""
+
+    def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
+        super().__init__(name, function, search)
+        self._parameter = parameter = payload_parameter(self.signature)
+        self.takes_payload = parameter is not None
+        self.needs_payload = parameter is not None and parameter.default is inspect.Parameter.empty
+
+    def handler(self) -> Handler:
+        """See Codec."""
+        function = self._function
+        return function if self.takes_payload else lambda ctx, _payload: function(ctx)
+
+    def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
+        """See Codec."""
+        return key
+
+    def default_payload(self) -> object:
+        """Returns the parameter's default, because a stored null is a value if the annotation allows None."""
+        if self._parameter is None or self.needs_payload:
+            return None
+        with suppress(BadInput, BadPayload):
+            self.decode(encode_payload(self._parameter.default))
+            return self._parameter.default
+        return None
+
+    def mismatch(self, error: BadPayload) -> BadInput:
+        """See Codec."""
+        return BadInput([FieldProblem("payload", f"does not match task '{self._name}': {error.__cause__}")])
+
+    def _create_decoder(self) -> Callable[[bytes], Any]:
+        if self._parameter is None:
+            return lambda _payload: None
+        annotation = self._resolve(self._parameter.annotation, "its payload annotation")
+        self._describe(annotation)
+        decode, default = payloads.decoder(annotation), self._parameter.default
+
+        def decode_or_default(payload: bytes) -> Any:
+            try:
+                return decode(payload)
+            except Exception:
+                if payload in EMPTY_PAYLOADS:
+                    return default
+                raise
+
+        return decode if self.needs_payload else decode_or_default

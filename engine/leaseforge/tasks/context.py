@@ -1,4 +1,4 @@
-"""The context that a task gets as its first argument."""
+"""The context of a running job."""
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -8,6 +8,7 @@ from leaseforge import compat
 from leaseforge.model import limits
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import tracing
@@ -103,7 +104,7 @@ class JobFacts:
 
 
 class Context(Generic[State]):
-    """The running attempt of a job: the first argument of every task.
+    """The running attempt of a job: the first argument of a task, or `current_context()`.
 
     Use it from any thread. No method waits for Redis, so that `def` and `async def` tasks call it the same way.
     """
@@ -206,7 +207,11 @@ class Context(Generic[State]):
     @overload
     def enqueue(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def enqueue(
-        self, task: AnyTask | NewJob | str = compat.BY_KEYWORD, payload: object = None, /, **options: Unpack[JobOptions]
+        self,
+        task: AnyTask | NewJob | str = compat.BY_KEYWORD,
+        payload: object = NO_PAYLOAD,
+        /,
+        **options: Unpack[JobOptions],
     ) -> JobRef[Any]:
         """Enqueues a follow-up job, which is stored only if this attempt completes.
 
@@ -230,7 +235,7 @@ class Context(Generic[State]):
     @overload
     def add_to_batch(self, task: str, payload: object = None, /, **options: Unpack[JobOptions]) -> JobRef[Any]: ...
     def add_to_batch(
-        self, task: AnyTask | NewJob | str, payload: object = None, /, **options: Unpack[JobOptions]
+        self, task: AnyTask | NewJob | str, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]
     ) -> JobRef[Any]:
         """Works like `enqueue`, and the new job joins this job's batch. Raises BadInput if this job is in none."""
         claimed = self._claimed

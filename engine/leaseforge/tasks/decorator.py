@@ -5,89 +5,44 @@ from __future__ import annotations
 import inspect
 import math
 import re
-from collections.abc import Callable, Coroutine, Sequence
+import warnings
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, overload
+from typing import Any, Unpack
 
 from leaseforge import compat
 from leaseforge.model.errors import BadInput
 from leaseforge.model.job_options import named_job
-from leaseforge.model.jobs import Seconds, to_ms
+from leaseforge.model.job_request import Options, SharedOptions
+from leaseforge.model.jobs import to_ms
 from leaseforge.model.limits import MAX_TYPE_BYTES
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.schedule import Schedule
-from leaseforge.tasks.definition import AnyTask, Payload, Result, Task
+from leaseforge.model.times import Seconds
+from leaseforge.tasks.decorator_types import as_task_decorator
+from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware, check_middleware
-
-if TYPE_CHECKING:
-    from leaseforge.tasks.context import Context
+from leaseforge.tasks.signatures import context_parameter, looks_like_data, read_signature
 
 _TASK_NAME = re.compile(r"[A-Za-z0-9._:/-]+", re.ASCII)
+_HELD_BY_TASK = {"key_limit", *vars(Options)}
+"""Other shared options are stored with each job. Workers apply `Options` also to jobs enqueued by name."""
 
 
-class TaskDecorator(Protocol):
-    """The decorator that `task(...)` returns. Coroutines come first, because they match the later overloads too."""
-
-    @overload
-    def __call__(
-        self, function: Callable[[Context, Payload], Coroutine[Any, Any, Result]], /
-    ) -> Task[Payload, Result]: ...
-    @overload
-    def __call__(self, function: Callable[[Context], Coroutine[Any, Any, Result]], /) -> Task[None, Result]: ...
-    @overload
-    def __call__(self, function: Callable[[Context, Payload], Result], /) -> Task[Payload, Result]: ...
-    @overload
-    def __call__(self, function: Callable[[Context], Result], /) -> Task[None, Result]: ...
-
-
-@overload
-def task(function: Callable[[Context, Payload], Coroutine[Any, Any, Result]], /) -> Task[Payload, Result]: ...
-@overload
-def task(function: Callable[[Context], Coroutine[Any, Any, Result]], /) -> Task[None, Result]: ...
-@overload
-def task(function: Callable[[Context, Payload], Result], /) -> Task[Payload, Result]: ...
-@overload
-def task(function: Callable[[Context], Result], /) -> Task[None, Result]: ...
-@overload
-def task(
-    *,
-    name: str | None = None,
-    queue: str = "default",
-    priority: int = 0,
-    key: str | Callable[[Any], str] | None = None,
-    key_limit: int | None = None,
-    max_attempts: int | None = None,
-    timeout: Seconds | None = None,
-    retry_delay: Seconds | None = None,
-    max_retry_delay: Seconds | None = None,
-    retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
-    keep_result: Seconds | None = None,
-    search: Sequence[str] = (),
-    schedule: Schedule | None = None,
-    middleware: Sequence[Middleware] = (),
-    interrupt: bool = True,
-    isolate: bool = False,
-    memory_mb: int | None = None,
-    cpu_time: Seconds | None = None,
-) -> TaskDecorator: ...
+@as_task_decorator
 @compat.accept_old_task_options
 def task(
     function: Callable[..., Any] | None = None,
     /,
     *,
     name: str | None = None,
+    context: bool | None = None,
     queue: str = "default",
     priority: int = 0,
-    key: str | Callable[[Any], str] | None = None,
-    key_limit: int | None = None,
-    max_attempts: int | None = None,
-    timeout: Seconds | None = None,
-    retry_delay: Seconds | None = None,
-    max_retry_delay: Seconds | None = None,
+    key: str | Callable[..., object] | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
-    keep_result: Seconds | None = None,
     search: Sequence[str] = (),
     schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
@@ -95,24 +50,27 @@ def task(
     isolate: bool = False,
     memory_mb: int | None = None,
     cpu_time: Seconds | None = None,
-) -> AnyTask | TaskDecorator:
+    **options: Unpack[SharedOptions],
+) -> Any:
     """Registers a function as the task for jobs of type `name` (default: the function's name).
 
-    The function takes `(ctx, payload)` or `(ctx)`. Its return value becomes the job's result. `async def` runs on
-    the worker's event loop, `def` in a thread. The payload is decoded from JSON to the type of its annotation; an
-    annotation of `bytes` gets the raw payload.
+    The function takes ordinary arguments, which are stored as one JSON object and decoded to the types of their
+    annotations. If its first parameter is the context, it takes `(ctx, payload)` or `(ctx)` instead. `context=False`
+    or `context=True` overrides what the name of that parameter suggests. The return value becomes the job's result.
+    `async def` runs on the worker's event loop, `def` in a thread.
 
     A job's own options take precedence over the options here. Durations are seconds or timedeltas. `queue` and
     `priority` apply to jobs enqueued with the task object, not by name. `max_attempts=0` means no limit. The delay
     before a retry starts at `retry_delay` and doubles up to `max_retry_delay`. With `retry_on`, other exceptions fail
     the job without a retry. `middleware` runs inside the middleware of the worker, outermost first.
 
-    `key` is a function of the payload, such as `lambda order: order.customer`, or a string. Jobs with different keys
-    take turns, and at most `key_limit` jobs of one key run at once. Both apply to jobs enqueued with the task object.
+    `key` is a string, or a function of the payload or of the arguments that it names: `lambda order: order.customer`.
+    Jobs with different keys take turns, and at most `key_limit` jobs of one key run at once. Both apply to jobs
+    enqueued with the task object.
 
-    With `schedule`, the workers of `queue` enqueue the task at these times. It must take no payload.
+    With `schedule`, the workers of `queue` enqueue the task at these times. All its arguments need defaults.
 
-    `search` names up to 8 fields of the payload. With `search=["order"]`, the query `order:4711` finds the job.
+    `search` names up to 8 arguments or payload fields. With `search=["order"]`, the query `order:4711` finds the job.
     Everyone who may list jobs sees these values.
 
     A task that goes on for 2 s after a timeout, a cancellation or a lost lease gets `Interrupted`. With
@@ -124,6 +82,9 @@ def task(
 
     Raises TaskError if the name, an option or the signature is invalid.
     """
+    if unknown := options.keys() - SharedOptions.__annotations__.keys():
+        raise TypeError(f"task() got an unexpected keyword argument {min(unknown)!r}")
+    shared: dict[str, Any] = {option: value for option, value in options.items() if value is not None}
 
     def register(function: Callable[..., Any]) -> AnyTask:
         task_name = to_plain(name) if name is not None else getattr(function, "__name__", "")
@@ -132,29 +93,23 @@ def task(
         if not _TASK_NAME.fullmatch(task_name) or len(task_name) > MAX_TYPE_BYTES:
             raise TaskError(f"task name {task_name!r} must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")
         _check_not_redefined(task_name, function)
-        job_options: dict[str, Any] = {
-            "max_attempts": max_attempts,
-            "timeout": timeout,
-            "retry_delay": retry_delay,
-            "max_retry_delay": max_retry_delay,
-            "keep_result": keep_result,
-            "key": task_name if key is None or callable(key) else key,  # only a string can be checked now
-            "key_limit": key_limit,
-        }
+        example_key = task_name if key is None or callable(key) else key  # only a string can be checked now
         try:
-            options = named_job(task_name, queue=queue, priority=priority, **job_options).options
+            example = named_job(task_name, queue=queue, priority=priority, key=example_key, **shared)
             cpu_s = None if cpu_time is None else math.ceil(to_ms(cpu_time, "cpu_time") / 1000)
         except BadInput as error:
             problems = "; ".join(f"{problem.field} {problem.message}" for problem in error.problems)
             raise TaskError(f"task '{task_name}': {problems}") from None
-        return Task(
+        kind: type[AnyTask] = Task if _takes_context(task_name, function, context) else FunctionTask
+        return kind(
             function,
             name=task_name,
-            options=options,
+            options=example.options,
             queue=queue,
             priority=priority,
             key=key,
-            key_limit=key_limit,
+            key_limit=example.key_limit,
+            job_options={option: value for option, value in shared.items() if option not in _HELD_BY_TASK},
             search=search,
             schedule=schedule,
             interrupt=interrupt,
@@ -164,6 +119,25 @@ def task(
         )
 
     return register if function is None else register(function)
+
+
+def _takes_context(name: str, function: Callable[..., Any], context: object) -> bool:
+    """Returns the option `context`, or else what the first parameter suggests. Warns if that looks like a mistake."""
+    if isinstance(context, bool):
+        return context
+    if context is not None:
+        raise TaskError(f"task '{name}': context must be True or False, not {context!r}")
+    try:
+        parameter = context_parameter(read_signature(function))
+    except TypeError as error:
+        raise TaskError(f"task '{name}' {error}") from None
+    if parameter is not None and looks_like_data(parameter):
+        warnings.warn(
+            f"task '{name}' gets the job's context as `{parameter.name}`, because of that name. Write "
+            "@task(context=False) if it is an ordinary argument, or annotate it as leaseforge.Context",
+            stacklevel=compat.caller_stacklevel(),
+        )
+    return parameter is not None
 
 
 def _parse_retry_on(name: str, retry_on: Any) -> tuple[type[Exception], ...] | None:

@@ -1,36 +1,46 @@
-"""The `Task` that `@task` creates, and how it builds jobs."""
+"""The tasks that `@task` creates, and how they build jobs."""
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from enum import Enum
 from functools import cached_property
-from typing import Any, Final, Generic, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from uuid import UUID
 
 from leaseforge import compat
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_options import job_from_options
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.schedule import Schedule
 from leaseforge.model.validation import check_job
-from leaseforge.tasks.codec import PayloadCodec
-from leaseforge.tasks.errors import BadPayload as BadPayload
-from leaseforge.tasks.errors import TaskError as TaskError
+from leaseforge.tasks.arguments import ArgumentsCodec
+from leaseforge.tasks.codec import Codec, PayloadCodec
+from leaseforge.tasks.enqueuer import JobHandle, aenqueue_job, enqueue_job
+from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware
-from leaseforge.tasks.signatures import payload_parameter, resolve_annotation
+from leaseforge.tasks.signatures import resolve_annotation
 
-In = TypeVar("In")
+P = ParamSpec("P")
+In = TypeVar("In", contravariant=True)
 Payload = TypeVar("Payload")
 Result = TypeVar("Result")
 
 
 class Task(Generic[In, Out]):
-    """A function that runs jobs of one type. Calling the task calls the function, which helps in tests."""
+    """A function that runs the jobs of one type. It takes the context and at most one payload.
+
+    Calling the task calls the function, which helps in tests.
+    """
+
+    takes_context: ClassVar[bool] = True
+    _codec_class: ClassVar[type[Codec]] = PayloadCodec
 
     def __init__(
         self,
@@ -40,7 +50,7 @@ class Task(Generic[In, Out]):
         options: Options,
         queue: str = "default",
         priority: int = 0,
-        key: str | Callable[[Any], str] | None = None,
+        key: str | Callable[..., object] | None = None,
         key_limit: int | None = None,
         retry_on: tuple[type[Exception], ...] | None = None,
         middleware: Sequence[Middleware] = (),
@@ -48,6 +58,7 @@ class Task(Generic[In, Out]):
         search: Sequence[str] = (),
         schedule: Schedule | None = None,
         interrupt: bool = True,
+        job_options: Mapping[str, Any] | None = None,
     ) -> None:
         self.function: Final = function
         self.name: Final[str] = to_plain(name)
@@ -63,32 +74,38 @@ class Task(Generic[In, Out]):
             raise TaskError(f"task '{name}': interrupt must be True or False, not {interrupt!r}")
         self.interrupt: Final = interrupt
         self.is_async: Final = inspect.iscoroutinefunction(function)
+        self.job_options: Final = job_options or {}
+        """Options that are stored with each job that this object creates."""
         try:
-            parameter = payload_parameter(function)
             self.search: Final = check_search_fields(search)
+            self.codec: Final = self._codec_class(self.name, function, self.search)
+            self.takes_payload: Final = self.codec.takes_payload
+            if self.search and not self.takes_payload:
+                raise TypeError("has search fields but takes no payload")
+            if callable(key) and not self.takes_payload:
+                raise TypeError("has a key function but takes no payload: use a string as its key")
+            self._key_function = self.codec.key_function(key) if callable(key) else None
         except (TypeError, ValueError) as error:
             raise TaskError(f"task '{name}' {error}") from None
-        self.takes_payload: Final = parameter is not None
-        if self.search and not self.takes_payload:
-            raise TaskError(f"task '{name}' has search fields but takes no payload")
-        if callable(key) and not self.takes_payload:
-            raise TaskError(f"task '{name}' has a key function but takes no payload: use a string as its key")
         self.schedule: Final = schedule
         if schedule is not None:
             self._check_schedule(schedule)
         self.__doc__ = function.__doc__
         self.__module__ = function.__module__
-        self.codec: Final = PayloadCodec(self.name, function, parameter, self.search)
+        self.__name__ = getattr(function, "__name__", self.name)
+        self._original: Self | None = None
 
     def _check_schedule(self, schedule: object) -> None:
         if not isinstance(schedule, Schedule):
             raise TaskError(f"task '{self.name}': schedule must be a Schedule, such as Schedule('0 3 * * *')")
-        if self.takes_payload:
-            raise TaskError(f"task '{self.name}' has a schedule but takes a payload: use client.schedule() to give one")
+        if self.codec.needs_payload:
+            raise TaskError(
+                f"task '{self.name}' has a schedule but takes a payload: give it defaults, or use client.schedule()"
+            )
         if schedule.overlap == "queue" and self.key is not None:
             raise TaskError(f"task '{self.name}': leave out key, because overlap='queue' sets it")
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Calls the function directly, without middleware."""
         return self.function(*args, **kwargs)
 
@@ -104,37 +121,75 @@ class Task(Generic[In, Out]):
         """The function's full name for messages, such as 'module.function'."""
         return f"{self.function.__module__}.{self.function.__qualname__}"
 
+    @property
+    def original(self) -> Self:
+        """The task that `@task` created, without the options of `using`."""
+        return self._original or self
+
+    def copy(self, **changes: Any) -> Self:
+        """Returns a task with other values for these attributes. Nothing is checked."""
+        copy = object.__new__(type(self))
+        copy.__dict__ = self.__dict__ | changes
+        return copy
+
+    def using(self, **options: Unpack[JobOptions]) -> Self:
+        """Returns this task with options for the jobs that it creates: `invite.using(delay=60).enqueue(...)`."""
+        return self.copy(job_options={**self.job_options, **options}, _original=self.original)
+
+    @overload
+    def enqueue(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobHandle[Result]: ...
+    @overload
+    def enqueue(self, payload: In, /, **options: Unpack[JobOptions]) -> JobHandle[Out]: ...
+    def enqueue(self, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobHandle[Any]:
+        """Stores a job at once, with the default client. Raises the errors of `Client.enqueue`."""
+        return enqueue_job(self.create_job(payload, options))
+
+    @overload
+    async def aenqueue(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobHandle[Result]: ...
+    @overload
+    async def aenqueue(self, payload: In, /, **options: Unpack[JobOptions]) -> JobHandle[Out]: ...
+    async def aenqueue(self, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobHandle[Any]:
+        """`enqueue` for asyncio."""
+        return await aenqueue_job(self.create_job(payload, options))
+
     @overload
     def job(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> NewJob[Result]: ...
     @overload
     def job(self, payload: In, /, **options: Unpack[JobOptions]) -> NewJob[Out]: ...
-    def job(self, payload: object = None, /, **options: Unpack[JobOptions]) -> NewJob[Any]:
-        """Creates a job of this task for `enqueue` or `enqueue_many`. Nothing is stored yet.
+    def job(self, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> NewJob[Any]:
+        """Creates a job of this task for `enqueue` or `enqueue_many` of a client. Nothing is stored yet.
 
         Raises BadInput if an option is invalid or the payload does not match the annotation, or PayloadTooLarge.
         """
-        if payload is not None and not self.takes_payload:
+        return self.create_job(payload, options)
+
+    def create_job(self, payload: object, options: JobOptions) -> NewJob[Out]:
+        """Creates a job for either kind of task. The payload of a `FunctionTask` is a dictionary of its arguments."""
+        if payload is NO_PAYLOAD:
+            payload = None if "payload" in options else self.codec.default_payload()  # `payload=` is an old spelling
+        elif payload is not None and self.takes_context and not self.takes_payload:
             raise BadInput([FieldProblem("payload", f"must be left out: task '{self.name}' takes none")])
-        key, key_limit = options.pop("key", None), options.pop("key_limit", None)
-        job = job_from_options(self.name, payload, options, self.queue, self.priority)
-        self.prepare()
+        merged = {**self.job_options, **options}
+        key, key_limit = merged.pop("key", None), merged.pop("key_limit", None)
+        job = job_from_options(self.name, payload, merged, self.queue, self.priority)
+        self.codec.prepare()
         whole = job.payload
         if self.codec.has_models:
             job.payload = self.codec.without_unset_fields(payload, whole)
             if job.idempotency_key is not None and job.payload != whole:
                 job.full_payload = whole
         try:
-            decoded = self.decode(job.payload)
+            decoded = self.codec.decode(job.payload)
         except BadPayload as error:
-            raise BadInput([FieldProblem("payload", f"does not match task '{self.name}': {error.__cause__}")]) from None
+            raise self.codec.mismatch(error) from None
         if key is None:
-            key = self.key(decoded) if callable(self.key) else self.key
+            key = self.key if self._key_function is None else _key_text(self._key_function(decoded))
         if key_limit is None:
             key_limit = self.key_limit
         if key is not None or key_limit is not None:
             job.key, job.key_limit = key, key_limit
             check_job(job)
-        job.task, job.search = self, search_tags(whole, self.search)
+        job.task, job.search = self.original, search_tags(whole, self.search)
         return job
 
     def prepare(self) -> None:
@@ -152,7 +207,7 @@ class Task(Generic[In, Out]):
     def decode(self, payload: bytes) -> Any:
         """Converts a payload to the type of the annotation: `bytes` unchanged, anything else from JSON.
 
-        Call `prepare` first. Raises BadPayload with the reason and the place in the JSON.
+        Raises BadPayload with the reason and the place in the JSON.
         """
         return self.codec.decode(payload)
 
@@ -167,12 +222,54 @@ class Task(Generic[In, Out]):
 
     @cached_property
     def _result_decoder(self) -> Callable[[bytes], Any]:
-        return payloads.result_decoder(
-            resolve_annotation(self.function, inspect.signature(self.function).return_annotation)
-        )
+        return payloads.result_decoder(resolve_annotation(self.function, self.codec.signature.return_annotation))
+
+
+class FunctionTask(Task[Any, Out], Generic[P, Out]):
+    """A task with ordinary arguments. Its methods take these arguments; `using` takes the options."""
+
+    takes_context = False
+    _codec_class = ArgumentsCodec
+
+    if TYPE_CHECKING:
+
+        def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Out:
+            """Calls the function directly, without middleware."""
+            ...
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[Out]:  # type: ignore[override]
+        """Stores a job at once, with the default client. Raises the errors of `Client.enqueue`."""
+        return enqueue_job(self.job(*args, **kwargs))
+
+    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[Out]:  # type: ignore[override]
+        """`enqueue` for asyncio."""
+        return await aenqueue_job(self.job(*args, **kwargs))
+
+    def job(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[Out]:  # type: ignore[override]
+        """Creates a job for `client.enqueue_many`, `ctx.enqueue` or `run_task`. Nothing is stored yet.
+
+        Raises BadInput if the arguments do not match the function, or PayloadTooLarge.
+        """
+        return self.create_job(cast("ArgumentsCodec", self.codec).bind(args, kwargs), {})
+
+
+if TYPE_CHECKING:
+
+    class AsyncFunctionTask(FunctionTask[P, Out]):
+        """For type checkers only: the plain call of an `async def` task returns a coroutine."""
+
+        def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, Out]:  # type: ignore[override]
+            """Calls the function directly, without middleware."""
+            ...
 
 
 AnyTask = Task[Any, Any]
+
+
+def _key_text(key: object) -> Any:
+    """Lets a key function return an id as it is. `check_job` refuses other types."""
+    key = to_plain(key)
+    return str(key) if type(key) is int or isinstance(key, UUID) else key
 
 
 def build_job(
@@ -181,10 +278,12 @@ def build_job(
     """Returns a checked job for the arguments of `enqueue`. `default_queue` applies to a task given by name."""
     if target is compat.BY_KEYWORD:
         target = compat.take_job_type(options)
+    if isinstance(target, Task):
+        return target.create_job(payload, options)
+    if payload is NO_PAYLOAD:
+        payload = None
     if isinstance(target, str):
         return job_from_options(target, payload, options, default_queue)
-    if isinstance(target, Task):
-        return target.job(payload, **options)
     if isinstance(target, Enum):
         return job_from_options(target.value, payload, options, default_queue)
     if not isinstance(target, NewJob):

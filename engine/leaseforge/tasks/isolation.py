@@ -93,6 +93,7 @@ class TaskReference(msgspec.Struct, frozen=True):
     name: str
     task: ImportPath
     app: ImportPath | None
+    takes_context: bool = True
 
 
 class TaskNotImportable(Exception):
@@ -114,12 +115,13 @@ def task_reference(name: str, task: object, function: Callable[..., Any], app: o
         task_path = find_import_path(function, modules=(module,), attribute=qualname)
     if task_path is None:
         raise TaskNotImportable(_explain_not_importable(module, qualname))
+    takes_context = getattr(task, "takes_context", True)
     if app is None:
-        return TaskReference(name, task_path, None)
+        return TaskReference(name, task_path, None, takes_context)
     app_path = find_import_path(app, modules=(module,))
     if app_path is None:
         raise TaskNotImportable("assign the App to a variable at the top level of a module, not of the main program")
-    return TaskReference(name, task_path, app_path)
+    return TaskReference(name, task_path, app_path, takes_context)
 
 
 def _explain_not_importable(module: str, qualname: str) -> str:

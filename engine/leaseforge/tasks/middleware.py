@@ -69,11 +69,8 @@ def async_hooks(middleware: Middleware) -> list[str]:
     return [f"{name}.{hook}" for hook in HOOKS if inspect.iscoroutinefunction(getattr(middleware, hook))]
 
 
-def wrap_handler(
-    function: Callable[..., Any], *, takes_payload: bool, is_async: bool, middleware: Sequence[Middleware]
-) -> Handler:
-    """Returns a callable that runs the function with its middleware, outermost first."""
-    handler: Handler = function if takes_payload else lambda ctx, _payload: function(ctx)
+def wrap_handler(handler: Handler, *, is_async: bool, middleware: Sequence[Middleware]) -> Handler:
+    """Returns a callable that runs the handler with its middleware, outermost first."""
     if not middleware:
         return handler
     return _wrap_async(handler, middleware) if is_async else _wrap_sync(handler, middleware)

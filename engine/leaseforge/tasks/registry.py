@@ -1,9 +1,11 @@
 """The registry of the tasks that a worker runs."""
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Any, Final
 
 from leaseforge.tasks.app import App
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.current import running_attempt
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
@@ -17,8 +19,16 @@ class Registry:
         self.app: Final[App] = app or App()
         self._tasks: dict[str, AnyTask] = {}
         self._handlers: dict[str, Handler] = {}
+        self.redis_url: str | None = None
+        """Set by the worker, so that the jobs that its tasks enqueue go to the same Redis."""
+        problems = []
         for task in tasks:
-            self.add(task)
+            try:
+                self.add(task)
+            except TaskError as error:
+                problems.append(error)
+        if problems:
+            raise TaskError("\n".join(dict.fromkeys(map(str, problems)))) from problems[0].__cause__
 
     def add(self, task: AnyTask, *, with_app_middleware: bool = True) -> None:
         """Adds a task. The middleware of the App runs outside the task's own.
@@ -27,11 +37,15 @@ class Registry:
         Raises TaskError if another task has the name, if the payload annotation cannot be resolved, or if a `def` task
         has `async def` hooks.
         """
+        task = task.original
         existing = self._tasks.get(task.name)
         if existing is task:
             return
         if existing is not None:
-            raise TaskError(f"two tasks are named '{task.name}': {existing.source} and {task.source}")
+            raise TaskError(
+                f"two tasks are named '{task.name}': {existing.source} and {task.source}. "
+                f'Give one another name, such as @task(name="{task.__module__}.{task.name}")'
+            )
         outer = self.app.middleware if with_app_middleware else ()
         # Compared by identity, because a user's class may define __eq__ or have no hash.
         layers = list({id(layer): layer for layer in (*outer, *task.middleware)}.values())
@@ -39,9 +53,13 @@ class Registry:
         if hooks and not task.is_async:
             raise TaskError(f"task '{task.name}' is a `def` task and cannot await {', '.join(hooks)}: use `async def`")
         task.prepare()
-        self._handlers[task.name] = wrap_handler(
-            task.function, takes_payload=task.takes_payload, is_async=task.is_async, middleware=layers
-        )
+        handler = wrap_handler(task.codec.handler(), is_async=task.is_async, middleware=layers)
+
+        def run(ctx: Context, payload: Any) -> Any:
+            running_attempt.set((ctx, self.redis_url))
+            return handler(ctx, payload)
+
+        self._handlers[task.name] = run
         self._tasks[task.name] = task
 
     def get(self, name: str) -> AnyTask | None:

@@ -8,32 +8,50 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
-_POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 _CONTEXT_NAME = re.compile(r"ctx|context|^_", re.IGNORECASE)
+_USUAL_CONTEXT_NAME = re.compile(r"_*(\w*ctx|context)?", re.IGNORECASE)
+_POSSIBLE_CONTEXT_TYPE = re.compile(r"ctx|context|^(typing\.)?Any$|^(<class ')?object\b", re.IGNORECASE)
 
 
-def payload_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:
-    """Returns the second parameter of `(ctx, payload)`, or None for `(ctx)`. Raises TypeError for other signatures."""
+def read_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Returns the signature, or that of the function that a decorator wraps. Raises TypeError for a generator."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("is a generator: use return instead of yield")
     try:
-        signature = inspect.signature(function)
+        return inspect.signature(function)
     except (TypeError, ValueError) as error:
         raise TypeError(f"cannot be inspected: {error}") from error
+
+
+def context_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
+    """Returns the first parameter if its name or annotation makes it the context."""
+    first = next(iter(signature.parameters.values()), None)
+    if first is None or first.kind not in POSITIONAL:
+        return None
+    # Compares text, because a module may import Context for type checkers only.
+    return first if _CONTEXT_NAME.search(first.name) or re.search(r"\bContext\b", str(first.annotation)) else None
+
+
+def looks_like_data(context: inspect.Parameter) -> bool:
+    """Returns whether the author probably meant this context parameter as an argument, as in `template_context`."""
+    if context.annotation is context.empty or context.name == "ctx":
+        return not _USUAL_CONTEXT_NAME.fullmatch(context.name)
+    return not _POSSIBLE_CONTEXT_TYPE.search(str(context.annotation))
+
+
+def payload_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
+    """Returns the second parameter of `(ctx, payload)`, or None for `(ctx)`. Raises TypeError for other signatures."""
     parameters = signature.parameters.values()
-    positional = [p for p in parameters if p.kind in _POSITIONAL]
+    positional = [p for p in parameters if p.kind in POSITIONAL]
     required = [p for p in positional if p.default is p.empty]
     required_keywords = [p for p in parameters if p.kind is p.KEYWORD_ONLY and p.default is p.empty]
     if not positional or len(required) > 2 or required_keywords:
-        raise TypeError(f"must take (ctx) or (ctx, payload), not {signature}")
-    if not _is_context(positional[0]):
-        raise TypeError(f"must take (ctx) or (ctx, payload), not {signature}: make `ctx: Context` its first parameter")
+        raise TypeError(
+            f"must take (ctx) or (ctx, payload), not {signature}. For ordinary arguments, remove the context and call "
+            "current_context(). If the first parameter is not the context, write @task(context=False)"
+        )
     return positional[1] if len(positional) > 1 else None
-
-
-def _is_context(parameter: inspect.Parameter) -> bool:
-    # Compares text, because a module may import Context for type checkers only.
-    return bool(_CONTEXT_NAME.search(parameter.name) or re.search(r"\bContext\b", str(parameter.annotation)))
 
 
 def resolve_annotation(function: Callable[..., Any], annotation: Any) -> Any:

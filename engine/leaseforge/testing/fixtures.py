@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from leaseforge.client import Client
+from leaseforge.client.default import redirect_to
 from leaseforge.features.embedded.server import EmbeddedServer
 
 
@@ -21,11 +22,12 @@ def leaseforge_server_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 @pytest.fixture
-def leaseforge_url(leaseforge_server_url: str) -> str:
-    """The URL of the server, with all data deleted before each test."""
+def leaseforge_url(leaseforge_server_url: str) -> Iterator[str]:
+    """The URL of the server, with all data deleted before each test. The default client uses it during the test."""
     with redis.Redis.from_url(leaseforge_server_url) as connection:
         connection.flushall()
-    return leaseforge_server_url
+    with redirect_to(leaseforge_server_url):
+        yield leaseforge_server_url
 
 
 @pytest.fixture

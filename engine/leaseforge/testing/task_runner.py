@@ -9,13 +9,14 @@ from typing import Any, ParamSpec, Unpack
 
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.claim import Claim
-from leaseforge.model.errors import LeaseforgeError
+from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.model.job_options import named_job
+from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.definition import AnyTask, Task, build_job
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -74,8 +75,8 @@ class TaskResult:
 
 
 async def run_task_async(
-    task: AnyTask,
-    payload: Any = None,
+    task: AnyTask | NewJob,
+    payload: Any = NO_PAYLOAD,
     *,
     state: object = NO_STATE,
     middleware: Iterable[Middleware] = (),
@@ -90,33 +91,38 @@ async def run_task_async(
 ) -> TaskResult:
     """Runs one attempt of a task as a worker does, with payload decoding, middleware, timeout and retry rules.
 
-    The payload and the job's options are those of `Client.enqueue`. `middleware` is the worker's and runs outside
-    the task's own. `attempt`, `failures` (before this attempt), `fence`, `cancelled` and `lease_at_risk` set what the
+    It takes a job, as in `run_task(invite.job("ada", 7))`, or a task with a payload and options, like
+    `Client.enqueue`. `middleware` is the worker's and runs outside the task's own.
+    `attempt`, `failures` (before this attempt), `fence`, `cancelled` and `lease_at_risk` set what the
     context shows. `async def` tasks run on this event loop, `def` tasks in a thread. Isolated tasks run in this
     process, so that patches apply to them. No lifespan runs: `state` becomes `ctx.state`.
     `members` becomes `ctx.members`. `batch` makes the job a member of a batch with this id, for `ctx.add_to_batch`.
 
     Raises BadInput or TaskError.
     """
-    options = {"queue": task.queue, "priority": task.priority, **options}
-    job = named_job(task.name, payload, **options)  # by name, so that a bad payload fails as it does in a worker
-    job.payload = task.codec.without_unset_fields(payload, job.payload)
+    job = _build_job(task, payload, options)
     lease_s = 0.0 if lease_at_risk else _LEASE_S
     claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
     claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
     if cancelled:
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
-    local_task: AnyTask = Task(
-        task.function,
-        name=task.name,
-        options=task.options,
-        retry_on=task.retry_on,
-        middleware=task.middleware,
-        interrupt=task.interrupt,
-    )
+    local_task = job.task.copy(isolation=None)
     await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
     return _task_result(claimed_job, recorder)
+
+
+def _build_job(task: AnyTask | NewJob, payload: Any, options: JobOptions) -> NewJob:
+    if not isinstance(task, Task):
+        job = build_job(task, payload, options)
+        if job.task is None:
+            raise BadInput([FieldProblem("job", "must be created with task.job(...)")])
+        return job
+    if payload is NO_PAYLOAD:
+        payload = task.codec.default_payload()
+    merged = {"queue": task.queue, "priority": task.priority, **task.job_options, **options}
+    job = named_job(task.name, payload, **merged)  # by name, so that a bad payload fails as it does in a worker
+    return replace(job, payload=task.codec.without_unset_fields(payload, job.payload), task=task.original)
 
 
 def _with_signature_of(

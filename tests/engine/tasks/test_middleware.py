@@ -178,13 +178,6 @@ async def test_a_stop_calls_the_error_hooks() -> None:
     assert notes == ["CancelledError"]
 
 
-def test_without_middleware_the_handler_is_the_function_itself() -> None:
-    @task
-    def plain(ctx: Context, payload: Any) -> None: ...
-
-    assert Registry([plain]).handler("plain") is plain.function
-
-
 async def test_a_task_that_takes_the_context_alone_is_surrounded_too() -> None:
     notes: Notes = []
 

@@ -90,27 +90,13 @@ def test_all_invalid_options_are_reported_together() -> None:
         def handler(ctx: Context) -> None: ...
 
 
-def test_a_function_without_a_context_is_refused() -> None:
-    def send(mail: Mail) -> None: ...
-    def add(x: Any, y: Any) -> None: ...
-    def annotated(run: "Context", mail: Mail) -> None: ...
-
-    functions: list[Any] = [send, add]
-    for function in functions:
-        with pytest.raises(TaskError, match="make `ctx: Context` its first parameter"):
-            task(function)
-    assert task(annotated).takes_payload
-
-
 def test_signatures_that_cannot_be_called_are_refused() -> None:
-    def none() -> None: ...
-    def three(a: Any, b: Any, c: Any) -> None: ...
+    def three(ctx: Context, b: Any, c: Any) -> None: ...
     def keyword(ctx: Context, payload: Any, *, mode: str) -> None: ...
-    def stars(**everything: Any) -> None: ...
 
-    for function in (none, three, keyword, stars):
+    for function in (three, keyword):
         with pytest.raises(TaskError, match=rf"task '{function.__name__}' must take \(ctx\) or \(ctx, payload\)"):
-            task(function)  # type: ignore[arg-type]
+            task(function)
 
 
 def test_signatures_with_defaults_are_fine() -> None:

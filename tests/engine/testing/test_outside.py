@@ -32,7 +32,7 @@ def test_without_redis():
 
 
 def test_with_a_server(leaseforge_client, leaseforge_url):
-    job_id = leaseforge_client.enqueue("shout", "hello").id
+    job_id = shout.enqueue("hello").id
     with Worker([shout], redis_url=leaseforge_url):
         while leaseforge_client.job(job_id).state is not JobState.COMPLETED:
             time.sleep(0.02)

@@ -29,7 +29,7 @@ from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import TaskReference, import_object
 from leaseforge.tasks.registry import Registry
@@ -117,6 +117,7 @@ class Child:
         try:
             begin = self._receive_begin()
             self._registry = _import_tasks(begin.tasks)
+            self._registry.redis_url = begin.redis_url
             if begin.log_level:
                 configure_logging(begin.log_level, format=begin.log_format, keep_existing=True)
             self._tasks = {task.name: task for task in self._registry}
@@ -301,7 +302,7 @@ def _import_tasks(tasks: tuple[TaskReference, ...]) -> Registry:
         if not isinstance(task, Task):
             if not callable(task):
                 raise TaskError(f"{reference.task} is not a task in the child process")
-            task = Task(task, name=reference.name, options=Options())
+            task = (Task if reference.takes_context else FunctionTask)(task, name=reference.name, options=Options())
         registry.add(task)
         if reference.name not in registry:
             raise TaskError(f"{reference.task} is named '{task.name}' in the child process, not '{reference.name}'")

@@ -33,6 +33,7 @@ class Begin(msgspec.Struct, tag=True):
     log_level: str
     log_format: str
     is_tracing: bool = False
+    redis_url: str | None = None
 
 
 class Run(msgspec.Struct, tag=True):

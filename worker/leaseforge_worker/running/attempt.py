@@ -15,7 +15,8 @@ from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import current_job
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, BadPayload
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End

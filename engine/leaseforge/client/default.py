@@ -1,0 +1,132 @@
+"""The default client, which `task.enqueue` uses: one `Client` for each process, one `AsyncClient` for each loop."""
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from leaseforge.client import url as urls
+from leaseforge.client.async_client import AsyncClient
+from leaseforge.client.plans import check_timeout
+from leaseforge.client.sync_client import Client
+from leaseforge.model.job_request import JobRef, NewJob
+from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.model.times import Seconds
+from leaseforge.tasks.current import running_attempt
+
+Result = TypeVar("Result")
+_Loop = asyncio.AbstractEventLoop
+
+
+@dataclass(slots=True)
+class _Clients:
+    """The clients for one URL. Clients connect at their first call, so one that loses a race needs no closing."""
+
+    url: str
+    timeout: Seconds
+    sync: Client
+    by_loop: dict[_Loop, tuple[AsyncClient, AsyncGenerator[None, None]]] = field(default_factory=dict)
+
+    async def of_running_loop(self) -> AsyncClient:
+        loop = asyncio.get_running_loop()
+        if (known := self.by_loop.get(loop)) is not None:
+            return known[0]
+        for other in list(self.by_loop):
+            if other.is_closed():
+                self.by_loop.pop(other, None)
+        client = AsyncClient(self.url, timeout=self.timeout)
+        closer = _close_with_loop(client)
+        self.by_loop[loop] = client, closer
+        await anext(closer)
+        return client
+
+
+async def _close_with_loop(client: AsyncClient) -> AsyncGenerator[None, None]:
+    """A loop closes its unfinished generators when it ends, or when they are dropped. It has no other such hook."""
+    try:
+        yield
+    finally:
+        await client.aclose()
+
+
+_timeout: Seconds = 5
+_clients: dict[str | None, _Clients] = {}
+"""By the URL that the program chose, or inside a job that of its worker. The key is None if the environment decides."""
+_inherited: list[_Clients] = []
+
+
+def _current_clients() -> _Clients:
+    chosen = urls.chosen_url() or running_attempt.get((None, None))[1]
+    if (clients := _clients.get(chosen)) is None:
+        url = chosen or urls.find_redis_url()
+        clients = _clients.setdefault(chosen, _Clients(url, _timeout, Client(url, timeout=_timeout)))
+    return clients
+
+
+def default_client() -> Client:
+    """Returns the client that `task.enqueue` uses, for its other methods, such as `enqueue_many`. Do not close it."""
+    return _current_clients().sync
+
+
+def configure(*, url: str | None = None, timeout: Seconds = 5) -> None:
+    """Sets the Redis of the default client, and of each `Client` and `Worker` that is created without a URL.
+
+    Without `url`, the environment decides again. `timeout` is that of `Client`. Call this when the program starts: it
+    closes the connections of the default client. Raises BadInput.
+    """
+    global _timeout
+    check_timeout(timeout)
+    if url is not None:
+        parse_redis_url(url)
+    urls.configured_url, _timeout = url, timeout
+    _close_clients()
+
+
+@contextmanager
+def redirect_to(url: str) -> Iterator[None]:
+    """For tests: uses this URL in the block, even if the program calls `configure` meanwhile."""
+    previous, urls.test_url = urls.test_url, url
+    try:
+        yield
+    finally:
+        urls.test_url = previous
+        _close_clients()
+
+
+def _close_clients() -> None:
+    for url in list(_clients):
+        if (clients := _clients.pop(url, None)) is not None:
+            clients.sync.close()
+
+
+def _forget_clients() -> None:
+    """The child of a fork must neither use the parent's connections nor close them, so it keeps them referenced."""
+    _inherited.extend(_clients.values())
+    _clients.clear()
+
+
+os.register_at_fork(after_in_child=_forget_clients)
+
+
+class DefaultEnqueuer:
+    """The default client as the `Enqueuer` of tasks."""
+
+    def enqueue(self, job: NewJob[Result]) -> JobRef[Result]:
+        """Stores a job."""
+        return _current_clients().sync.enqueue(job)
+
+    async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
+        """Stores a job."""
+        client = await _current_clients().of_running_loop()
+        return await client.enqueue(job)
+
+    def result(self, job: JobRef[Result], timeout: Seconds | None) -> Result:
+        """Waits for a job's result."""
+        return _current_clients().sync.result(job, timeout=timeout)
+
+    async def aresult(self, job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
+        """Waits for a job's result."""
+        client = await _current_clients().of_running_loop()
+        return await client.result(job, timeout=timeout)

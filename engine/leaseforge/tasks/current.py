@@ -1,0 +1,31 @@
+"""The job that the calling code runs in."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Literal, overload
+
+if TYPE_CHECKING:
+    from leaseforge.tasks.context import Context
+
+running_attempt: ContextVar[tuple[Context, str | None]] = ContextVar("running_attempt")
+"""The context and the worker's Redis URL. Each attempt has its own context variables, so nothing resets this one."""
+
+
+@overload
+def current_context(*, required: Literal[True] = True) -> Context: ...
+@overload
+def current_context(*, required: bool) -> Context | None: ...
+def current_context(*, required: bool = True) -> Context | None:
+    """Returns the context of the running job, in a task and in all code that it calls.
+
+    Outside a job it raises RuntimeError, or returns None with `required=False`. A thread that a task starts needs the
+    task's context variables, as in `asyncio.to_thread`.
+    """
+    attempt = running_attempt.get(None)
+    if attempt is None and required:
+        raise RuntimeError(
+            "no job is running here. In a test, use run_task(). In code that also runs outside jobs, use "
+            "current_context(required=False). In another thread, pass the context as an argument"
+        )
+    return None if attempt is None else attempt[0]

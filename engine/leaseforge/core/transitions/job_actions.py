@@ -24,6 +24,7 @@ from leaseforge.model.errors import (
     UniqueKeyTaken,
 )
 from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.steps import StepNotFound, step_selector
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
 from leaseforge.store.call import Arg, Call, Plan, script_call
@@ -62,9 +63,15 @@ class ActionResult:
 
 
 def retry_call(
-    queue: str, job_id: str, *, action_id: str, payload: bytes | None = None, search: tuple[str, ...] = ()
+    queue: str,
+    job_id: str,
+    *,
+    action_id: str,
+    payload: bytes | None = None,
+    search: tuple[str, ...] = (),
+    from_step: str = "",
 ) -> Call[ActionResult]:
-    """Dead to ready: ok, already_done, not_found or conflict."""
+    """Dead to ready: ok, already_done, not_found, conflict, or refused if `from_step` selects no step."""
     return script_call(
         "retry",
         queue,
@@ -74,14 +81,16 @@ def retry_call(
             ("replace", int(payload is not None)),
             ("payload", payload or b""),
             ("search", msgspec.json.encode(search) if search else b""),
+            ("from_step", from_step),
         ),
         read_action,
     )
 
 
-def requeue_call(queue: str, job_id: str, *, action_id: str) -> Call[ActionResult]:
-    """Completed, cancelled or dead to ready: ok, already_done, not_found or conflict."""
-    return script_call("requeue", queue, (("id", job_id), ("action_id", action_id)), read_action)
+def requeue_call(queue: str, job_id: str, *, action_id: str, from_step: str = "") -> Call[ActionResult]:
+    """Completed, cancelled or dead to ready, with the results of `retry_call`."""
+    args = (("id", job_id), ("action_id", action_id), ("from_step", from_step))
+    return script_call("requeue", queue, args, read_action)
 
 
 def cancel_call(
@@ -128,11 +137,17 @@ def read_action(raw: Sequence[Any]) -> ActionResult:
 
 
 def retry_job(
-    job_id: str, *, queue: str | None = None, action_id: str, payload: bytes | None = None
+    job_id: str,
+    *,
+    queue: str | None = None,
+    action_id: str,
+    payload: bytes | None = None,
+    from_step: int | str | None = None,
 ) -> Plan[ResultCode]:
     """Runs a dead job again, with another payload if one is given: ok or already_done.
 
-    Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
+    Its finished steps stay, except `from_step`, a number or a name, and all later ones.
+    Raises JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
     """
     check_replay(action_id, payload)
     search: tuple[str, ...] = ()
@@ -142,16 +157,29 @@ def retry_job(
         names = [field.name for field in fields if field.type == job.type]
         search = search_tags(payload, names + [tag.partition(":")[0] for tag in job.search])
     act = partial(retry_call, action_id=action_id, payload=payload, search=search)
-    return (yield from act_on_job("retry", job_id, queue, act))
+    return (yield from _replay("retry", job_id, queue, act, from_step))
 
 
-def requeue_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
+def requeue_job(
+    job_id: str, *, queue: str | None = None, action_id: str, from_step: int | str | None = None
+) -> Plan[ResultCode]:
     """Runs a completed, cancelled or dead job again and deletes its result: ok or already_done.
 
-    Raises JobNotFound, InvalidTransition, UniqueKeyTaken.
+    Steps stay as in `retry_job`, but a completed job without `from_step` loses all of them.
+    Raises JobNotFound, InvalidTransition, UniqueKeyTaken, StepNotFound.
     """
     check_action_id(action_id)
-    return (yield from act_on_job("requeue", job_id, queue, partial(requeue_call, action_id=action_id)))
+    return (yield from _replay("requeue", job_id, queue, partial(requeue_call, action_id=action_id), from_step))
+
+
+def _replay(
+    verb: str, job_id: str, queue: str | None, act: Callable[..., Call[ActionResult]], from_step: int | str | None
+) -> Plan[ResultCode]:
+    selector = "" if from_step is None else step_selector(from_step, "from_step")
+    result = yield from act_on_job(verb, job_id, queue, partial(act, from_step=selector))
+    if from_step is not None and result is ResultCode.REFUSED:
+        raise StepNotFound(job_id, from_step)
+    return result
 
 
 def cancel_job(

@@ -6,12 +6,13 @@
 -- keys guard, meta, counts, ready, running, completed, cancelled, dead, wake
 -- ARGV[1] id        text the job
 -- ARGV[2] action_id text id of the operator's action; a repeated id returns already_done
--- returns answer (ok, already_done, not_found, conflict), the job's state, holder of its unique key or empty; traced transitions, if any
+-- ARGV[3] from_step text #number or =name of the first step to run again, or empty
+-- returns answer (ok, already_done, not_found, conflict, refused), the job's state, holder of its unique key or empty; traced transitions, if any
 -- flags allow-oom
 -- uses queue, replay
 local function requeue(K, A)
   check_sets(K)
   local may_replay = { completed = true, cancelled = true, dead = true }
   may_replay.running = not redis.call('ZSCORE', K.running, A[1])
-  return replay(K, A[1], A[2], may_replay, nil)
+  return replay(K, A[1], A[2], may_replay, A[3])
 end

@@ -21,9 +21,9 @@
 -- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule
 local function perform(K, action, id, operation, user, value)
   if action == 'retry' then
-    return retry(K, { id, operation, '0', '' })
+    return retry(K, { id, operation, '0', '', '', '' })
   elseif action == 'requeue' then
-    return requeue(K, { id, operation })
+    return requeue(K, { id, operation, '' })
   elseif action == 'cancel' then
     return cancel(K, { id, operation })
   elseif action == 'delete' or action == 'erase' then
@@ -64,6 +64,9 @@ local function act(K, entry, action, operation, user, value, faults)
   if reply[2] == WAITS_FOR_BATCH then
     return 'failed:follows_batch', id
   end
+  if reply[2] == HAS_STEPS then
+    return 'failed:has_steps', id
+  end
   if reply[1] == 'conflict' then
     return (reply[3] or '') ~= '' and 'failed:unique_key_taken' or 'failed:invalid_transition', id
   end
@@ -94,9 +97,10 @@ local function bulk_act(K, A)
     local result, id = act(K, entry, A[5], A[6], A[9], A[10], faults)
     results[result] = (results[result] or 0) + 1
     if result == 'done' and #watching < 2 * room then
-      local failures = redis.call('HGET', record_key(id), 'failures')
+      local job = read_record(id, 'failures', 'earlier_failures') or {}
+      local failures = int_or_zero(job[2]) + int_or_zero(job[3])
       watching[#watching + 1] = NOW_TEXT
-      watching[#watching + 1] = failures and id .. ' ' .. failures or id
+      watching[#watching + 1] = failures > 0 and id .. ' ' .. text(failures) or id
     end
   end
   wakes_later = false

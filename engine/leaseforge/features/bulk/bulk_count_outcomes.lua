@@ -17,10 +17,10 @@ local function bulk_count_outcomes(K, A)
   local entries = redis.call('ZRANGE', K.watched, 0, tonumber(A[2]) - 1)
   local completed, failed_again, leaving, later = 0, 0, {}, {}
   for _, entry in ipairs(entries) do
-    local id, earlier_failures = string.match(entry, '^(%S*) ?(.*)$')
-    local values = read_record(id, 'last_op', 'failures')
+    local id, failures_before = string.match(entry, '^(%S*) ?(.*)$')
+    local values = read_record(id, 'last_op', 'failures', 'earlier_failures')
     local is_ours = values and values[2] == A[1] and values[1] ~= 'cancelled'
-    local has_failed = values and int_or_zero(values[3]) > int_or_zero(earlier_failures)
+    local has_failed = values and int_or_zero(values[3]) + int_or_zero(values[4]) > int_or_zero(failures_before)
     if is_ours and values[1] ~= 'completed' and values[1] ~= 'dead' and not has_failed then
       later[#later + 1] = NOW_TEXT
       later[#later + 1] = entry

@@ -21,6 +21,9 @@ local function moved_fields(job, digest)
   return extra
 end
 
+-- Takes the place of the state in a conflict. The outbox cannot carry steps, and children reply to this queue.
+local HAS_STEPS = 'a job with steps'
+
 -- Returns ok, not_found or conflict, and the state that the job had.
 local function move(K, id, action_id, to_queue)
   local job, reply = load_waiting_job(K, id, action_id)
@@ -29,6 +32,9 @@ local function move(K, id, action_id, to_queue)
   end
   if job.members then
     return { 'conflict', WAITS_FOR_BATCH }
+  end
+  if job.step or job.early_signals then
+    return { 'conflict', HAS_STEPS }
   end
   local payload = read_payload(id)
   if not payload or redis.call('HEXISTS', K.outbox, id) == 1 then

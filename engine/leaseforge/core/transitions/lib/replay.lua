@@ -1,6 +1,7 @@
 -- Runs an ended job again, for `retry` and `requeue`.
+-- uses rewind
 local FIELDS_OF_LAST_RUN = { 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
-  'progress_at' }
+  'progress_at', 'earlier_failures' }
 
 -- Replaces a payload, with its size and its search tags.
 local function edit_payload(id, payload, search)
@@ -19,8 +20,8 @@ end
 
 -- The job goes behind the jobs that are already ready at its priority.
 -- Returns ok, already_done (the same action was repeated), not_found, or conflict: the state does not allow it, the
--- payload is missing, or another live job holds its unique key.
-local function replay(K, id, action_id, may_replay, payload, search)
+-- payload is missing, or another live job holds its unique key. Returns refused if the job has no step `from_step`.
+local function replay(K, id, action_id, may_replay, from_step, payload, search)
   local job = load_job(id)
   if not job then
     return { 'not_found', '', '' }
@@ -36,11 +37,18 @@ local function replay(K, id, action_id, may_replay, payload, search)
   if holder then
     return { 'conflict', from, holder }
   end
+  local first_step = from_step ~= '' and select(2, find_step(job.step and read_all_steps(id) or {}, from_step))
+  if from_step ~= '' and not first_step then
+    return { 'refused', from, '' }
+  end
   local seq = redis.call('HINCRBY', K.meta, 'seq', 1)
   local fields = { seq = text(take_turn(K, read_meta(), id, seq, job.priority, job.key)), last_op = action_id,
     attempts_base = text(int_or_zero(job.attempts)), replays = plus_one(job.replays) }
   for _, name in ipairs(FIELDS_OF_LAST_RUN) do
     fields[name] = false
+  end
+  if job.steps then
+    rewind_steps(job, first_step and first_step.n, fields)
   end
   change_state(job, 'ready', fields)
   if from == 'running' and job.unique_key then

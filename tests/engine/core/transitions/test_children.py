@@ -1,0 +1,224 @@
+"""The children of a step: replies to the parent, and cancellations to the children."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.job_actions import (
+    DeleteOptions,
+    cancel_job,
+    delete_job,
+    promote_job,
+    restore_job,
+    retry_job,
+)
+from leaseforge.core.transitions.steps import skip_step
+from leaseforge.core.transitions.waiting import reschedule_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.bulk.model import BulkChange
+from leaseforge.model import limits
+from leaseforge.model.jobs import JobState
+from leaseforge.model.steps import MAX_TOTAL_BYTES, STEP_FAILED, StepError, StepKind, StepState
+from tests.support.bulk_steps import Runner
+from tests.support.live_queue import LiveQueue, replies_lost, trim_call
+from tests.support.steps import load, pass_deadline, save, start, start_children, steps_of, suspend
+
+
+@pytest.fixture(params=["same queue", "other queue"])
+def there(request: pytest.FixtureRequest, live_queue: LiveQueue) -> Iterator[LiveQueue]:
+    """The queue of the children."""
+    if request.param == "same queue":
+        yield live_queue
+        return
+    with LiveQueue(live_queue.url, "there") as queue:
+        yield queue
+        queue.audit()
+
+
+def forward(*queues: LiveQueue) -> None:
+    for queue in queues:
+        assert queue.run(replies_lost(forward_follow_ups(queue.name, limit=200))).left == 0
+
+
+def parent_with_children(queue: LiveQueue, there: LiveQueue, count: int) -> tuple[str, list[str]]:
+    parent = start(queue)
+    children = start_children(queue, parent, [there.name] * count)
+    forward(queue)
+    return parent.id, children
+
+
+def test_the_last_child_makes_its_parent_due_with_all_results_in_order(live_queue: LiveQueue, there: LiveQueue) -> None:
+    parent, children = parent_with_children(live_queue, there, 200)
+    first, *others = there.claim(200)
+    assert first.is_child
+    for child in reversed(others):
+        there.settle(child, Outcome.COMPLETE, result=child.id.encode())
+    forward(there)
+    assert live_queue.job(parent).waits_for == "children"
+
+    there.settle(first, Outcome.COMPLETE)
+    forward(there)
+    there.age("completed", children, 60_000)
+    there.run(trim_call(there.name, keep=0))
+
+    [step] = load(live_queue, live_queue.claim_one()).steps.values()
+    assert step.state is StepState.DONE
+    assert [child.result for child in step.children] == [b"", *(job_id.encode() for job_id in children[1:])]
+
+
+def test_every_end_of_a_child_is_its_outcome_and_stands(live_queue: LiveQueue, there: LiveQueue) -> None:
+    parent, (dead, poison, damaged, cancelled, deleted, erased) = parent_with_children(live_queue, there, 6)
+    there.kill(dead, error_message="x" * 500)
+    there.settle(there.claim_one(), Outcome.CRASH, error_kind="crash", error_message="killed", max_recoveries=0)
+    there.run(cancel_job(cancelled, action_id="op"))
+    there.run(delete_job(deleted))
+    there.run(delete_job(erased, options=DeleteOptions(erase=True)))
+    there.run(retry_job(dead, action_id="op"))
+    there.run(restore_job(deleted, action_id="op"))
+    there.remove_payload(damaged)
+
+    for child in there.claim(3):
+        there.settle(child, Outcome.COMPLETE)
+    forward(there)
+
+    step = steps_of(live_queue, parent)["map"]
+    assert step.state is StepState.FAILED
+    assert [(child.id, child.state, child.error) for child in step.children] == [
+        (dead, "dead", StepError("Broken", "x" * 500)),
+        (poison, "dead", StepError("crash", "killed")),
+        (damaged, "dead", StepError("dead", "the child job is dead")),
+        (cancelled, "cancelled", StepError("cancelled", "the child job is cancelled")),
+        *((job_id, "deleted", StepError("deleted", "the child job is deleted")) for job_id in (deleted, erased)),
+    ]
+
+
+def test_a_child_that_its_queue_refuses_fails_the_step(live_queue: LiveQueue, monkeypatch: pytest.MonkeyPatch) -> None:
+    parent = start(live_queue)
+    start_children(live_queue, parent, ["one-too-many"])
+    monkeypatch.setattr(limits, "MAX_QUEUES", 1)
+
+    assert live_queue.run(forward_follow_ups(live_queue.name)).refused == 1
+
+    [child] = load(live_queue, live_queue.claim_one()).steps[StepKind.CHILDREN, "map"].children
+    assert child.error is not None
+    assert (child.state, "queues already" in child.error.message) == ("refused", True)
+
+
+def test_a_result_for_which_the_parent_has_no_room_fails_the_step(live_queue: LiveQueue) -> None:
+    parent = start(live_queue)
+    save(live_queue, parent, "large", b"1" * (MAX_TOTAL_BYTES - 1000))
+    start_children(live_queue, parent, [live_queue.name])
+
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"1" * 1000)
+
+    [child] = steps_of(live_queue, parent.id)["map"].children
+    assert child.error is not None
+    assert "return ids" in child.error.message
+
+
+def test_children_are_created_once_and_not_by_a_cancelled_job(live_queue: LiveQueue) -> None:
+    twice, cancelled = start(live_queue), start(live_queue)
+    [child] = start_children(live_queue, twice, ["there"])
+    live_queue.run(promote_job(twice.id, action_id="op"))
+    live_queue.run(cancel_job(cancelled.id, action_id="op"))
+
+    for parent in (twice, live_queue.claim_one(), cancelled):
+        start_children(live_queue, parent, ["there"])
+
+    assert live_queue.raw.hkeys(live_queue.key("outbox")) == [child.encode()]
+
+
+@pytest.mark.parametrize("cause", ["cancel", "cancel while running", "deadline", "skip"])
+def test_open_children_are_cancelled_and_theirs_too(live_queue: LiveQueue, there: LiveQueue, cause: str) -> None:
+    parent, (completed, waiting, ready) = parent_with_children(live_queue, there, 3)
+    there.settle(there.claim_one(), Outcome.COMPLETE)
+    [grandchild] = start_children(there, there.claim_one(), ["far"])
+    forward(there)
+    there.run(reschedule_job(ready, delay=60, action_id="later"))
+
+    if cause == "cancel":
+        live_queue.run(cancel_job(parent, action_id="op"))
+    elif cause == "cancel while running":
+        live_queue.run(promote_job(parent, action_id="now"))
+        claim = live_queue.claim_one()
+        live_queue.run(cancel_job(parent, action_id="op"))
+        suspend(live_queue, claim, StepKind.CHILDREN, "map")
+    elif cause == "skip":
+        live_queue.run(skip_step(parent, "map"))
+    else:
+        pass_deadline(live_queue, parent)
+        load(live_queue, live_queue.claim_one())
+    for queue in (live_queue, there, there):
+        queue.run(forward_follow_ups(queue.name))
+
+    states = [live_queue.state(job_id) for job_id in (completed, waiting, ready, grandchild)]
+    assert states == ["completed", "cancelled", "cancelled", "cancelled"]
+    assert [child.state for child in steps_of(live_queue, parent)["map"].children] == states[:3]
+
+
+def test_a_cancellation_waits_for_a_child_that_is_still_in_the_outbox(live_queue: LiveQueue) -> None:
+    parent = start(live_queue)
+    [child] = start_children(live_queue, parent, ["there"])
+    live_queue.run(cancel_job(parent.id, action_id="op"))
+
+    assert live_queue.run(forward_follow_ups(live_queue.name)).left == 1
+    forward(live_queue)
+
+    assert live_queue.state(child) is JobState.CANCELLED
+
+
+def test_a_deleted_parent_gets_its_replies_and_runs_when_it_is_restored(
+    live_queue: LiveQueue, there: LiveQueue
+) -> None:
+    parent, _ = parent_with_children(live_queue, there, 1)
+    live_queue.run(delete_job(parent))
+    there.settle(there.claim_one(), Outcome.COMPLETE, result=b"7")
+    forward(there)
+
+    live_queue.run(restore_job(parent, action_id="op"))
+
+    assert load(live_queue, live_queue.claim_one()).steps[StepKind.CHILDREN, "map"].children[0].result == b"7"
+
+
+def test_a_reply_to_an_erased_parent_leaves_nothing(live_queue: LiveQueue, there: LiveQueue) -> None:
+    parent, _ = parent_with_children(live_queue, there, 1)
+    live_queue.run(delete_job(parent, options=DeleteOptions(erase=True)))
+
+    there.settle(there.claim_one(), Outcome.COMPLETE)
+    forward(there)
+
+    assert live_queue.raw.exists(live_queue.record_key(parent), live_queue.record_key(parent, ":steps")) == 0
+
+
+def test_a_moved_child_still_replies(live_queue: LiveQueue) -> None:
+    parent, _ = parent_with_children(live_queue, live_queue, 1)
+    Runner(live_queue).do("move", change=BulkChange("far"), type="child")
+    forward(live_queue)
+
+    with LiveQueue(live_queue.url, "far") as far:
+        far.settle(far.claim_one(), Outcome.COMPLETE)
+        forward(far)
+
+    assert steps_of(live_queue, parent)["map"].state is StepState.DONE
+
+
+@pytest.mark.parametrize(("from_step", "kept"), [(None, ["completed", "dead"]), ("map", [])])
+def test_a_retry_keeps_the_children_that_completed(
+    live_queue: LiveQueue, from_step: str | None, kept: list[str]
+) -> None:
+    parent, (_, dead) = parent_with_children(live_queue, live_queue, 2)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"1")
+    live_queue.kill(dead)
+    live_queue.kill(parent, permanent=STEP_FAILED)
+
+    live_queue.run(retry_job(parent, action_id="op", from_step=from_step))
+
+    claim = live_queue.claim_one()
+    stored = load(live_queue, claim)
+    earlier = stored.earlier_children.get("map", ())
+    assert (stored.steps, [child.state for child in earlier]) == ({}, kept)
+    start_children(live_queue, claim, [live_queue.name], kept=earlier[:1])
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"2")
+    step = steps_of(live_queue, parent)["map"]
+    assert (step.state, [child.result for child in step.children]) == ("done", [b"1", b"2"] if kept else [b"2"])

@@ -179,7 +179,6 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
     TooBusy: ErrorKind(503, "too-busy", "The server is busy", retry_after_s=1),
     UnsupportedContentType: ErrorKind(415, "unsupported-content-type", "Unsupported content type"),
     ValidationException: ErrorKind(400, "invalid-request", "Invalid request"),
-    RecursionError: ErrorKind(400, "invalid-request", "Invalid request", "The JSON is nested too deeply.", True),
 }
 # Errors of the web framework, such as an unknown address, by status: title and advice.
 _STATUSES: Mapping[int, tuple[str, str]] = {

@@ -296,7 +296,8 @@ async def test_no_answer_to_bad_input_repeats_a_secret(client: Client, admin: di
 
 
 @pytest.mark.parametrize("path", ["/api/jobs", "/api/jobs/bulk", "/api/users", "/api/auth/login"])
-async def test_an_empty_body_is_reported_as_missing(client, admin, path):
-    response = await client.post(path, headers=admin | {"Content-Type": "application/json"})
+@pytest.mark.parametrize("headers", [JSON, {}], ids=["json", "no type"])
+async def test_an_empty_body_is_reported_as_missing(client, admin, path, headers):
+    response = await client.post(path, headers=admin | headers)
 
     assert (response.status_code, response.json()["detail"]) == (400, "the body is missing: send a JSON object")

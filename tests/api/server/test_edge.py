@@ -104,11 +104,12 @@ async def test_an_error_is_one_document_with_all_its_parts(client: Client) -> No
     }
 
 
+@pytest.mark.parametrize("fault", [RuntimeError, RecursionError])
 async def test_a_fault_of_ours_tells_the_caller_nothing_but_where_it_is_logged(
-    client: Client, admin: dict[str, str], monkeypatch: pytest.MonkeyPatch
+    client: Client, admin: dict[str, str], monkeypatch: pytest.MonkeyPatch, fault: type[Exception]
 ) -> None:
     def broken(*_: object) -> None:
-        raise RuntimeError("the database password is hunter2")
+        raise fault("the database password is hunter2")
 
     monkeypatch.setattr("leaseforge_api.queues.routes.queue", broken)
     await client.post("/api/jobs", json={"type": "echo"}, headers=admin)

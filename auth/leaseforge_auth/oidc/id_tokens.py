@@ -1,6 +1,7 @@
 """Verifies ID tokens with the public keys of the provider."""
 
 import base64
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -75,6 +76,7 @@ def _is_strong(key: object) -> bool:
 
 LEEWAY_S = 30
 MAX_CHARACTERS = 32_768
+_ALGORITHM = re.compile(r"[A-Za-z0-9]{1,16}")
 
 FindKey = Callable[..., Awaitable[VerifyingKey | None]]
 """Looks up a key by `kid` and `algorithm`."""
@@ -113,7 +115,9 @@ async def verify_signature(
     header = _header(token)
     algorithm = header.get("alg")
     if not isinstance(algorithm, str) or algorithm not in algorithms:
-        raise _refused("algorithm", "the signature algorithm of the ID token is not supported")
+        name = algorithm if isinstance(algorithm, str) and _ALGORITHM.fullmatch(algorithm) else "an unknown algorithm"
+        fix = f"set the client's id_token_signed_response_alg at the provider to {' or '.join(algorithms)}"
+        raise _refused("algorithm", f"the ID token is signed with {name}: {fix}")
     if "crit" in header or "b64" in header:
         raise _refused("crit", "the ID token uses an unsupported extension")
     kid = header.get("kid")

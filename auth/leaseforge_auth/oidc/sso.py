@@ -262,7 +262,13 @@ class SingleSignOn:
             case ResultCode.REFUSED:
                 raise SsoDenied("account_disabled", f"the account {signed.username} is disabled or has ended")
             case ResultCode.EMPTY:
-                raise SsoDenied("no_role", f"no role is assigned to {person.email or person.name}")
+                message = f"no role is assigned to {person.email or person.name}"
+                if not person.groups and (self.settings.admin_groups or self.settings.operator_groups):
+                    message += (
+                        f". The provider sent no groups in the claim {self.settings.groups_claim}: "
+                        "check LEASEFORGE_OIDC_GROUPS_CLAIM and LEASEFORGE_OIDC_SCOPES"
+                    )
+                raise SsoDenied("no_role", message)
             case ResultCode.CONFLICT:
                 raise SsoDenied(
                     "no_name", f"another account already uses the username for {person.email or person.name}"

@@ -119,6 +119,14 @@ async def test_whoever_is_on_no_list_is_kept_out_and_gets_no_account(
     assert entry.detail["email"] == ADA
 
 
+@pytest.mark.parametrize(("claims", "is_explained"), [({}, True), ({"groups": ["sales"]}, False)])
+async def test_a_missing_groups_claim_is_explained(site, fake, claims, is_explained):
+    _, answer = await enter(site, fake, **claims)
+
+    hint = "no groups in the claim groups: check LEASEFORGE_OIDC_GROUPS_CLAIM"
+    assert (answer.status_code, hint in answer.json()["detail"]) == (403, is_explained)
+
+
 async def test_whoever_was_taken_off_the_lists_loses_roles_and_sessions(
     site: Site, fake: FakeProvider, store: Store
 ) -> None:

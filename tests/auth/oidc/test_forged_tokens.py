@@ -209,6 +209,15 @@ async def test_a_forged_answer_lets_nobody_in(name: str, login: AtFake, store: S
     assert entry.result == "refused"
 
 
+@pytest.mark.parametrize(("algorithm", "name"), [("RS512", "RS512"), ("see my site", "an unknown algorithm")])
+async def test_an_unsupported_algorithm_is_named_with_its_fix(login, algorithm, name):
+    login.provider.answer_with(unsigned(algorithm)(login.provider, login.asked["nonce"]))
+
+    detail = (await login.come_back()).json()["detail"]
+
+    assert f"signed with {name}: set the client's id_token_signed_response_alg at the provider to RS256" in detail
+
+
 def signed(key: Any, alg: str, kid: str | None) -> Forge:
     return lambda provider, nonce: provider.sign(provider.claims(nonce), key=key, alg=alg, kid=kid)
 

@@ -156,7 +156,7 @@ def test_recent_heartbeats_stop_the_migration(release, cli, redis_url):
 
     assert refused.code == ExitCode.CONFLICT
     assert "worker host" in refused.err
-    assert "server " in refused.err
+    assert refused.err.count("server ") == 1
     assert content(redis_url) == before
 
 

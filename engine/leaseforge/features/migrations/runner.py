@@ -85,7 +85,8 @@ def find_live_processes() -> Plan[list[str]]:
         for name in names:
             leader = yield from read_hash(system_key(name))
             if int(leader.get(field, 0)) > int(now_s) * 1000:
-                found.append(f"{'journal writer' if name == 'leader:journal' else 'server'} {leader['holder']}")
+                # Each loop of a server has a random name, so the names do not tell servers apart.
+                found.append(f"journal writer {leader['holder']}" if name == "leader:journal" else "server processes")
     return list(dict.fromkeys(found))
 
 

@@ -137,7 +137,9 @@ async def show(
 ) -> JobResponse:
     """Shows one job, from the Postgres journal if Redis no longer has it. Producers can read only their own jobs."""
     identity = request.user  # faster than a dependency: with two of them, Litestar starts a task for each
-    return await job_response_for(identity, check_readable(identity, await job_reader.get_job(job_id)))
+    job = check_readable(identity, await job_reader.get_job(job_id))
+    response, stop_state = await job_response_for(identity, job), await job_reader.get_unstopped(job)
+    return msgspec.structs.replace(response, stop_state=stop_state) if stop_state else response
 
 
 @get(

@@ -6,6 +6,7 @@ from msgspec import UNSET, Raw, Struct, UnsetType, structs
 from msgspec.structs import replace
 
 from leaseforge.core.transitions.enqueue import due_ms
+from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
 from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
@@ -80,7 +81,8 @@ class JobResponse(Struct, frozen=True):
 
     The payload is in `payload` if it is JSON, else in `payload_base64`. Values with names of secrets are masked, see
     `payload_masked`. Payload and result are missing for callers who may not read them.
-    `in_journal` is true if only the Postgres journal still has the job, else missing.
+    `in_journal` is true if only the Postgres journal still has the job, else missing. When you show one job,
+    `stop_state` is present while the code of an ended attempt is `stopping` or `may_still_run`.
     """
 
     id: str
@@ -132,6 +134,7 @@ class JobResponse(Struct, frozen=True):
     result_base64: str | UnsetType = UNSET
     deletion: DeletionResponse | UnsetType = UNSET
     in_journal: bool | UnsetType = UNSET
+    stop_state: StopState | UnsetType = UNSET
 
 
 def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobResponse:

@@ -99,6 +99,8 @@ def show(id: str, as_json: bool) -> None:
     if history:
         click.echo("")
         print_table(history, ATTEMPT_COLUMNS)
+    if job.get("stop_state") == "may_still_run":
+        click.echo("An ended attempt may still be running. Stop its worker to end it.", err=True)
 
 
 @jobs.command()

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from leaseforge.features.leases.running import MAX_RUNNING, RunningJob
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
-from leaseforge.features.workers.stopping import StopState, ended_stop_state
+from leaseforge.features.workers.stopping import StopState, ended_stop_state, worst_unstopped
 from leaseforge.model.jobs import Job
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.jobs.leases import LeaseFilter, LeaseInfo
@@ -98,5 +98,4 @@ def find_stop_states(job: Job, snapshot: Snapshot) -> dict[int, StopState]:
 
 def find_unstopped(job: Job, snapshot: Snapshot) -> StopState | None:
     """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
-    states = find_stop_states(job, snapshot).values()
-    return next((state for state in (StopState.MAY_STILL_RUN, StopState.STOPPING) if state in states), None)
+    return worst_unstopped(find_stop_states(job, snapshot).values())

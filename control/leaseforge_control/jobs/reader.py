@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from leaseforge.core.queries.jobs import get_job
+from leaseforge.features.workers.stopping import StopState, get_unstopped
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
@@ -37,6 +38,10 @@ class JobReader:
             if self.history is None:
                 raise
         return await self.history.get_job(job_id)
+
+    async def get_unstopped(self, job: Job) -> StopState | None:
+        """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
+        return await self._store.run(get_unstopped(job)) if job.history else None
 
 
 def _history(store: Store, dsn: str) -> "JobHistory":

@@ -2,14 +2,18 @@
 
 import re
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.features.workers.registration import deregister_worker, register_worker
 from leaseforge.model.jobs import JobState, Parent
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
+from tests.api.support import worker_report
 from tests.cli.conftest import Run, add, kill, state
 
 pytestmark = pytest.mark.usefixtures("api")
@@ -27,6 +31,21 @@ def test_a_job_is_shown_with_its_failed_attempts(run: Run, api_store: SyncStore)
     assert any(field[0] == "attempt" for field in fields if field)
     assert "ValueError: no such address" in shown.out
     assert run("jobs", "show", job_id, "--json").json()["history"][0]["outcome"] == "failed"
+
+
+def test_an_abandoned_attempt_may_still_be_running_until_its_worker_is_gone(run, api_store):
+    job_id, worker = add(api_store, "cli.abandoned"), "cli-abandons"
+    exchange = partial(exchange_call, "cli.abandoned", run_id=worker, lease_ms=60_000)
+    [claim] = api_store.run(exchange(number=1, want=1)).claimed
+    api_store.run(register_worker(worker_report(worker)))
+    api_store.run(
+        exchange(number=2, want=0, settlements=[Settlement(job_id, claim.token, Outcome.CANCELLED, abandoned=True)])
+    )
+
+    assert run("jobs", "show", job_id, "--json").json()["stop_state"] == "may_still_run"
+    assert "may still be running" in run("jobs", "show", job_id).err
+    api_store.run(deregister_worker(worker, ()))
+    assert "stop_state" not in run("jobs", "show", job_id, "--json").json()
 
 
 def test_jobs_are_listed_by_what_is_asked_for(run: Run, api_store: SyncStore) -> None:

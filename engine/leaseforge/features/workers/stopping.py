@@ -1,11 +1,12 @@
 """Tells whether the code of a cancelled, timed-out or lost attempt has stopped."""
 
+from collections.abc import Collection
 from enum import StrEnum
 
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.features.workers.queries import get_worker
 from leaseforge.model.errors import WorkerNotFound
-from leaseforge.model.jobs import Attempt
+from leaseforge.model.jobs import Attempt, Job
 from leaseforge.store.call import Plan
 
 _ENDED_BY_ITSELF = ("failed", "snoozed", "crashed")
@@ -60,3 +61,17 @@ def get_stop_state(job_id: str, attempt: Attempt) -> Plan[StopState | None]:
     except WorkerNotFound:
         return ended_stop_state(None, job_id, attempt)
     return ended_stop_state(worker, job_id, attempt)
+
+
+def worst_unstopped(states: Collection[StopState | None]) -> StopState | None:
+    """Returns the worst of these states, or None if all code has stopped."""
+    return next((state for state in (StopState.MAY_STILL_RUN, StopState.STOPPING) if state in states), None)
+
+
+def get_unstopped(job: Job) -> Plan[StopState | None]:
+    """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
+    states = []
+    for attempt in job.history:
+        state = yield from get_stop_state(job.id, attempt)
+        states.append(state)
+    return worst_unstopped(states)

@@ -76,14 +76,15 @@ class Runtime:
         holder = secrets.token_hex(8)  # a restarted loop stays the leader
         bulk_runner = BulkRunner(store, self.services.authenticate.trail)
         awaited: dict[str, Loop] = {
-            "statistics": partial(run_statistics_rollup, store, holder, stop, heartbeats),
             "bulk": partial(run_bulk_operations, bulk_runner, stop, self.bulk_wakeup, heartbeats),
-            "incidents": partial(IncidentEvaluator(store, self._journal_error, self._failovers).run, stop, heartbeats),
+            "incidents": partial(IncidentEvaluator(store, self.live.monitor).run, stop, heartbeats),
             "alerts": partial(run_alert_dispatcher, store, self.alert_sender, holder, stop),
         }
         cancelled: dict[str, Loop] = {
             "live": partial(self.live.run, stop),
             "failovers": self._failovers.run,
+            # Catching up takes seconds, and the next leader repeats it.
+            "statistics": partial(run_statistics_rollup, store, holder, stop, heartbeats),
             # Postgres may not answer. Another process copies what is left.
             "journal": partial(_copy_to_postgres, self.settings, store, stop, self.meters),
         }

@@ -1,6 +1,7 @@
 """The page "Delayed": scheduled and retrying jobs by due time."""
 
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 from litestar import Response, get
@@ -14,6 +15,7 @@ from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import RequestContext
 from leaseforge_console.delayed.views import DELAYED, RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
 from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
@@ -22,23 +24,32 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
 
 INFO = PageInfo("Delayed", "delayed")
 _Data = tuple[JobList, DueTimes]
 
 
-async def _load(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str, seconds: int) -> _Data:
+async def _load(
+    store: Store, snapshot: Snapshot, cache: TimedCache, query: JobQuery, cursor: str, seconds: int
+) -> _Data:
     jobs = await load_jobs(store, snapshot, query, cursor)
     sizes = {queue.name: sum(queue.counts[state] for state in DELAYED) for queue in snapshot.queues}
     queues = [name for name, size in sizes.items() if size and query.allows("queue", name)]
-    total = sum(sizes[name] for name in queues)
+    read = partial(_read_due_times, store, snapshot.now, queues, seconds, sum(sizes[name] for name in queues))
+    if len(queues) < MIN_CACHED_SIZE:
+        return jobs, await read()
+    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10)
+
+
+async def _read_due_times(store: Store, now: datetime, queues: list[str], seconds: int, total: int) -> DueTimes:
     if not seconds:
-        within = await store.run(count_due(queues, [snapshot.now + timedelta(seconds=each) for each in RANGES]))
+        within = await store.run(count_due(queues, [now + timedelta(seconds=each) for each in RANGES]))
         seconds = choose_range(within, total)
     step_s = STEPS_S[seconds]
-    start = datetime.fromtimestamp(snapshot.now.timestamp() // step_s * step_s, UTC)
+    start = datetime.fromtimestamp(now.timestamp() // step_s * step_s, UTC)
     ends = [start + timedelta(seconds=end_s) for end_s in range(step_s, seconds + 2 * step_s, step_s)]
-    return jobs, DueTimes(seconds, start, await store.run(count_due(queues, ends)), total)
+    return DueTimes(seconds, start, await store.run(count_due(queues, ends)), total)
 
 
 @get("/delayed", **permission(Permission.DELAYED_READ))
@@ -58,11 +69,10 @@ async def list_delayed(
         query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)
         if is_search(query):
             snapshot = await ctx.snapshot()
-            page = build(snapshot, await _load(ctx.store, snapshot, query, cursor, seconds))
+            page = build(snapshot, await _load(ctx.store, snapshot, ctx.console.cache, query, cursor, seconds))
             return await ctx.render("delayed/index.html", page, INFO, snapshot)
-        return await ctx.render_live(
-            "delayed/index.html", LivePage(Topic(_load, (query, cursor, seconds)), INFO, build)
-        )
+        topic = Topic(_load, (ctx.console.cache, query, cursor, seconds))
+        return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)
     return await ctx.render("delayed/index.html", DelayedPage(search, error=text), INFO, status=status)

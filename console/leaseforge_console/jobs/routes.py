@@ -1,5 +1,6 @@
 """The list of jobs. Its only filter is `q`, a text in the search language."""
 
+import asyncio
 from dataclasses import replace
 from typing import Any
 
@@ -33,14 +34,16 @@ _MAX_EMPTY_PAGES = 10
 
 async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
     """Reads one page, and counts the matches in each state."""
-    found = await store.run(find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE))
-    counts = await store.run(count_jobs(query.without("state").narrow(state=JobState)))
+    found, counts = await asyncio.gather(
+        store.run(find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE)),
+        store.run(count_jobs(query.without("state").narrow(state=JobState))),
+    )
     total = found.total
     if total is None and counts.by_state is not None:
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):
         total = (await store.run(count_jobs(query))).total
-    # A rare type can be far down a long queue. If the counts show that it is within reach, skip the empty pages.
+    # The first match can be far down a long queue. If the counts show that it is within reach, skip the empty pages.
     is_within_reach = bool(total) and found.candidates <= _MAX_EMPTY_PAGES * limits.MAX_SEARCHED
     for _ in range(_MAX_EMPTY_PAGES):
         if found.items or not found.next or not is_within_reach:

@@ -2,7 +2,6 @@
 
 import asyncio
 import secrets
-from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 
@@ -14,7 +13,6 @@ from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
 from leaseforge.store.leader import elect_leader
 from leaseforge_control.incidents import rules
-from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.incidents.store import sync_incidents
 from leaseforge_control.live.snapshot import Snapshot
@@ -28,13 +26,14 @@ log = structlog.get_logger()
 
 
 class IncidentEvaluator:
-    """Opens and closes incidents while this process is the leader."""
+    """Opens and closes incidents while this process is the leader.
 
-    def __init__(
-        self, store: Store, journal_error: Callable[[], str] = lambda: "", failovers: FailoverWatcher | None = None
-    ) -> None:
+    Pass the `monitor` of the pages. They then use the signals that it reads, and need not wait for their own.
+    """
+
+    def __init__(self, store: Store, monitor: IncidentMonitor | None = None) -> None:
         self._store = store
-        self._monitor = IncidentMonitor(store, ttl_s=0, journal_error=journal_error, failovers=failovers)
+        self._monitor = monitor or IncidentMonitor(store, ttl_s=EVERY_S, journal_error=lambda: "", failovers=None)
         self._holder = secrets.token_hex(8)
         self._opens_at: dict[str, datetime] = {}
 
@@ -53,6 +52,7 @@ class IncidentEvaluator:
 
     async def evaluate(self, snapshot: Snapshot) -> None:
         """Applies the rules once."""
+        await self._monitor.refresh(snapshot)
         found, now = (await self._monitor.check(snapshot)).incidents, snapshot.now
         # During a deploy, jobs of a new type often arrive shortly before their workers.
         self._opens_at = {

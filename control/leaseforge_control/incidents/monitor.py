@@ -1,6 +1,7 @@
 """Reads the input of the incident rules and adds the open incidents to snapshots."""
 
 import asyncio
+import math
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -45,21 +46,35 @@ class IncidentMonitor:
         self._journal_error = journal_error
         self._lock = asyncio.Lock()
         self._signals = Signals()
-        self._expires_at = 0.0
+        self._read_at = self._expired_at = -math.inf
 
     def expire(self) -> None:
         """Makes the next check read the signals again."""
-        self._expires_at = 0.0
+        self._expired_at = time.monotonic()
+
+    async def refresh(self, snapshot: Snapshot) -> None:
+        """Reads the signals now. Meanwhile checks use the previous ones, unless those have expired."""
+        async with self._lock:
+            await self._read(snapshot)
+
+    def _has_expired(self) -> bool:
+        return self._read_at <= self._expired_at or time.monotonic() - self._read_at >= self._ttl_s
+
+    async def _read(self, snapshot: Snapshot) -> None:
+        started_at = time.monotonic()  # an `expire` during the read must count
+        try:
+            with suppress(WrongKeyType):  # one damaged key must not break every page
+                read = await read_signals(self._store, snapshot)
+                self._signals = replace(read, failovers=await self._find_failovers(read, snapshot))
+        finally:
+            self._read_at = started_at  # waiting callers must not repeat a failed read
 
     async def check(self, snapshot: Snapshot) -> Snapshot:
         """Returns the snapshot with its incidents and new failures."""
-        async with self._lock:
-            if time.monotonic() >= self._expires_at:
-                # Set first: an `expire` during the read must count, and waiting callers must not repeat a failed read.
-                self._expires_at = time.monotonic() + self._ttl_s
-                with suppress(WrongKeyType):  # one damaged key must not break every page
-                    read = await read_signals(self._store, snapshot)
-                    self._signals = replace(read, failovers=await self._find_failovers(read, snapshot))
+        if self._has_expired():
+            async with self._lock:
+                if self._has_expired():
+                    await self._read(snapshot)
         signals = replace(self._signals, journal_error=self._journal_error())
         new_failures = sum(group.size for group in signals.error_groups if group.is_new)
         return replace(snapshot, incidents=rules.find_incidents(snapshot, signals), new_failures=new_failures)
@@ -113,9 +128,8 @@ def _count_waiting_types(queues: Sequence[str]) -> Plan[dict[str, Counter[str]]]
     for queue, reply in zip(queues, replies, strict=True):
         flat = reply or []
         for field, count in zip(flat[::2], flat[1::2], strict=False):
-            state, _, job_type = field.decode(errors="replace").partition(":")
-            if state in (JobState.READY, JobState.RETRYING) and count.isdigit() and int(count):
-                counts[queue][job_type] += int(count)
+            if field.startswith((b"ready:", b"retrying:")) and count.isdigit() and int(count):
+                counts[queue][field.decode(errors="replace").partition(":")[2]] += int(count)
     return counts
 
 

@@ -122,8 +122,9 @@ class Live:
         journal_error: Callable[[], str] = lambda: "",
         failovers: FailoverWatcher | None = None,
     ) -> None:
-        monitor = IncidentMonitor(store, ttl_s=5 * every_s, journal_error=journal_error, failovers=failovers)
-        self._snapshots = SnapshotCache(store, monitor)
+        # The signals last a little longer than a round of `IncidentEvaluator`, which refreshes them.
+        self.monitor = IncidentMonitor(store, ttl_s=6 * every_s, journal_error=journal_error, failovers=failovers)
+        self._snapshots = SnapshotCache(store, self.monitor)
         self._store = store
         self._sessions_ended = ended
         self._every_s = every_s

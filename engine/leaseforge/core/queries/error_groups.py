@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import lru_cache
 from typing import Any
 
 from leaseforge.core.queries.jobs import Page, check_page
@@ -87,6 +88,11 @@ def error_groups_call(queue: str, keys: Sequence[str]) -> Call[list[ErrorGroup]]
     )
 
 
+@lru_cache(maxsize=1)
+def _hour_fields(hour: int) -> list[str]:
+    return [f"hour:{hour - ago}" for ago in reversed(range(_HOURS))]
+
+
 def _read_group(queue: str, row: Sequence[Any], *, now_ms: int) -> ErrorGroup:
     key, size, last_ms, flat = row
     texts = [part.decode("utf-8", "replace") for part in flat]
@@ -108,7 +114,7 @@ def _read_group(queue: str, row: Sequence[Any], *, now_ms: int) -> ErrorGroup:
         last_at=datetime_or_epoch(last_ms),
         frame=fields.get("frame", ""),
         total=number("total"),
-        hourly=tuple(number(f"hour:{hour - ago}") for ago in reversed(range(_HOURS))),
+        hourly=tuple([number(name) if name in fields else 0 for name in _hour_fields(hour)]),
         releases=tuple(fields.get("releases", "").split()),
         is_new=not number("known") and now_ms - first_ms < _NEW_FOR_MS,
     )

@@ -1,12 +1,13 @@
 """Reads all running jobs, and the time that jobs of their types usually take."""
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
@@ -20,11 +21,9 @@ MAX_RUNNING = 50_000
 """A scan ends after about this many jobs."""
 STUCK_S = 600
 STUCK_FACTOR = 10
-_Row = tuple[str, str, str, float]
-_decode_rows = msgspec.json.Decoder(list[_Row]).decode
 
 
-class RunningJob(NamedTuple):
+class RunningJob(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The facts of a running job that filters and the order need. `started_ms` is the Redis time of its claim."""
 
     id: str
@@ -36,6 +35,9 @@ class RunningJob(NamedTuple):
     def running_s(self, now: datetime) -> float:
         """Seconds since the claim."""
         return max(now.timestamp() - self.started_ms / 1000, 0)
+
+
+_decode_jobs = msgspec.json.Decoder(list[RunningJob]).decode
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,28 +64,29 @@ def stuck_after_s(queue: QueueInfo, usual: UsualTime | None) -> float:
     return queue.limits.stuck_after or max(STUCK_S, STUCK_FACTOR * usual.p95_s if usual else 0)
 
 
-def list_running(queues: Iterable[QueueInfo]) -> Plan[list[RunningJob]]:
+def list_running(queues: Iterable[QueueInfo], *, started_by: datetime | None = None) -> Plan[list[RunningJob]]:
     """Returns the jobs that have a lease, the longest running first. Leaves out damaged queues."""
+    by_ms = math.ceil(started_by.timestamp() * 1000) if started_by else 0
     cursors = {queue.name: b"0" for queue in queues if queue.counts[JobState.RUNNING] or queue.claimed_ahead}
-    jobs: dict[tuple[str, str], RunningJob] = {}
-    while cursors and len(jobs) < MAX_RUNNING:
+    jobs: dict[str, dict[str, RunningJob]] = {name: {} for name in cursors}
+    while cursors and sum(map(len, jobs.values())) < MAX_RUNNING:
         names = list(cursors)
-        replies = yield from read_each(names, lambda name: scan_call(name, cursors[name]), lambda *_: (b"0", []))
-        for name, (cursor, rows) in zip(names, replies, strict=True):
-            jobs |= {(name, row[0]): RunningJob(*row, name) for row in rows}
+        replies = yield from read_each(names, lambda name: scan_call(name, cursors[name], by_ms), lambda *_: (b"0", []))
+        for name, (cursor, found) in zip(names, replies, strict=True):
+            jobs[name] |= {job.id: job for job in found}
             cursors[name] = cursor
             if cursor == b"0":
                 del cursors[name]
-    return sorted(jobs.values(), key=attrgetter("started_ms", "id"))
+    return sorted((job for by_id in jobs.values() for job in by_id.values()), key=attrgetter("started_ms", "id"))
 
 
-def scan_call(queue: str, cursor: bytes = b"0") -> Call[tuple[bytes, list[_Row]]]:
+def scan_call(queue: str, cursor: bytes = b"0", started_by_ms: int = 0) -> Call[tuple[bytes, list[RunningJob]]]:
     """Reads the next cursor and some running jobs of a queue."""
 
-    def read(raw: Sequence[Any]) -> tuple[bytes, list[_Row]]:
-        return raw[0], _decode_rows(raw[1].decode(errors="replace")) if raw[1] else []
+    def read(raw: Sequence[Any]) -> tuple[bytes, list[RunningJob]]:
+        return raw[0], _decode_jobs(raw[1].decode(errors="replace")) if raw[1] else []
 
-    return script_call("scan_running", queue, (("cursor", cursor),), read)
+    return script_call("scan_running", queue, (("cursor", cursor), ("started_by", started_by_ms)), read)
 
 
 def read_running_jobs(listed: Iterable[RunningJob]) -> Plan[list[Job]]:

@@ -3,17 +3,24 @@
 -- Renewals reorder the set all the time, so only a scan meets every job. It may meet a job twice.
 --
 -- keys guard, running
--- ARGV[1] cursor text 0, or the cursor of the last reply
--- returns next cursor (0 at the end), JSON list of {id, type, worker, started_at} or nil without jobs
+-- ARGV[1] cursor     text 0, or the cursor of the last reply
+-- ARGV[2] started_by int  leaves out jobs that were claimed after this time; 0: none
+-- returns next cursor (0 at the end), JSON list of {id, type, worker, started_at, queue} or nil without jobs
 -- flags no-writes
 -- uses records
 local function scan_running(K, A)
-  local cursor, found = unpack(redis.call('ZSCAN', K.running, A[1], 'COUNT', 500))
-  local rows = {}
-  for i = 1, #found, 2 do
+  local cursor, found, step = '0', nil, 1
+  if A[1] == '0' and redis.call('ZCARD', K.running) <= 500 then
+    found = redis.call('ZRANGE', K.running, 0, -1)  -- faster, because Redis formats no scores
+  else
+    step, cursor, found = 2, unpack(redis.call('ZSCAN', K.running, A[1], 'COUNT', 500))
+  end
+  local rows, started_by, queue = {}, tonumber(A[2]), string.match(PREFIX, '{(.-)}')
+  for i = 1, #found, step do
     local record = read_record(found[i], 'type', 'worker', 'started_at')
-    if record and record[1] == 'running' then
-      rows[#rows + 1] = { found[i], record[2] or 'unknown', record[3] or '', int_or_zero(record[4]) }
+    local started_at = record and record[1] == 'running' and int_or_zero(record[4])
+    if started_at and (started_by == 0 or started_at <= started_by) then
+      rows[#rows + 1] = { found[i], record[2] or 'unknown', record[3] or '', started_at, queue }
     end
   end
   return { cursor, #rows > 0 and cjson.encode(rows) }

@@ -71,7 +71,8 @@ class Stalls:
 
 def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
     """Checks these queues. The cost depends on the number of running jobs and schedules, not on the backlog."""
-    running = yield from list_running(queues)
+    limits_s = [STALLED_AFTER.total_seconds(), *(stuck_after_s(queue, None) for queue in queues)]
+    running = yield from list_running(queues, started_by=now - timedelta(seconds=min(limits_s)))
     return Stalls(
         jobs=(yield from _find_stuck_jobs(queues, running, now)),
         schedules=(yield from _find_blocked_schedules(queues)),

@@ -22,7 +22,7 @@ from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.model.decoding import int_or_zero, read_fields
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import check_queue_name
-from leaseforge.store.call import Arg, Call, Pipeline, Plan, script_call
+from leaseforge.store.call import Arg, Call, Pause, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
 
 SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced")
@@ -50,6 +50,9 @@ KEPT_BUCKETS: Mapping[BucketSize, int] = {
 }
 """Number of buckets kept of each size: 2 h, 26 h, 8 days, 90 days."""
 _MIN_POINTS = 6
+_BUCKETS_AT_ONCE = 4000
+CATCH_UP_PAUSE = Pause(0.03)
+"""After its start a server adds up hours of statistics. Pauses leave Redis and the event loop to requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,7 +263,13 @@ def roll_up_all(*, holder: str, missed_s: int = 30) -> Plan[bool]:
     yield from read_each(names, sample_waiting_call, lambda *_: 0)
     for step in BucketSize:
         buckets = min(KEPT_BUCKETS[step], missed_s // step + 3)
-        tables = yield from read_each(names, partial(_stats_call, step=step, buckets=buckets), lambda *_: (0, []))
+        tables: list[tuple[int, list[list[int]]]] = []
+        size = max(1, _BUCKETS_AT_ONCE // buckets)
+        for first in range(0, len(names), size):
+            if first:
+                yield from CATCH_UP_PAUSE
+            read = partial(_stats_call, step=step, buckets=buckets)
+            tables += yield from read_each(names[first : first + size], read, lambda *_: (0, []))
         yield from add_statistics_call(step, buckets, tables)
     return True
 
@@ -273,7 +282,7 @@ def redis_time_s() -> Plan[int]:
 
 def _stats_call(queue: str, step: BucketSize, buckets: int, ago_s: int = 0) -> Call[tuple[int, list[list[int]]]]:
     def read(raw: Sequence[Any]) -> tuple[int, list[list[int]]]:
-        return raw[0], [[int_or_zero(value) for value in row] for row in raw[1]]
+        return raw[0], [[int_or_zero(value) if value else 0 for value in row] for row in raw[1]]
 
     args = (("step", int(step)), ("buckets", buckets), ("ago_s", ago_s))
     return script_call("read_statistics", queue, args, read, SERIES)
@@ -304,7 +313,7 @@ def add_statistics_call(step: BucketSize, buckets: int, tables: Sequence[tuple[i
     sums: dict[tuple[int, str], int] = {}
     for now_ms, rows in tables:
         first = now_ms // 1000 // step - buckets + 1
-        for index, row in enumerate(rows):
+        for index, row in compress(enumerate(rows), map(any, rows)):
             for name, value in zip(SERIES, row, strict=True):
                 if value:
                     sums[first + index, name] = sums.get((first + index, name), 0) + value

@@ -9,6 +9,9 @@ from leaseforge.store.call import Call, Plan, script_call
 
 _OVERHEAD_BYTES = 400
 """What Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
+_MAX_SAMPLE = 10
+_SAMPLE_OF_ALL_QUEUES = 200
+"""Measured jobs of one state: in one queue, and in all. Each queue has at least one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +26,12 @@ class MemoryUse:
 
 def estimate_memory(queues: Sequence[str]) -> Plan[list[MemoryUse]]:
     """Returns the states that have jobs, largest first."""
-    replies = yield from read_each(queues, job_sizes_call, lambda *_: [])
+    limit = max(1, min(_MAX_SAMPLE, _SAMPLE_OF_ALL_QUEUES // max(1, len(queues))))
+    replies = yield from read_each(queues, lambda queue: job_sizes_call(queue, limit), lambda *_: [])
     return sorted((use for reply in replies for use in reply), key=lambda use: -use.size)
 
 
-def job_sizes_call(queue: str) -> Call[list[MemoryUse]]:
+def job_sizes_call(queue: str, limit: int = _MAX_SAMPLE) -> Call[list[MemoryUse]]:
     """Estimates the states of one queue from a sample."""
 
     def read(raw: Sequence[Sequence[int]]) -> list[MemoryUse]:
@@ -37,4 +41,4 @@ def job_sizes_call(queue: str) -> Call[list[MemoryUse]]:
             if jobs
         ]
 
-    return script_call("sample_job_sizes", queue, (), read, [state.value for state in JobState])
+    return script_call("sample_job_sizes", queue, (("limit", limit),), read, [state.value for state in JobState])

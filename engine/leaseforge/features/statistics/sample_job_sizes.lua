@@ -1,14 +1,15 @@
 -- sample_job_sizes: counts the jobs of each state, and measures a few of them
 --
--- Reads up to 10 jobs, spread evenly over the state, and fewer if they are large. It adds up the lengths of their
+-- Reads a few jobs, spread evenly over the state, and fewer if they are large. It adds up the lengths of their
 -- values, because a Redis user for Leaseforge need not be allowed to run MEMORY USAGE.
 --
 -- keys guard
--- ARGV[1...] state text
+-- ARGV[1] limit int maximum number of measured jobs in a state
+-- ARGV[2...] state text
 -- returns per state: number of jobs, number of measured jobs, their bytes
 -- flags no-writes
 -- uses queue
-local MAX_JOBS, MAX_BYTES = 10, 262144
+local MAX_BYTES = 262144
 
 local function total_length(values)
   local bytes = 0
@@ -28,16 +29,16 @@ end
 
 local function sample_job_sizes(K, A)
   local rows = {}
-  for i = 1, #A do
+  for i = 2, #A do
     local state = A[i]
     local jobs, measured, bytes = redis.call('ZCARD', PREFIX .. state), 0, 0
-    local wanted = math.min(jobs, MAX_JOBS)
+    local wanted = math.min(jobs, tonumber(A[1]))
     while measured < wanted and bytes < MAX_BYTES do
       local rank = math.floor((measured + 0.5) * jobs / wanted)
       local member = redis.call('ZRANGE', PREFIX .. state, rank, rank)[1]
       measured, bytes = measured + 1, bytes + job_size(state == 'ready' and entry_id(member) or member)
     end
-    rows[i] = { jobs, measured, bytes }
+    rows[i - 1] = { jobs, measured, bytes }
   end
   return rows
 end

@@ -8,6 +8,7 @@ from functools import partial
 
 from leaseforge.core.queries.queues import list_queue_names, read_each
 from leaseforge.features.statistics.history import (
+    CATCH_UP_PAUSE,
     DAY_S,
     KEPT_BUCKETS,
     WEEK_S,
@@ -213,6 +214,8 @@ def record_history(*, missed_s: int = 60) -> Plan[None]:
         for bucket in range((now_s - missed_s - _LATE_S) // step, now_s // step + 1)[-KEPT_BUCKETS[step] :]:
             if sums := (yield from _add_up_queues(queues, step, bucket, 1)):
                 yield from store_types_call(step, bucket, sums)
+            if len(queues) > _MAX_QUEUES_READ:
+                yield from CATCH_UP_PAUSE
 
 
 def _type_of(field: str) -> str:

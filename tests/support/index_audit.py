@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Any
 
-from tests.support.audit import Snapshot, snapshot
+from tests.support.audit import TERMINAL, Snapshot, snapshot
 
 _KINDS = {"created_by": "creator", "root": "family", "batch": "batch"}
 
@@ -21,6 +21,12 @@ def index_problems(seen: Snapshot, index: Mapping[str, Mapping[str, int]]) -> li
         names += [f"{kind}:{record[field]}" for field, kind in _KINDS.items() if field in record]
         for name in names:
             expected[f"index:{name}"][job_id] = int(record["created_at"])
+    # Only the job's steps say whether its approval is still open.
+    expected["index:approvals"] = {
+        job_id: deadline
+        for job_id, deadline in index.get("index:approvals", {}).items()
+        if job_id in records and records[job_id]["state"] not in TERMINAL
+    }
     return [
         f"{key} must be {expected[key]}, is {index.get(key, {})}"
         for key in sorted({*expected, *index})

@@ -61,7 +61,7 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
                 click.echo(f"Not possible yet: {_describe_processes(processes)}")
             click.echo("Dry run: nothing was changed.")
             return
-        if is_interactive():
+        if migration and is_interactive():
             confirm("Earlier releases cannot use the data afterwards. Do you have a backup?", yes=yes)
         if migration:
             wait_for_processes(store, wait, click.echo)

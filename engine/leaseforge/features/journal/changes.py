@@ -66,13 +66,14 @@ class JobRecord:
     """All that Redis stores of a job, except its log and its ended attempts.
 
     `fields` are those of the record in docs/redis-layout.md. A scheduled or retrying job also has the field `due_at`:
-    Redis time in ms.
+    Redis time in ms. `steps` has the fields of `job:<id>:steps`, and is None if the job never had a step or a signal.
     """
 
     id: str
     fields: Mapping[str, bytes]
     payload: bytes | None
     result: bytes | None
+    steps: Mapping[str, bytes] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +118,8 @@ def read_changes(queue: str, after: str, *, limit: int = 1000) -> Plan[Changes]:
 def read_records(queue: str, ids: Sequence[str]) -> Plan[list[JobRecord | None]]:
     """Reads jobs in the order of `ids`. None: the job was deleted, or its retention is over.
 
-    May return fewer jobs than ids, at least one: it stops after 4 MiB of payloads and results, and after 200 jobs.
-    Other clients of Redis wait during the call.
+    May return fewer jobs than ids, at least one: it stops after 4 MiB of payloads, results and steps, and after
+    200 jobs. Other clients of Redis wait during the call.
     """
     if not ids:
         return []
@@ -182,8 +183,9 @@ def restore_jobs(queue: str, records: Sequence[JobRecord], revs: Sequence[int]) 
             record.id,
             rev,
             due_at,
-            _pack_strings(text for name, value in fields.items() for text in (name.encode(), value)),
+            _pack_fields(fields),
             _pack_strings(b"0" if content is None else b"1" + content for content in contents),
+            _pack_fields(record.steps or {}),
         ]
     call: Call[list[str]] = script_call("restore_jobs", queue, (), lambda raw: [word.decode() for word in raw], rest)
     return (yield from call)
@@ -235,19 +237,19 @@ def _changes_call(queue: str, after: str, limit: int) -> Call[Changes | None]:
 def _read_record(job_id: str, row: Sequence[Any]) -> JobRecord | None:
     if not row:
         return None
-    packed, payload, result, due_at = row
+    packed, payload, result, due_at, steps = row
     fields = _unpack_fields(packed)
     payload = fields.pop("payload", payload)
     if due_at is not None:
         fields["due_at"] = due_at
-    return JobRecord(job_id, fields, payload, result)
+    return JobRecord(job_id, fields, payload, result, None if steps is None else _unpack_fields(steps))
 
 
 def _unpack_fields(packed: bytes) -> dict[str, bytes]:
     try:
         texts = _decode_texts(packed)
     except (msgspec.MsgspecError, UnicodeDecodeError):
-        # A small payload or a damaged field may hold any bytes.
+        # A small payload, a step or a damaged field may hold any bytes.
         flat = [_without_length(bytes(value)) for value in _decode_raw(packed)]
         return {name.decode(errors="replace"): value for name, value in zip(flat[::2], flat[1::2], strict=True)}
     return {name: value.encode() for name, value in zip(texts[::2], texts[1::2], strict=True)}
@@ -256,6 +258,10 @@ def _unpack_fields(packed: bytes) -> dict[str, bytes]:
 def _without_length(packed: bytes) -> bytes:
     """The bytes of one msgpack string."""
     return packed[_LENGTH_BYTES.get(packed[0], 1) :]
+
+
+def _pack_fields(fields: Mapping[str, bytes]) -> bytes:
+    return _pack_strings(text for name, value in fields.items() for text in (name.encode(), value))
 
 
 def _pack_strings(values: Any) -> bytes:

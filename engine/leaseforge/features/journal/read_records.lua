@@ -2,14 +2,14 @@
 --
 -- keys guard, scheduled, retrying
 -- ARGV[1...] id text
--- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
+-- returns per job: fields and values of the record as msgpack, payload unless it is in the record, result or nil, due time or nil, steps as msgpack or nil; an empty list if there is no such job. Stops after 4 MiB, so there may be fewer jobs than ids
 -- flags no-writes
 -- uses queue
 local RECORDS_BYTES = 4194304
 
-local function state_of(record)
+local function field_of(record, name)
   for i = 1, #record, 2 do
-    if record[i] == 'state' then
+    if record[i] == name then
       return record[i + 1]
     end
   end
@@ -25,10 +25,12 @@ local function read_records(K, A)
       reply[i] = {}
     else
       local content = redis.call('MGET', key .. ':in', key .. ':out')
-      local state = state_of(record)
+      local state = field_of(record, 'state')
       local due = (state == 'scheduled' or state == 'retrying') and redis.call('ZSCORE', K[state], id)
-      reply[i] = { cmsgpack.pack(record), content[1], content[2], due }
-      bytes = bytes + #(content[1] or '') + #(content[2] or '')
+      local steps = field_of(record, 'steps') and ignore_damage(redis.pcall('HGETALL', steps_key(id)))
+      steps = steps and cmsgpack.pack(steps.err and {} or steps) or false
+      reply[i] = { cmsgpack.pack(record), content[1], content[2], due, steps }
+      bytes = bytes + #(content[1] or '') + #(content[2] or '') + #(steps or '')
       if bytes > RECORDS_BYTES then
         break
       end

@@ -37,7 +37,7 @@ from leaseforge.model.errors import JournalUnavailable
 from leaseforge.store.async_store import Store
 
 _RESTORED_BYTES = 4 * 1024 * 1024
-"""Payloads and results sent to Redis in one call."""
+"""Payloads, results and steps sent to Redis in one call."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ async def _restore(
     async for job, rev in read_jobs(connection, queue, ids, only_unfinished=only_unfinished):
         jobs.append(job)
         revs.append(rev)
-        size += len(job.payload or b"") + len(job.result or b"")
+        size += len(job.payload or b"") + len(job.result or b"") + sum(map(len, (job.steps or {}).values()))
         if len(jobs) == MAX_RESTORED or size > _RESTORED_BYTES:
             restored += (await store.run(restore_jobs(queue, jobs, revs))).count("restored")
             jobs, revs, size = [], [], 0

@@ -4,12 +4,12 @@
 -- an operator had cancelled it. Attempts and failures are kept. An ended job is not stored again.
 --
 -- A job that exists is changed only if its `rev` is lower: then Redis was restored from an old backup. If a worker
--- already runs it again, an unfinished copy changes only its `rev`.
+-- already runs it again, an unfinished copy changes only its `rev`, unless it has steps: those must not run again.
 --
 -- Redis refuses the whole call when its memory is full.
 --
 -- keys guard, meta, ready, running, scheduled, retrying, completed, cancelled, dead, deleted, groups, wake
--- ARGV[1...] id text | rev int | due_at int or empty | fields packed names and values | content packed payload and result, each absent or present
+-- ARGV[1...] id text | rev int | due_at int or empty | fields packed names and values | content packed payload and result, each absent or present | steps packed names and values
 -- returns per job: restored, exists, ended
 -- uses queue
 
@@ -101,11 +101,22 @@ local function store(K, id, rev, due, fields, content)
   end
 end
 
+local function restore_steps(id, fields, steps)
+  redis.call('UNLINK', steps_key(id))
+  note_steps_in_queue()
+  for i = 1, #steps, 2 do
+    redis.call('HSET', steps_key(id), steps[i], steps[i + 1])
+  end
+  if fields.step and not ENDED[fields.state] then
+    index_approval(id, fields.step)
+  end
+end
+
 local function restore_jobs(K, A)
   check_sets(K)
   redis.call('HINCRBY', K.meta, 'seq', 0)
   local replies = {}
-  for i = 1, #A, 5 do
+  for i = 1, #A, 6 do
     local id, rev, due = A[i], tonumber(A[i + 1]), int_or_zero(A[i + 2])
     local fields, content = by_name(unpack_strings(A[i + 3])), unpack_strings(A[i + 4])
     local older, fault = load_job(id)
@@ -117,7 +128,7 @@ local function restore_jobs(K, A)
       reply = ENDED[state] and 'ended' or 'exists'
     elseif not state and ENDED[fields.state] then
       reply = 'ended'
-    elseif state == 'running' and not ENDED[fields.state] and redis.call('ZSCORE', K.running, id) then
+    elseif state == 'running' and not ENDED[fields.state] and not fields.steps and redis.call('ZSCORE', K.running, id) then
       redis.call('HSET', record_key(id), 'rev', text(rev + 1))
       changed(id)
       reply = 'exists'
@@ -127,6 +138,9 @@ local function restore_jobs(K, A)
       end
       store(K, id, rev, due, fields, content)
       restore_batch(id, fields, state)
+      if fields.steps or (older and older.steps) then
+        restore_steps(id, fields, unpack_strings(A[i + 5]))
+      end
     end
     replies[#replies + 1] = reply
   end

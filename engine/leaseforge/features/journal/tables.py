@@ -41,6 +41,13 @@ ON CONFLICT (queue, id) DO UPDATE SET
     payload = excluded.payload, result = excluded.result, updated_at = now(), missing_since = NULL
 WHERE (stored.created_at, stored.rev) <= (excluded.created_at, excluded.rev)
 """
+# A second statement, so that all other jobs are also copied to tables that do not have the column yet.
+_WRITE_STEPS = """
+UPDATE leaseforge.jobs AS stored SET steps = new.steps
+FROM unnest($2::uuid[], $3::timestamptz[], $4::bigint[], $5::bytea[]) AS new (id, created_at, rev, steps)
+WHERE stored.queue = $1 AND (stored.id, stored.created_at, stored.rev) = (new.id, new.created_at, new.rev)
+    AND stored.state <> 'removed'
+"""
 _READ_CURSORS = "SELECT queue, entry, coverage, gaps FROM leaseforge.cursors"
 
 
@@ -113,6 +120,13 @@ async def write_jobs(connection: Connection, queue: str, jobs: Sequence[JobRecor
     rows = {job.id: _to_row(job) for job in jobs if is_job_id(job.id)}
     if rows:
         await connection.execute(_WRITE_JOBS, queue, *zip(*rows.values(), strict=True))
+    steps = {
+        job.id: (job.id, _created_at(job), _rev(job), msgspec.msgpack.encode(job.steps))
+        for job in jobs
+        if job.steps is not None and job.id in rows
+    }
+    if steps:
+        await connection.execute(_WRITE_STEPS, queue, *zip(*steps.values(), strict=True))
 
 
 async def mark_removed(connection: Connection, queue: str, ids: Sequence[str]) -> None:
@@ -155,8 +169,7 @@ async def read_jobs(
 ) -> AsyncIterator[tuple[JobRecord, int]]:
     """Yields the jobs as Redis last stored them, each with its rev. Deleted ones are cancelled."""
     query = (
-        "SELECT id, type, state, rev, record, payload, result FROM leaseforge.jobs"
-        " WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
+        "SELECT * FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND (finished_at IS NULL OR NOT $3)"
     )
     # No cursor: after an error its named statement would stay on a connection that PgBouncer gives to others.
     remaining = iter(ids)
@@ -166,7 +179,8 @@ async def read_jobs(
                 fields = {"type": row["type"].encode(), "state": JobState.CANCELLED.encode()}
             else:
                 fields = read_record_fields(row)
-            yield JobRecord(str(row["id"]), fields, row["payload"], row["result"]), row["rev"]
+            steps = msgspec.msgpack.decode(row["steps"], type=dict[str, bytes]) if row.get("steps") else None
+            yield JobRecord(str(row["id"]), fields, row["payload"], row["result"], steps), row["rev"]
 
 
 def read_record_fields(row: Row) -> dict[str, bytes]:

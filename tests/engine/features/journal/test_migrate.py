@@ -15,14 +15,14 @@ from tests.engine.features.journal.conftest import execute
 async def test_several_processes_migrate_at_once_and_each_migration_runs_once(empty_dsn: str) -> None:
     applied = await asyncio.gather(*(migrate(empty_dsn) for _ in range(4)))
 
-    assert [name for names in applied for name in names] == ["0001_jobs"]
+    assert [name for names in applied for name in names] == ["0001_jobs", "0002_steps"]
     assert await migrate(empty_dsn) == []
 
 
 async def test_owner_of_a_prepared_schema_needs_no_right_on_the_database(empty_dsn: str) -> None:
     await execute(empty_dsn, "CREATE ROLE schema_owner LOGIN; CREATE SCHEMA leaseforge AUTHORIZATION schema_owner")
 
-    assert await migrate(empty_dsn.replace("//postgres@", "//schema_owner@")) == ["0001_jobs"]
+    assert await migrate(empty_dsn.replace("//postgres@", "//schema_owner@")) == ["0001_jobs", "0002_steps"]
 
 
 async def test_tables_of_a_newer_version_are_refused(dsn: str, store: Store) -> None:

@@ -1,0 +1,104 @@
+"""The journal copies and restores steps, and its tables fit the release before them."""
+
+from importlib.resources import files
+
+import pytest
+
+from leaseforge.core.queries.steps import list_approvals
+from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.journal_setting import enable_journal
+from leaseforge.core.transitions.steps import signal_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.journal.migrate import list_pending, migrate
+from leaseforge.features.journal.postgres import Connection
+from leaseforge.features.journal.reconcile import reconcile
+from leaseforge.model.errors import JournalUnavailable
+from leaseforge.model.steps import StepError, StepKind
+from leaseforge.store.async_store import Store
+from tests.engine.features.journal.conftest import execute
+from tests.engine.features.journal.copies import Backup, copy_all
+from tests.releases.add import MIGRATIONS_TABLE
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import load, save, start, start_children, steps_of, suspend
+
+
+async def test_restored_jobs_have_their_steps_waits_signals_and_children(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    running, approval, signalled, parent = (start(live_queue) for _ in range(4))
+    save(live_queue, running, "charge", '"é\\u0000"'.encode())
+    save(live_queue, running, "ship", StepError("Broken", "why"))
+    live_queue.run(signal_job(running.id, "early", b"1"))
+    suspend(live_queue, approval, StepKind.APPROVAL, question="Ship?")
+    start_children(live_queue, parent, [live_queue.name] * 2)
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, result=b"1")
+    suspend(live_queue, signalled, StepKind.SIGNAL)
+    await copy_all(store, journal_dsn)
+    live_queue.run(signal_job(signalled.id, "wait", b"7"))
+    await copy_all(store, journal_dsn)
+    ids = [job.id for job in (running, approval, signalled, parent)]
+    before = [steps_of(live_queue, job_id) for job_id in ids]
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    assert [steps_of(live_queue, job_id) for job_id in ids] == before
+    assert [one.job_id for one in live_queue.run(list_approvals()).items] == [approval.id]
+    claimed = {job.id: job for job in live_queue.claim(9)}
+    assert claimed.pop(signalled.id).attempt == 2
+    [child] = (job for job in claimed.values() if job.is_child)
+    live_queue.settle(child, Outcome.COMPLETE, result=b"2")
+    suspend(live_queue, claimed[running.id], StepKind.SIGNAL, "early")
+    assert {job.id for job in live_queue.claim(9)} == {parent.id, running.id}
+    assert [child.result for child in steps_of(live_queue, parent.id)["map"].children] == [b"1", b"2"]
+
+
+async def test_a_worker_that_runs_a_job_from_an_old_backup_is_fenced_before_it_repeats_steps(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    job = start(live_queue)
+    await copy_all(store, journal_dsn)
+    backup = Backup(live_queue.raw)
+    save(live_queue, job, "charge")
+    await copy_all(store, journal_dsn)
+    backup.restore()
+
+    await reconcile(store, journal_dsn)
+
+    assert save(live_queue, job, "charge", b"2") == "fenced"
+    assert [step.value for step in load(live_queue, live_queue.claim_one()).steps.values()] == [b"1"]
+
+
+async def test_deleting_a_job_erases_its_steps(
+    journal_dsn: str, store: Store, live_queue: LiveQueue, database: Connection
+) -> None:
+    job = start(live_queue)
+    suspend(live_queue, job, StepKind.SLEEP)
+    await copy_all(store, journal_dsn)
+    assert await database.fetchval("SELECT steps IS NOT NULL FROM leaseforge.jobs")
+
+    live_queue.run(delete_job(job.id))
+    await copy_all(store, journal_dsn)
+
+    assert await database.fetchval("SELECT steps IS NULL FROM leaseforge.jobs")
+
+
+async def test_the_release_before_steps_still_sees_the_version_that_it_knows(database: Connection) -> None:
+    assert await database.fetchval("SELECT max(version) FROM leaseforge.migrations") == 1
+
+
+async def test_only_jobs_with_steps_need_the_migration(empty_dsn: str, store: Store, live_queue: LiveQueue) -> None:
+    first = (files("leaseforge.features.journal") / "migrations" / "0001_jobs.sql").read_text()
+    await execute(empty_dsn, f"{MIGRATIONS_TABLE}{first} INSERT INTO leaseforge.migrations VALUES (1, '0001_jobs')")
+    await store.run(enable_journal(max_entries=100_000, when_full="refuse"))
+    live_queue.add()
+    await copy_all(store, empty_dsn)
+    live_queue.raw.flushdb()
+    assert (await reconcile(store, empty_dsn)).restored == 1
+
+    save(live_queue, live_queue.claim_one(), "charge")
+    with pytest.raises(JournalUnavailable, match="run `leaseforge journal migrate`"):
+        await copy_all(store, empty_dsn)
+
+    assert await list_pending(empty_dsn) == await migrate(empty_dsn) == ["0002_steps"]
+    await copy_all(store, empty_dsn)

@@ -56,6 +56,9 @@ def url_parts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
     [
         ("rediss://:{password}@127.0.0.1:{port}?{ca}&{cert}", None),
         ("rediss://:{password}@127.0.0.1:{port}?{cert}", "not trusted. Add ca_certs"),
+        ("rediss://:{password}@127.0.0.1:{port}?{cert}&ca_certs=/dev/null", "are PEM files"),
+        ("rediss://:{password}@127.0.0.1:{port}?{cert}&ca_certs=missing.pem", "are PEM files"),
+        ("rediss://:{password}@127.0.0.1:{port}?{ca}&certfile=/dev/null", "are PEM files"),
         ("rediss://:{password}@127.0.0.2:{port}?{ca}&{cert}", "mismatch.*check_hostname=false"),
         ("rediss://:{password}@127.0.0.2:{port}?{ca}&{cert}&check_hostname=false", None),
         ("rediss://:{password}@127.0.0.2:{port}?{cert}&cert_reqs=none", None),

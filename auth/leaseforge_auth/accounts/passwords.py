@@ -63,7 +63,7 @@ class Passwords:
 
     async def hash(self, password: str) -> str:
         """Returns the encoded argon2id hash of a password."""
-        return await self._run(lambda: self._hasher.hash(_as_bytes(unicodedata.normalize("NFC", password))))
+        return await self._run(lambda: self._hasher.hash(_as_bytes(_standard_form(password))))
 
     async def verify(self, encoded: str | None, password: str) -> bool:
         """Returns whether the password matches. Pass None for an unknown account: it takes the same time.
@@ -75,7 +75,7 @@ class Passwords:
             return False
         clean = unquote(password)
         normalized = (unicodedata.normalize(form, text) for text in (password, clean) for form in ("NFC", "NFD"))
-        forms = dict.fromkeys((password, *normalized))
+        forms = dict.fromkeys((_standard_form(password), password, *normalized, _standard_form(clean)))
         stored = encoded or self._dummy_hash
         is_match = await self._run(lambda: any(self._matches(stored, _as_bytes(form)) for form in forms))
         return is_match and encoded is not None
@@ -101,6 +101,11 @@ class Passwords:
 
     def _finished(self) -> None:
         self._pending -= 1
+
+
+def _standard_form(password: str) -> str:
+    """Composes accents and replaces other kinds of spaces, such as a pasted no-break space (RFC 8265)."""
+    return unicodedata.normalize("NFC", "".join(" " if unicodedata.category(c) == "Zs" else c for c in password))
 
 
 def password_problem(password: str, username: str = "") -> str | None:

@@ -1,5 +1,6 @@
 """Converts errors of Redis and redis-py to our errors, and decides which calls are sent again."""
 
+import re
 import time
 
 import redis.exceptions as faults
@@ -72,11 +73,14 @@ _CERTIFICATE_ADVICE = {
     "authority to the URL. If the provider offers none, as on Heroku, add cert_reqs=none, which accepts any server",
     "certificate required": "It requires a client certificate. Add certfile=FILE and keyfile=FILE to the URL",
 }
+_UNREADABLE_FILE = re.compile(r"no_certificate_or_crl_found|pem lib|:\d+\. no such file")
 
 
 def advise_on_certificate(error: Exception) -> str | None:
     """Returns what to change if a TLS certificate caused the error. redis-py keeps only the text of such errors."""
     text = str(error).lower()
+    if _UNREADABLE_FILE.search(text):
+        return "Check that the files in ca_certs, certfile and keyfile exist, and are PEM files in UTF-8"
     if "[ssl" not in text:
         return None
     return next((advice for cause, advice in _CERTIFICATE_ADVICE.items() if cause in text), None)

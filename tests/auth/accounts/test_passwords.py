@@ -97,3 +97,12 @@ def test_only_argon2id_hashes_are_taken_from_settings() -> None:
     )
     assert not is_encoded_hash("$argon2i$v=19$m=65536,t=3,p=1$c2FsdHNhbHRzYWx0c2FsdA$aGFzaGhhc2hoYXNoaGFzaA")
     assert not is_encoded_hash("correct horse")
+
+
+@pytest.mark.parametrize(("stored", "typed"), [("\xa0", " "), (" ", "\xa0"), ("\u202f", "\u202f")])
+async def test_a_no_break_space_matches_a_space(stored, typed):
+    passwords = Passwords()
+    try:
+        assert await passwords.verify(await passwords.hash(f"violet{stored}ladder"), f"violet{typed}ladder")
+    finally:
+        passwords.close()

@@ -6,8 +6,8 @@ from litestar import Request
 from litestar.di import NamedDependency
 
 from leaseforge.store.async_store import Store
-from leaseforge_auth.access.route_access import Declaration, any_identity, permission
-from leaseforge_auth.audit.action import action_of
+from leaseforge_auth.access.route_access import AUDIT, Declaration, any_identity, permission
+from leaseforge_auth.audit.action import SCOPE_KEY
 from leaseforge_control.actions.catalog import ActionRule
 from leaseforge_control.actions.context import ActionContext
 
@@ -16,7 +16,8 @@ RULE = "rule"
 
 def performs(rule: ActionRule, **opt: Any) -> Declaration:
     """Declares a route that runs an action. The middleware checks the permission and audits the request."""
-    return confirms(rule, audit=rule.audit, **{RULE: rule}, **opt)
+    audit = {AUDIT: rule.audit} if rule.is_audited else {}
+    return confirms(rule, **audit, **{RULE: rule}, **opt)
 
 
 def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
@@ -26,4 +27,9 @@ def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
 
 def action_context(request: Request[Any, Any, Any], store: NamedDependency[Store]) -> ActionContext:
     """Builds the first argument of an action, for a route declared with `performs`."""
-    return ActionContext(request.route_handler.opt[RULE], request.user, action_of(request), store)
+    return context_of(request.scope, store)
+
+
+def context_of(scope: Any, store: Store) -> ActionContext:
+    """Does the same for routes that save the time of a dependency."""
+    return ActionContext(scope["route_handler"].opt[RULE], scope["user"], scope.get(SCOPE_KEY), store)

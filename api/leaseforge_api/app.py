@@ -90,6 +90,7 @@ def create_app(
                 "root_path": settings.auth.root_path,
                 "heartbeats": runtime.meters.heartbeats,
                 "live": runtime.live,
+                "store": runtime.store,
                 "enqueuer": runtime.enqueuer,
                 "journal": runtime.meters.journal,
                 "redis_kind": runtime.store.address.kind,

@@ -7,11 +7,12 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotAuthenticated, NotPermitted
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 from leaseforge_auth.tokens.api_tokens import ApiTokens, identify_bearer
+from leaseforge_control.actions import catalog
 
 ANONYMOUS = "grpc"
 """Creator of jobs from clients without a token. With a client certificate, its common name follows after a colon."""
 _AUTHENTICATION_REQUIRED = "token required: send an access token or API token as metadata `authorization: Bearer TOKEN`"
-_ENQUEUE = (Permission.JOBS_ENQUEUE,)
+_ENQUEUE = catalog.JOB_ENQUEUE.permissions
 _READ = (Permission.JOBS_READ, Permission.JOBS_READ_OWN)
 PERMISSIONS: Mapping[str, tuple[Permission, ...]] = {
     "EnqueueTask": _ENQUEUE,

@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any
 
 from leaseforge.core.queries.watch import has_changed, watch_job
-from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ENDED, Job, NewJob, ResultCode
 from leaseforge.model.limits import MAX_BULK
@@ -27,6 +26,9 @@ from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import check_readable, readable
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import may_read_payload
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.enqueue import enqueue_job, store_jobs
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import content_size, run_sized
@@ -67,7 +69,7 @@ class QueueService(QueueServiceServicer):
     async def EnqueueTask(self, request: messages.EnqueueTaskRequest, context: Any) -> messages.EnqueueTaskResponse:
         """Stores one job, together with those of other calls."""
         job = await run_sized(len(request.payload), job_from, request, CALLER.get())
-        accepted = await self._enqueuer.enqueue(job)
+        accepted = await enqueue_job(self._context(), self._enqueuer, job)
         self._meters.enqueued(ResultCode.CREATED if accepted.is_new else ResultCode.DUPLICATE)
         return messages.EnqueueTaskResponse(task_id=accepted.id, status=QUEUED, timestamp=int(time.time()))
 
@@ -120,6 +122,9 @@ class QueueService(QueueServiceServicer):
                     await context.write(message)
                     sent = message
 
+    def _context(self) -> ActionContext:
+        return ActionContext(catalog.JOB_ENQUEUE, CALLER.get().identity, None, self._store)
+
     @contextmanager
     def _stream(self) -> Iterator[None]:
         if self._streams >= MAX_STREAMS:
@@ -147,7 +152,7 @@ class QueueService(QueueServiceServicer):
 
     async def _store_jobs(self, jobs: Sequence[NewJob]) -> list[messages.EnqueueResult]:
         results = []
-        for enqueued in await self._store.run(enqueue_jobs(jobs)):
+        for enqueued in await store_jobs(self._context(), jobs):
             self._meters.enqueued(enqueued.answer)
             message = _KEY_TAKEN if enqueued.answer is ResultCode.REFUSED else ""
             results.append(

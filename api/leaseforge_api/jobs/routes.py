@@ -5,7 +5,6 @@ from http import HTTPStatus
 from typing import Any
 
 import msgspec
-import structlog
 from litestar import Litestar, Request, Router, get, post
 from litestar.datastructures import Headers
 from litestar.di import NamedDependency
@@ -14,12 +13,12 @@ from litestar.params import FromPath, JSONBody
 from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge.core.queries.jobs import get_job, get_job_log
-from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, NewJob, ResultCode
 from leaseforge.model.trace_context import TraceContext, read_headers
-from leaseforge.observability import log_events, tracing
+from leaseforge.observability import tracing
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import context_of, performs
 from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.requests import (
     BulkResult,
@@ -45,13 +44,14 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import can_view, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import run_sized
 from leaseforge_control.jobs.reader import JobReader
 
 _REFUSED = "the Idempotency-Key was used for another job in the last 24 h"
-
-log = structlog.get_logger()
 
 
 @post(
@@ -59,7 +59,7 @@ log = structlog.get_logger()
     summary="Enqueue a job",
     dto=JsonBody[JobRequest],
     responses={201: ResponseSpec(JobResponse, description=HTTPStatus.CREATED.description, generate_examples=False)},
-    **permission(Permission.JOBS_ENQUEUE),
+    **performs(catalog.JOB_ENQUEUE),
 )
 async def enqueue(
     data: JSONBody[JobRequest], request: Request[Identity, Any, Any], idempotency_key: IdempotencyKey = None
@@ -75,7 +75,7 @@ async def answer_enqueue(scope: Scope, data: JobRequest, idempotency_key: str | 
     state = Litestar.from_scope(scope).state
     enqueuer: Enqueuer = state["enqueuer"]
     job = job_from(data, created_by=identity.username, idempotency_key=idempotency_key, trace=trace_of(scope))
-    accepted = await enqueuer.enqueue(job)
+    accepted = await enqueue_job(context_of(scope, state["store"]), enqueuer, job)
     stored = accepted.job
     if isinstance(stored, NewJob):
         with_payload = may_read_payload(identity, stored)
@@ -110,24 +110,21 @@ def _job_response(job: JobResponse, status: int, location: str) -> ASGIApp:
     status_code=200,
     dto=JsonBody[EnqueueManyRequest],
     request_max_body_size=MAX_BULK_BODY_BYTES,
-    **permission(Permission.JOBS_ENQUEUE),
+    **performs(catalog.JOB_ENQUEUE),
 )
 async def enqueue_many(
     data: JSONBody[EnqueueManyRequest],
     request: Request[Identity, Any, Any],
-    store: NamedDependency[Store],
-    identity: NamedDependency[Identity],
+    context: NamedDependency[ActionContext],
     idempotency_key: IdempotencyKey = None,
 ) -> EnqueueManyResponse:
     """Enqueues up to 1,000 jobs and returns a result for each. An idempotency key covers all jobs by position."""
     # Validating 16 MB of payloads would block the event loop.
-    jobs = await asyncio.to_thread(_checked, data, identity, idempotency_key, trace_of(request.scope))
-    enqueued = await store.run(enqueue_jobs(jobs))
+    jobs = await asyncio.to_thread(_checked, data, context.identity, idempotency_key, trace_of(request.scope))
+    enqueued = await enqueue_jobs(context, jobs)
     results = [
         BulkResult(one.id, one.answer, _REFUSED if one.answer is ResultCode.REFUSED else None) for one in enqueued
     ]
-    created = sum(one.answer is ResultCode.CREATED for one in enqueued)
-    log.info(log_events.JOBS_ENQUEUED, jobs=len(enqueued), created=created)
     return EnqueueManyResponse([one.id for one in enqueued], results)
 
 

@@ -18,7 +18,7 @@ from leaseforge.model.query import parse_query
 from leaseforge.model.validation import is_job_id
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
-from leaseforge_api.action_access import performs
+from leaseforge_api.action_access import context_of, performs
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
@@ -30,6 +30,7 @@ from leaseforge_auth.access.jobs import can_view
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
 from leaseforge_control.actions import catalog
+from leaseforge_control.actions.enqueue import enqueue_job
 from leaseforge_control.actions.jobs import retry_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
@@ -60,7 +61,7 @@ def answer_error(request: Request[Any, Any, Any], error: Exception) -> Response[
     media_type="text/plain",
     dto=AnyTypeBody,
     request_max_body_size=MAX_BODY_BYTES,
-    **permission(Permission.JOBS_ENQUEUE),
+    **performs(catalog.JOB_ENQUEUE),
 )
 async def enqueue(
     data: JSONBody[TaskForgeEnqueue],
@@ -75,7 +76,7 @@ async def enqueue(
         idempotency_key=idempotency_key,
         trace=trace_of(request.scope),
     )
-    accepted = await enqueuer.enqueue(job)
+    accepted = await enqueue_job(context_of(request.scope, request.app.state.store), enqueuer, job)
     headers = {"Location": f"{request.app.state.root_path}/jobs/{accepted.id}", "X-Job-Id": accepted.id}
     return Response("job enqueued\n", media_type="text/plain", headers=headers)
 

@@ -12,14 +12,13 @@ from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.actions.users import change_user, create_user
+from leaseforge_control.actions.users import change_user, create_user, delete_user, end_session, log_out_user
 
 
 @get("/", summary="List users", **permission(Permission.USERS_READ))
@@ -75,9 +74,11 @@ async def change(
 
 
 @delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE))
-async def remove(username: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
+async def remove(
+    username: FromPath[str], context: NamedDependency[ActionContext], users: NamedDependency[Users]
+) -> None:
     """Deletes an account with its sessions, access tokens and personal API tokens."""
-    await users.delete(username, by=identity)
+    await delete_user(context, users, username)
 
 
 @post(
@@ -87,10 +88,10 @@ async def remove(username: FromPath[str], identity: NamedDependency[Identity], u
     **performs(catalog.USER_LOGOUT),
 )
 async def log_out_everywhere(
-    username: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]
+    username: FromPath[str], context: NamedDependency[ActionContext], users: NamedDependency[Users]
 ) -> None:
     """Ends all sessions, access tokens and personal API tokens of an account at once."""
-    await users.log_out_everywhere(username, by=identity)
+    await log_out_user(context, users, username)
 
 
 @get("/{username:str}/sessions", summary="List a user's sessions", **permission(Permission.USERS_READ))
@@ -110,11 +111,11 @@ async def sessions_of(
 async def revoke_session(
     username: FromPath[str],
     session_id: FromPath[str],
-    identity: NamedDependency[Identity],
+    context: NamedDependency[ActionContext],
     users: NamedDependency[Users],
 ) -> None:
     """Ends one session of an account."""
-    await users.end_session(username, session_id, by=identity)
+    await end_session(context, users, username, session_id)
 
 
 users_router = Router(

@@ -11,6 +11,8 @@ from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_control.actions import catalog
+from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.users import end_session, log_out_user
 
 
 @get("/", summary="List your sessions", **any_identity(logged_in=True))
@@ -20,15 +22,17 @@ async def index(identity: NamedDependency[Identity], sessions: NamedDependency[S
 
 
 @delete("/{session_id:str}", summary="End your session", **performs(catalog.OWN_SESSION_REVOKE, logged_in=True))
-async def revoke(session_id: FromPath[str], identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
+async def revoke(
+    session_id: FromPath[str], context: NamedDependency[ActionContext], users: NamedDependency[Users]
+) -> None:
     """Ends one of your sessions."""
-    await users.end_session(identity.username, session_id, by=identity)
+    await end_session(context, users, context.identity.username, session_id)
 
 
 @post("/end-all", summary="Log out everywhere", status_code=204, **performs(catalog.OWN_USER_LOGOUT, logged_in=True))
-async def end_all(identity: NamedDependency[Identity], users: NamedDependency[Users]) -> None:
+async def end_all(context: NamedDependency[ActionContext], users: NamedDependency[Users]) -> None:
     """Ends all your sessions, access tokens (including this one) and personal API tokens."""
-    await users.log_out_everywhere(identity.username, by=identity)
+    await log_out_user(context, users, context.identity.username)
 
 
 sessions_router = Router("/sessions", route_handlers=[index, revoke, end_all], tags=["sessions"])

@@ -24,6 +24,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import ACCOUNT, login_path
 from leaseforge_console.users.views import UserPage
 from leaseforge_control.actions import catalog
+from leaseforge_control.actions.users import end_session, log_out_user
 
 
 @get("/account", **any_identity())
@@ -95,7 +96,7 @@ async def end_own_session(
     session_id: FromPath[str],
 ) -> Response[Any]:
     """Ends one session, which may be the current one."""
-    await users.end_session(ctx.user, session_id, by=ctx.identity)
+    await end_session(ctx.action, users, ctx.user, session_id)
     if session_id == sessions.public_id(ctx.request.auth):
         return _redirect_to_login(ctx, sessions)
     return ctx.redirect(ACCOUNT, "Ended the session.")
@@ -112,7 +113,7 @@ async def sign_out_everywhere(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], sessions: NamedDependency[Sessions]
 ) -> Response[Any]:
     """Ends all of the user's sessions, access tokens and personal API tokens."""
-    await users.log_out_everywhere(ctx.user, by=ctx.identity)
+    await log_out_user(ctx.action, users, ctx.user)
     return _redirect_to_login(ctx, sessions)
 
 

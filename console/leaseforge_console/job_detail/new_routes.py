@@ -15,8 +15,8 @@ from leaseforge.model.errors import BadInput, IdempotencyConflict, TooManyQueues
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import RequestContext
 from leaseforge_console.flash import Flash
 from leaseforge_console.forms import by_field
@@ -24,12 +24,14 @@ from leaseforge_console.job_detail import new_views as views
 from leaseforge_console.job_detail.payload_form import PayloadForm, payload_form, payload_of, texts_of
 from leaseforge_console.job_detail.views import find_blocker
 from leaseforge_console.layout import PageInfo
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.enqueue import enqueue_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
 _INFO = PageInfo("New job", "jobs")
 
 
-@get("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
+@get("/jobs/new", **confirms(catalog.JOB_ENQUEUE))
 async def show_form(
     ctx: NamedDependency[RequestContext],
     queue: FromQuery[str] = "",
@@ -45,7 +47,7 @@ async def show_form(
     return await _render_form(ctx, draft, fields=await _fields(ctx.store, draft["type"]))
 
 
-@post("/jobs/new", **permission(Permission.JOBS_ENQUEUE))
+@post("/jobs/new", **performs(catalog.JOB_ENQUEUE))
 async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDependency[Enqueuer]) -> Response[Any]:
     """Creates the job once per form. With `step`, it only changes the payload editor."""
     form = await ctx.form()
@@ -76,7 +78,7 @@ async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDepend
         if fault is not None or field_errors:
             raise BadInput([])
         before = await ctx.snapshot()
-        enqueued = await enqueuer.enqueue(job)
+        enqueued = await enqueue_job(ctx.action, enqueuer, job)
     except BadInput as error:
         problems = {name: message for name, message in by_field(error).items() if name != "payload"}
         # Only the JSON editor can show an error of the whole payload.

@@ -9,22 +9,19 @@ from litestar.di import NamedDependency
 from litestar.params import FromQuery
 from litestar.response import Stream
 
-from leaseforge.features.search.sets import select_queues
-from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model.query import parse_query
 from leaseforge.observability import log_events
-from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.audit.action import action_of
-from leaseforge_auth.errors import NotPermitted
+from leaseforge_api.action_access import performs
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_console.context import RequestContext
 from leaseforge_console.jobs.export_file import MEDIA_TYPES, Excel, Format, write_file
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions.export import prepare_export
 
 log = structlog.get_logger()
 
 
-@get(["/export/jobs.csv", "/export/jobs.jsonl"], **permission(Permission.JOBS_READ, audit="jobs.export"))
+@get(["/export/jobs.csv", "/export/jobs.jsonl"], **performs(catalog.JOBS_EXPORT))
 async def export_jobs(
     ctx: NamedDependency[RequestContext],
     sessions: NamedDependency[Sessions],
@@ -33,16 +30,9 @@ async def export_jobs(
     excel: FromQuery[Excel | None] = None,
 ) -> Stream:
     """Streams the file. All checks come first, because a later error could only break the download."""
-    if payloads and not ctx.identity.can(Permission.PAYLOADS_READ):
-        raise NotPermitted(Permission.PAYLOADS_READ)
-    query = await ctx.store.run(resolve_query(parse_query(q)))
-    if query.values("queue"):
-        await ctx.store.run(select_queues(query))  # Raises QueueNotFound.
-    reservation = ctx.console.exports.reserve(ctx.user)
     format = Format(ctx.request.scope["path"].rpartition(".")[2])
-    if payloads:
-        action_of(ctx.request).exempt_from_quota()
-    ctx.audit(filter=str(query), format=format.value, payloads=payloads)
+    query = await prepare_export(ctx.action, parse_query(q), format=format.value, with_content=payloads)
+    reservation = ctx.console.exports.reserve(ctx.user)
     old_fields = {"list": "jobs", "whole": payloads}
     log.info(log_events.JOBS_EXPORTED, format=format.value, with_content=payloads, user=ctx.user, **old_fields)
 

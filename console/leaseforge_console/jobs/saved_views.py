@@ -1,7 +1,7 @@
 """Saved views: named searches that only their owner sees."""
 
 from typing import Any
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import parse_qsl
 
 from litestar import Response, get, post
 from litestar.di import NamedDependency
@@ -18,6 +18,7 @@ from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
+from leaseforge_control.actions import views as actions
 
 _SAVE = PageInfo("Save view", "jobs")
 
@@ -42,21 +43,18 @@ async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     form = await ctx.form()
     query, name = parse_query(form.text("q")), form.text("name")
     try:
-        view = await saved_views.save_view(
-            ctx.store, ctx.user, list_name="jobs", name=name, query=urlencode({"q": query})
-        )
+        saved_name = await actions.save_view(ctx.action, name, query)
     except BadInput as error:
         page = {"q": str(query), "name": name, "error": _describe(error)}
         return await ctx.render_dialog("jobs/save_view.html", page, _SAVE, status=422)
-    ctx.audit(name=view.name)
-    return ctx.redirect(HOME + jobs_path(query), f"Saved the view {view.name}.")
+    return ctx.redirect(HOME + jobs_path(query), f"Saved the view {saved_name}.")
 
 
 @post("/views/{view_id:str}/rename", **performs(catalog.VIEW_RENAME))
 async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
     """Renames one of the user's views."""
     try:
-        name = await saved_views.rename_view(ctx.store, ctx.user, view_id, (await ctx.form()).text("name"))
+        name = await actions.rename_view(ctx.action, view_id, (await ctx.form()).text("name"))
     except BadInput as error:
         return ctx.refuse(f"{HOME}/views", _describe(error))
     return ctx.redirect(f"{HOME}/views", f"Renamed the view to {name}.")
@@ -65,7 +63,7 @@ async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[st
 @post("/views/{view_id:str}/delete", **performs(catalog.VIEW_DELETE))
 async def delete_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
     """Deletes one of the user's views."""
-    await saved_views.delete_view(ctx.store, ctx.user, view_id)
+    await actions.delete_view(ctx.action, view_id)
     return ctx.redirect(f"{HOME}/views", "Deleted the view.")
 
 

@@ -165,7 +165,7 @@ async def sign_out_user(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
     """Ends all sessions, access tokens and personal API tokens of an account."""
-    await users.log_out_everywhere(username, expected_epoch=(await ctx.form()).epoch(), by=ctx.identity)
+    await actions.log_out_user(ctx.action, users, username, expected_epoch=(await ctx.form()).epoch())
     return ctx.redirect(f"{HOME}/users/{username}", f"Signed {username} out everywhere.")
 
 
@@ -177,7 +177,7 @@ async def end_session(
     session_id: FromPath[str],
 ) -> Response[Any]:
     """Ends one session."""
-    await users.end_session(username, session_id, by=ctx.identity)
+    await actions.end_session(ctx.action, users, username, session_id)
     return ctx.redirect(f"{HOME}/users/{username}", "Ended the session.")
 
 
@@ -207,7 +207,7 @@ async def delete_user(
     if (await ctx.form()).text("typed").strip() != user.username:
         return await _dialog(ctx, user, f"Type {user.username} to confirm.", 422, tokens)
     try:
-        await users.delete(username, by=ctx.identity)
+        await actions.delete_user(ctx.action, users, username)
     except LastAdministrator:
         return await _dialog(ctx, user, _LAST_ADMIN, 409, tokens)
     return ctx.redirect(f"{HOME}/users", f"Deleted {username}.")

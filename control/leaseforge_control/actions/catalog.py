@@ -37,8 +37,12 @@ class ActionRule:
     permissions: tuple[Permission, ...]
     queue: QueueFrom
     states: tuple[JobState, ...] = ()
+    is_audited: bool = True
 
 
+# Not audited: programs enqueue thousands of jobs a second, and each job names its creator.
+JOB_ENQUEUE = ActionRule("job.enqueue", (Permission.JOBS_ENQUEUE,), QueueFrom.REQUEST, is_audited=False)
+JOBS_EXPORT = ActionRule("jobs.export", (Permission.JOBS_READ,), QueueFrom.REQUEST)
 JOB_RETRY = ActionRule("job.retry", (Permission.JOBS_WRITE,), QueueFrom.JOB)
 JOB_REQUEUE = ActionRule("job.requeue", (Permission.JOBS_WRITE,), QueueFrom.JOB)
 JOB_REPRIORITISE = ActionRule("job.reprioritise", (Permission.JOBS_WRITE,), QueueFrom.JOB)

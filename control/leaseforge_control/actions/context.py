@@ -17,14 +17,14 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class ActionContext:
-    """The rule of an action, the user or token that acts, and the audit entry of the request.
+    """The rule of an action, the user or token that acts, and the audit entry of the request if it has one.
 
     `refresh_pages` makes open pages show the result at once. Programs may act many times a second, so they have none.
     """
 
     rule: ActionRule
     identity: Identity
-    audit: Action
+    audit: Action | None
     store: Store
     refresh_pages: Callable[[], None] | None = None
     _queues: set[str] = field(default_factory=set, init=False)
@@ -32,7 +32,7 @@ class ActionContext:
     @property
     def reason(self) -> str:
         """The reason given in the request, "" without one."""
-        return self.audit.reason
+        return self.audit.reason if self.audit else ""
 
     def authorize(self, *queues: str) -> None:
         """Raises NotPermitted unless the caller may do the action in these queues. `ALL_QUEUES` stands for all.
@@ -45,7 +45,8 @@ class ActionContext:
 
     def note(self, **details: Any) -> None:
         """Adds details to the audit entry."""
-        self.audit.note(**details)
+        if self.audit:
+            self.audit.note(**details)
 
     def finish(self, event: str, **fields: Any) -> None:
         """Logs a finished action with its user and reason, and refreshes open pages."""

@@ -1,4 +1,4 @@
-"""Actions on accounts: create and change."""
+"""Actions on accounts: create, change, delete, end sessions."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -63,3 +63,20 @@ async def change_user(
         context.note(ends_at=instant_or_none(ends_at))
     if password is not None:
         context.note(new_password=True)
+
+
+async def delete_user(context: ActionContext, users: Users, username: str) -> None:
+    """Deletes an account with its sessions and personal tokens. Raises the errors of `Users.delete`."""
+    await users.delete(username, by=context.identity)
+
+
+async def log_out_user(
+    context: ActionContext, users: Users, username: str, *, expected_epoch: int | None = None
+) -> None:
+    """Ends all sessions, access tokens and personal API tokens of an account."""
+    await users.log_out_everywhere(username, expected_epoch=expected_epoch, by=context.identity)
+
+
+async def end_session(context: ActionContext, users: Users, username: str, session_id: str) -> None:
+    """Ends one session of an account. Raises NotPermitted, UserNotFound, SessionNotFound."""
+    await users.end_session(username, session_id, by=context.identity)

@@ -7,8 +7,9 @@ import pytest
 
 from leaseforge.core.queries import jobs
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.core.transitions import job_actions
+from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import get_operation
+from leaseforge.model.validation import new_job
 from leaseforge_api.action_access import RULE
 from leaseforge_auth.access.route_access import AUDIT, PERMISSION
 from leaseforge_auth.accounts.store import read_account
@@ -34,7 +35,7 @@ OWN_SESSION, OWN_TOKEN = "/account/sessions/{session_id}/end", "/account/tokens/
 class Row(NamedTuple):
     """An action with its console forms and its API routes. A route acts on the subject of the first form, or of `like`.
 
-    `queue` is given where the address of the form does not tell it.
+    `queue` is given where the address of the form does not tell it. An action without `audit` is not audited.
     """
 
     audit: str
@@ -47,7 +48,18 @@ class Row(NamedTuple):
 
 
 NEW_SCHEDULE = {"job": {"type": "echo", "queue": "ready"}, "cron": "0 5 29 2 *"}
+NEW_JOB = {"type": "echo", "queue": "ready"}
+EXPORTED_JOB = NEW_JOB | {"id": "00000000-0000-4000-8000-000000000001", "payload": {}}
 TABLE = [
+    Row("", "jobs:enqueue", "/jobs/new", "POST /api/jobs", NEW_JOB),
+    Row("", "jobs:enqueue", "", "POST /api/jobs/bulk", {"jobs": [NEW_JOB]}, "/jobs/new"),
+    Row("", "jobs:enqueue", "", "POST /api/jobs/import", {"jobs": [EXPORTED_JOB]}, "/jobs/new"),
+    Row("", "jobs:enqueue", "", "POST /api/batches", {"jobs": [NEW_JOB], "then": NEW_JOB}, "/jobs/new"),
+    Row("", "jobs:enqueue", "", "POST /api/batches/*/jobs", {"jobs": [NEW_JOB]}, "/jobs/new"),
+    Row("", "jobs:enqueue", "", "POST /enqueue", {"type": "echo"}, "/jobs/new", queue="default"),
+    Row(
+        "jobs.export", "jobs:read", "", "GET /console/export/jobs.csv,GET /console/export/jobs.jsonl", like="/jobs/new"
+    ),
     Row("job.retry", "jobs:write", f"{JOB}/retry {JOB}/edit/retry", "POST /api/jobs/*/retry"),
     Row("job.requeue", "jobs:write", f"{JOB}/requeue", "POST /api/jobs/*/requeue"),
     Row("job.promote", "delayed:write", f"{JOB}/promote", "POST /api/delayed/*/promote"),
@@ -157,11 +169,14 @@ async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
     row, entrance, installation, app, store, redis_url, tokens, monkeypatch
 ):
     method, path = entrance.split()
-    is_form = path.startswith("/console")
+    is_form = entrance.startswith("POST /console")
     template = path if is_form else "/console" + (row.like or row.forms.split()[0])
     form, opt = installation.forms[template], DECLARED[without_names(entrance)]
     subject = re.match(re.sub(r"\{(\w+)\}", r"(?P<\1>[^/?]+)", template), form.action).groupdict()
     installation.put_back(redis_url)
+    if path.startswith("/api/batches/"):
+        batch = create_batch([new_job("echo", queue="ready")], new_job("echo", queue="ready"), within_ms=600_000)
+        subject = {"job_id": (await store.run(batch)).id}
     bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
     body = row.body and {name: form.fields[name] if value is ... else value for name, value in row.body.items()}
     monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)  # all cases share one account
@@ -175,6 +190,7 @@ async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
         if is_form:
             return await visitor.post(form.action, form.fields)
         url = path.replace("*", "{}").format(*subject.values())
+        url += "?q=queue:ready&payloads=true" if method == "GET" else ""
         return await visitor.client.request(method, url, json=body, headers=bearer)
 
     async with browser(app, installation.cookies) as visitor:
@@ -188,7 +204,10 @@ async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
         answer = await send()
 
     assert answer.status_code < 400, answer.text
-    assert (opt[AUDIT], " ".join(opt.get(PERMISSION, ()))) == (row.audit, row.permissions)
+    assert (opt.get(AUDIT, ""), " ".join(opt.get(PERMISSION, ()))) == (row.audit, row.permissions)
+    if not row.audit:
+        assert "x-audit-id" not in answer.headers
+        return
     entries = [decode(each.body) for each in (await store.run(read_entries_after(0))).entries]
     outcome = [entry for entry in entries if entry.id == answer.headers["x-audit-id"]][-1]
     # The furnished alert rule has no destination, so the console reports its test as failed.
@@ -204,15 +223,9 @@ async def test_a_retry_searches_the_queues_once(path, installation, app, store, 
     installation.put_back(redis_url)
     job_id = installation.forms[f"/console{JOB}/retry"].action.split("/")[3]
     bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
-    reads, run_call = [], jobs.job_call
-
-    def count(queue, read_id, **options):
-        reads.append((queue, read_id))
-        return run_call(queue, read_id, **options)
-
-    for module in (jobs, job_actions):
-        monkeypatch.setattr(module, "job_call", count)
+    searches, search = [], jobs.find_queues_with
+    monkeypatch.setattr(jobs, "find_queues_with", lambda key: searches.append(key) or search(key))
     async with browser(app) as visitor:
         answer = await visitor.client.post(path.format(job_id), headers=bearer)
 
-    assert (answer.status_code, reads.count(("held", job_id))) == (200, 1)
+    assert (answer.status_code, searches) == (200, [f"job:{job_id}"])

@@ -51,6 +51,16 @@ if TYPE_CHECKING:
     )
     from leaseforge.model.retry_policy import Retry as Retry
     from leaseforge.model.schedule import Schedule as Schedule
+    from leaseforge.model.steps import (
+        Approval as Approval,
+        SignalConflict as SignalConflict,
+        SignalTooLate as SignalTooLate,
+        Step as Step,
+        StepFailed as StepFailed,
+        StepNotFound as StepNotFound,
+        StepTimeout as StepTimeout,
+        TooManySignals as TooManySignals,
+    )
     from leaseforge.tasks.app import App as App
     from leaseforge.tasks.context import Context as Context, Interrupted as Interrupted
     from leaseforge.tasks.current import current_context as current_context
@@ -97,6 +107,16 @@ _EXPORTS = {
     "leaseforge.model.jobs": ("Job", "JobOptions", "JobRef", "JobState", "Members", "NewJob", "Seconds"),
     "leaseforge.model.retry_policy": ("Retry",),
     "leaseforge.model.schedule": ("Schedule",),
+    "leaseforge.model.steps": (
+        "Approval",
+        "SignalConflict",
+        "SignalTooLate",
+        "Step",
+        "StepFailed",
+        "StepNotFound",
+        "StepTimeout",
+        "TooManySignals",
+    ),
     "leaseforge.tasks.app": ("App",),
     "leaseforge.tasks.context": ("Context", "Interrupted"),
     "leaseforge.tasks.current": ("current_context",),

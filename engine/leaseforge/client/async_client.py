@@ -40,6 +40,7 @@ from leaseforge.model.jobs import (
 )
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.steps import Step
 from leaseforge.observability import tracing
 from leaseforge.store.async_store import connect
 from leaseforge.store.call import Call, Plan
@@ -237,19 +238,31 @@ class AsyncClient:
         """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
         return await self.run(plans.cancel(job, action_id))
 
-    async def retry(self, job: JobRef[Any] | str, /, *, payload: object = ..., action_id: str | None = None) -> bool:
+    async def retry(
+        self,
+        job: JobRef[Any] | str,
+        /,
+        *,
+        payload: object = ...,
+        from_step: int | str | None = None,
+        action_id: str | None = None,
+    ) -> bool:
         """Runs a dead job again, with a new `payload` if given. Returns False if it is not dead.
 
-        Raises UniqueKeyTaken if an unfinished job has the same unique key.
+        Its finished steps stay, except `from_step`, a name or number, and all later ones.
+        Raises StepNotFound, or UniqueKeyTaken if an unfinished job has the same unique key.
         """
-        return await self.run(plans.retry(job, payload, action_id))
+        return await self.run(plans.retry(job, payload, from_step, action_id))
 
-    async def requeue(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    async def requeue(
+        self, job: JobRef[Any] | str, /, *, from_step: int | str | None = None, action_id: str | None = None
+    ) -> bool:
         """Runs an ended job again and deletes its result. Returns False if it has not ended.
 
-        Raises UniqueKeyTaken if an unfinished job has the same unique key.
+        Steps stay as with `retry`, but a completed job without `from_step` loses all of them.
+        Raises StepNotFound, or UniqueKeyTaken if an unfinished job has the same unique key.
         """
-        return await self.run(plans.requeue(job, action_id))
+        return await self.run(plans.requeue(job, from_step, action_id))
 
     async def run_now(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
@@ -278,6 +291,28 @@ class AsyncClient:
     async def restore(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
         """Returns a deleted job to its previous state. Returns False if it is not deleted. Raises UniqueKeyTaken."""
         return await self.run(plans.restore(job, action_id))
+
+    # Steps
+
+    async def steps(self, job: JobRef[Any] | str, /) -> list[Step]:
+        """Returns the finished steps and the open wait of a job, oldest first, with their values as JSON."""
+        return await self.run(plans.read_steps(job))
+
+    async def signal(self, job: JobRef[Any] | str, name: str, value: object = None) -> None:
+        """Sends a value to `steps.wait_for(name)` of a job, also before the job waits. It is safe to repeat.
+
+        Raises SignalConflict if the job has another value, SignalTooLate, or TooManySignals.
+        """
+        await self.run(plans.signal(job, name, value))
+
+    async def decide(
+        self, job: JobRef[Any] | str, name: str, *, approved: bool, by: str = "", reason: str = ""
+    ) -> None:
+        """Approves or rejects the open `steps.approval(name)` of a job. It is safe to repeat.
+
+        Raises StepNotFound if the job has not asked yet, SignalConflict after another decision, or SignalTooLate.
+        """
+        await self.run(plans.decide(job, name, approved=approved, by=by, reason=reason))
 
     # Bulk operations
 

@@ -10,7 +10,8 @@ from typing import Any, TypedDict, TypeVar
 from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions import job_actions, queue_actions, waiting
+from leaseforge.core.queries.steps import list_steps
+from leaseforge.core.transitions import job_actions, queue_actions, steps, waiting
 from leaseforge.core.transitions.enqueue import enqueue_checked_jobs, enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
@@ -39,6 +40,7 @@ from leaseforge.model.jobs import (
 from leaseforge.model.limits import MAX_PAGE
 from leaseforge.model.query import parse_query
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
+from leaseforge.model.steps import MAX_STEPS, Step, encode_value
 from leaseforge.model.validation import check_action_id, encode_payload
 from leaseforge.store.call import Plan
 from leaseforge.tasks.definition import AnyTask, build_job
@@ -180,18 +182,19 @@ def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     return _try_action(job, partial(job_actions.cancel_job, action_id=_or_random(action_id)))
 
 
-def retry(job: JobRef | str, payload: object, action_id: str | None) -> Plan[bool]:
+def retry(job: JobRef | str, payload: object, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
     """Retries a dead job. `...` keeps its payload, because None is a payload too."""
     body = None if payload is ... else encode_payload(payload)
     # Redis would get the search tags from the shorter payload.
     if body and isinstance(job, JobRef) and job.task and not job.task.search:
         body = job.task.without_unset_fields(payload, body)
-    return _try_action(job, partial(job_actions.retry_job, payload=body, action_id=_or_random(action_id)))
+    action = partial(job_actions.retry_job, payload=body, from_step=from_step, action_id=_or_random(action_id))
+    return _try_action(job, action)
 
 
-def requeue(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+def requeue(job: JobRef | str, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
     """Runs an ended job again."""
-    return _try_action(job, partial(job_actions.requeue_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.requeue_job, from_step=from_step, action_id=_or_random(action_id)))
 
 
 def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
@@ -217,6 +220,23 @@ def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:
 def restore(job: JobRef | str, action_id: str | None) -> Plan[bool]:
     """Restores a deleted job."""
     return _try_action(job, partial(job_actions.restore_job, action_id=_or_random(action_id)))
+
+
+def read_steps(job: JobRef | str) -> Plan[list[Step]]:
+    """Reads all steps of a job with their values."""
+    page = yield from follow_job(partial(list_steps, limit=MAX_STEPS, with_values=True), *id_and_queue(job))
+    return list(page.items)
+
+
+def signal(job: JobRef | str, name: str, value: object) -> Plan[ResultCode]:
+    """Sends a signal to a job."""
+    return follow_job(partial(steps.signal_job, name=name, value=encode_value(value)), *id_and_queue(job))
+
+
+def decide(job: JobRef | str, name: str, *, approved: bool, by: str, reason: str) -> Plan[ResultCode]:
+    """Decides an approval."""
+    action = partial(steps.decide_step, step=name, approved=approved, by=by, reason=reason)
+    return follow_job(action, *id_and_queue(job))
 
 
 def _purge_options(action_id: str | None, *, erase: bool) -> job_actions.DeleteOptions:

@@ -50,6 +50,8 @@ class JobPoller:
 def _hint(job: Job) -> str:
     if job.waits_for == "batch" and job.members:
         return f": it waits for its batch (open members: {job.members.open:,})"
+    if job.step and job.waits_for not in (None, "key"):
+        return f": it waits at the step {job.step!r}"
     return f": check that a worker serves the queue {job.queue}" if job.state is JobState.READY else ""
 
 

@@ -29,7 +29,7 @@ from tests.deploy.dockerfile import DOCKER, parse
 from tests.support import Process, eventually_sync, free_port
 from tests.support.servers import chosen_binary
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.linux]
 
 LEASEFORGE = (sys.executable, "-P", "-m", "leaseforge_cli")
 # Names the connection that tries what it must not.

@@ -25,7 +25,7 @@ from tests.deploy.dockerfile import DOCKER
 from tests.deploy.images import Images
 from tests.support import Process, eventually_sync, free_port
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.soak, pytest.mark.linux, pytest.mark.timeout(2400)]
 
 SECRET = "a secret for this test of more than thirty-two bytes"
 Start = Callable[..., Process]

@@ -22,6 +22,8 @@ from tests.support.processes import Process
 from tests.support.waiting import eventually
 from tests.worker.workers import all_ended, enqueue, many, the_job
 
+pytestmark = pytest.mark.linux
+
 
 @pytest.mark.parametrize("kind", ["segfaults", pytest.param("exits", marks=pytest.mark.soak)])
 async def test_a_job_that_kills_every_worker_it_meets_ends_as_poison_and_the_others_get_done(

@@ -15,6 +15,8 @@ from tests.support.live_queue import LiveQueue
 from tests.support.processes import StartProcess
 from tests.support.waiting import eventually_sync
 
+pytestmark = pytest.mark.linux
+
 JOBS = 200_000
 AT_ONCE = 1000
 WARM_UP_JOBS = JOBS // 4

@@ -39,6 +39,7 @@ async def send_traced(client, path, body, headers):
             "1,048,576 bytes",
         ),
         ("/api/jobs/bulk", '{"jobs":[{"type":"a","payload":[%s]}]}', '["😀"]', "must be at most 1,048,576 bytes"),
+        ("/api/jobs/bulk", '{"jobs":[{"type":"😀%s"}]}', "a", "jobs[0]: must have at most 2,097,152 bytes in type"),
     ],
 )
 async def test_too_much_json_is_refused_without_building_it(client, admin, path, template, item, detail):

@@ -27,7 +27,7 @@ from tests.worker import isolated_tasks as tasks
 from tests.worker.builders import claimed
 from tests.worker.runner import Runner
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="looks into /proc")]
+pytestmark = [pytest.mark.slow, pytest.mark.linux]
 
 Run = Callable[..., Runner]
 

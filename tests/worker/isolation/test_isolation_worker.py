@@ -32,7 +32,7 @@ from tests.worker.workers import a_worker, all_ended, ended, enqueue, many, the_
 ROOT = Path(__file__).parents[3]
 AT_ONCE: dict[str, Any] = {"backoff_base_ms": 10, "backoff_cap_ms": 10}
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="looks into /proc")]
+pytestmark = [pytest.mark.slow, pytest.mark.linux]
 
 StartProcess = Callable[..., Process]
 

@@ -32,6 +32,8 @@ from pathlib import Path
 
 from leaseforge import task
 
+pytestmark = pytest.mark.linux
+
 @task
 async def quick(ctx):
     return os.getpid()

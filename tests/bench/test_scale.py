@@ -69,3 +69,12 @@ def test_growth_prints_a_table_for_each_part() -> None:
     command = [sys.executable, "-m", growth.__name__, "--size=2", "--idle=0.1"]
 
     assert subprocess.check_output(command, text=True).count("\n| 2 | ") == 3
+
+
+@pytest.mark.soak
+@pytest.mark.system
+@pytest.mark.timeout(600)
+def test_waits_prints_a_row_for_each_figure() -> None:
+    command = [sys.executable, "-m", "bench.scale.waits", "--scale=0.005"]
+
+    assert subprocess.check_output(command, text=True).count("\n| ") == 17

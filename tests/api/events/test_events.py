@@ -210,7 +210,10 @@ async def test_one_job_is_followed_to_its_end(running: Running, store: Store, be
         assert [name for name, _, _ in listener.heard] == ["start", "job", "end"]
 
 
-async def test_a_followed_job_that_is_deleted_is_gone(running: Running, store: Store, bearer: Bearer) -> None:
+async def test_a_followed_job_that_is_deleted_is_gone_without_polling(
+    running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaseforge_api.events.job_stream.WATCH_S", 3600)
     job_id = (await store.run(enqueue_job(new_job("echo", queue="mail")))).id
 
     async with running.listening(bearer(Role.OPERATOR), f"?job={job_id}") as listener:
@@ -218,6 +221,16 @@ async def test_a_followed_job_that_is_deleted_is_gone(running: Running, store: S
         await store.run(delete_job(job_id))
         await listener.hears("gone", event="job", key=job_id)
         await listener.hears("end", reason="job-gone")
+
+
+async def test_the_streams_of_jobs_are_limited(
+    running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaseforge_control.live.poller.MAX_JOB_STREAMS", 1)
+    query = f"?job={(await store.run(enqueue_job(new_job('echo')))).id}"
+
+    async with running.listening(bearer(Role.VIEWER), query), running.listening(bearer(Role.ADMIN), query) as second:
+        assert second.answer.status_code == 503
 
 
 async def test_a_job_that_cannot_be_followed_is_refused(running: Running, bearer: Bearer) -> None:

@@ -18,6 +18,8 @@ from leaseforge_auth.tokens.api_tokens import ApiTokens, TokenKind
 from tests.api.conftest import Bearer
 from tests.api.grpc.conftest import as_metadata, refusal
 from tests.api.support import claim_next, settle
+from tests.support import eventually
+from tests.support.live_queue import LiveQueue
 
 RESULT = b'{"sent":1,"password":"hunter2"}'
 
@@ -70,6 +72,20 @@ async def test_a_watch_sends_each_change_until_the_job_has_ended(stub: Any, stor
 
     assert [message.state for message in (first, second, *rest)] == ["ready", "running", "completed"]
     assert rest[0].result == b"1"
+
+
+async def test_a_watch_is_notified_of_the_end(
+    stub: Any, redis_url: str, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("leaseforge_api.grpc.service.WATCH_S", 3600)
+    with LiveQueue(redis_url) as queue:
+        job_id = queue.add()
+        watch = stub.WatchJob(GetJobRequest(id=job_id), metadata=as_metadata(bearer(Role.OPERATOR)), timeout=30)
+        await eventually(lambda: queue.field(job_id, "waiters"), within_s=30)
+
+        queue.kill(job_id)
+
+    assert [message.state async for message in watch] == ["ready", "dead"]
 
 
 async def test_a_watch_ends_when_the_caller_may_no_longer_read_the_job(

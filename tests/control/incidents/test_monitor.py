@@ -1,69 +1,40 @@
-"""The rules on data from Redis."""
+"""When the monitor reads its signals, and when checks wait for that."""
 
-from dataclasses import replace
-from datetime import timedelta
-from unittest.mock import AsyncMock
+import asyncio
 
 import pytest
-import redis
 
-from leaseforge import Schedule
-from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.features.schedules.actions import save_schedule
-from leaseforge.model.keys import queue_key
-from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge_control.incidents import rules
-from leaseforge_control.incidents.store import sync_incidents
-from leaseforge_control.live.poller import Live
-from tests.api.support import kill_job, report_worker
-from tests.support.server_reports import HEALTHY
+from leaseforge_control.background.incident_evaluator import IncidentEvaluator
+from leaseforge_control.incidents.model import Signals
+from leaseforge_control.incidents.monitor import IncidentMonitor
+from leaseforge_control.live.snapshot import Snapshot
+from tests.support import eventually
 
 
-async def counts(live: Live) -> dict[str, int | None]:
-    return {incident.key: incident.count for incident in (await live.snapshot()).incidents if incident.queue}
-
-
-async def test_faults_in_redis_open_incidents(
-    store: Store, redis_client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+async def test_pages_use_the_signals_of_the_evaluator_and_wait_only_after_a_change(
+    store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rules, "BEHIND_S", 0)
-    await store.run(enqueue_jobs([new_job(name) for name in ("echo", "resize", "resize")]))
-    await report_worker(store, "one")
-    for name in ("early", "late", "later"):
-        await store.run(save_schedule(name, new_job("echo"), Schedule("0 3 * * *")))
-    redis_client.zadd(queue_key("default", "schedules"), {"late": 1000, "later": 2000})
+    reads, may_answer = [], asyncio.Event()
 
-    assert await counts(Live(store)) == {
-        "unknown_type:default:resize": 2,
-        "queue_behind:default": 3,
-        "schedule_late:default:late": None,
-        "schedule_late:default:later": None,
-    }
+    async def read_signals(*_: object) -> Signals:
+        reads.append(1)
+        await may_answer.wait()
+        return Signals()
 
+    monkeypatch.setattr("leaseforge_control.incidents.monitor.read_signals", read_signals)
+    monitor = IncidentMonitor(store, ttl_s=3600, journal_error=str, failovers=None)
+    evaluator, snapshot = IncidentEvaluator(store, monitor), Snapshot.of([], [])
+    may_answer.set()
+    await evaluator.evaluate(snapshot)
+    may_answer.clear()
+    evaluating = asyncio.create_task(evaluator.evaluate(snapshot))
+    await eventually(lambda: len(reads) == 2)
 
-async def test_signals_are_cached_until_an_operator_acts(store: Store) -> None:
-    live = Live(store, every_s=3600)
-    await live.snapshot()
-    await kill_job(store, "mail")
-    assert await counts(live) == {}
+    await monitor.check(snapshot)
+    assert len(reads) == 2
 
-    live.refresh()
-
-    assert list((await counts(live)).values()) == [1]
-    assert (await live.snapshot()).new_failures == 1
-
-
-@pytest.mark.parametrize(("minutes_ago", "is_shown"), [(None, True), (50, True), (70, False)])
-async def test_a_failover_is_shown_for_an_hour_after_any_server_saw_it(
-    store: Store, monkeypatch: pytest.MonkeyPatch, minutes_ago: int | None, is_shown: bool
-) -> None:
-    monkeypatch.setattr(store, "servers", AsyncMock(return_value=[replace(HEALTHY, promotion_id="a1")]))
-    if minutes_ago:
-        first = await Live(store).snapshot()
-        opened_at = first.now - timedelta(minutes=minutes_ago)
-        earlier = [replace(incident, since=opened_at) for incident in first.incidents]
-        for found, now in ((earlier, opened_at), ((), opened_at), ((), first.now)):
-            await store.run(sync_incidents(found, now))
-
-    assert ("failover:a1" in {incident.key for incident in (await Live(store).snapshot()).incidents}) is is_shown
+    monitor.expire()
+    may_answer.set()
+    await asyncio.gather(evaluating, monitor.check(snapshot), monitor.check(snapshot))
+    assert len(reads) == 3

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import structs
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.statistics.history import (
     DAY_S,
@@ -95,6 +95,14 @@ def test_waiting_jobs_keep_their_peak_and_gaps_stay_empty(live_queue: LiveQueue)
         [waiting] = live_queue.run(get_waiting([live_queue.name], seconds=12 * step, step=step))
         assert (len(waiting.values), waiting.values[0]) == (12, None)
         assert 3 in waiting.values
+
+
+def test_a_long_catch_up_adds_up_all_queues_in_several_steps(live_queue: LiveQueue) -> None:
+    live_queue.run(enqueue_jobs([new_job("work", queue=f"queue-{number}") for number in range(6)]))
+
+    live_queue.run(roll_up_all(holder="one", missed_s=7200))
+
+    assert sum(point.enqueued for point in live_queue.run(get_throughput()).points) == 6
 
 
 def test_latest_releases_keep_their_first_start(live_queue: LiveQueue) -> None:

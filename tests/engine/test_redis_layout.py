@@ -150,6 +150,14 @@ def lived(live_queue: LiveQueue, redis_url: str) -> LiveQueue:
     live_queue.add(priority=20, key="other")
     live_queue.add(priority=19)
     live_queue.claim(3)
+    live_queue.run(configure_queue(live_queue.name, {"key_rate": 0.001}))
+    live_queue.add(priority=20, key="slow")
+    live_queue.claim_one()
+    live_queue.run(pause_queue(live_queue.name, key="other"))
+    live_queue.raw.hset(live_queue.key("meta"), "resumed:slow", 1)
+    live_queue.run(create_batch([], new_job("then", queue=live_queue.name, expires_ms=60_000)))
+    for _ in range(2):
+        live_queue.add(unique_key="burst", debounce_ms=60_000)
     live_queue.run(cancel_job(live_queue.add(key="acme"), action_id="op"))
     live_queue.run(pause_queue(live_queue.name))
     live_queue.run(save_schedule("nightly", new_job("work", queue=live_queue.name), Schedule("0 3 * * *")))
@@ -202,7 +210,9 @@ def test_every_field_of_a_record_is_on_the_page_and_every_one_on_the_page_exists
 
 
 def test_every_field_of_meta_is_on_the_page_and_every_one_on_the_page_exists(lived: LiveQueue) -> None:
-    assert {field.decode() for field in lived.raw.hgetall(lived.key("meta"))} == set(table("A queue's `meta`"))
+    fields = {re.sub(":.*", ":<key>", field.decode()) for field in lived.raw.hgetall(lived.key("meta"))}
+
+    assert fields == set(table("A queue's `meta`"))
 
 
 def test_every_key_of_no_queue_is_on_the_page_and_every_one_on_the_page_exists(lived: LiveQueue) -> None:

@@ -163,7 +163,7 @@ def _record_problems(seen: Snapshot, job_id: str, record: Mapping[str, str], pla
     state = record.get("was", state)
     if (state in TERMINAL) != ("finished_at" in record):
         found.append(f"{job_id} is {state}, finished_at is {record.get('finished_at')}")
-    if (state == "dead") != ("reason" in record):
+    if (state == "dead") != ("reason" in record) and (state, record.get("reason")) != ("cancelled", "expired"):
         found.append(f"{job_id} is {state}, its reason is {record.get('reason')}")
     payloads = ("payload" in record) + (f"{job_id}:in" in seen.parts)
     if state != "dead" and not payloads:
@@ -308,8 +308,11 @@ def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:
         record = seen.records.get(holder, {})
         if record.get("unique_key") != unique_key or record.get("state") in TERMINAL:
             yield f"unique key {unique_key} is held by {holder}, which is {record.get('state', 'gone')}"
+    debounced = {record["unique_key"] for record in seen.records.values() if "debounce_until" in record}
     for job_id, record in seen.records.items():
         unique_key = record.get("unique_key")
+        if unique_key in debounced:
+            continue  # a new job takes the key over from one that it cannot change
         if unique_key and record.get("state") not in TERMINAL and found.holders.get(unique_key) != job_id:
             yield f"{job_id} is {record.get('state')} and does not hold its unique key {unique_key}"
 

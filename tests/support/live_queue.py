@@ -225,6 +225,13 @@ class LiveQueue:
         """Lets jobs of a state have ended that long ago."""
         self._move(state, job_ids, self.now_ms() - by_ms)
 
+    def age_key_rates(self, by_ms: int) -> None:
+        """Lets time pass for the rates and timers of all keys."""
+        for key in self.raw.keys(self.key("rate:*")):
+            self.raw.set(key, float(self.raw.get(key)) - by_ms, keepttl=True)
+        for key in self.raw.zrange(self.key("freed_keys"), 0, -1):
+            self.raw.zincrby(self.key("freed_keys"), -by_ms - 1, key)
+
     def sweep_stopped(self, *, ago_ms: int) -> None:
         """Lets the last tick be that long ago."""
         self.raw.hset(self.key("meta"), "swept_at", self.now_ms() - ago_ms)

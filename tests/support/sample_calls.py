@@ -36,10 +36,13 @@ from leaseforge.core.transitions.journal_setting import disable_journal, queue_s
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import (
     configure_call,
+    hold_paused_call,
     pause_call,
+    pause_key_call,
     purge_call,
     purge_dead_call,
     resume_call,
+    resume_key_call,
 )
 from leaseforge.core.transitions.restart import restart_call
 from leaseforge.core.transitions.waiting import reprioritise_call, reschedule_call
@@ -167,6 +170,9 @@ def sample_calls(*, queue: str = QUEUE, job_id: str = JOB, token: str = "1.w1") 
         "register_worker": register_worker(REPORT),
         "deregister_worker": deregister_worker("w1", (queue, "other")),
         "pause": pause_call(queue),
+        "pause_key": pause_key_call(queue, "acme"),
+        "hold_paused": hold_paused_call(queue),
+        "resume_key": resume_key_call(queue, "acme"),
         "resume": resume_call(queue),
         "purge": purge_call(queue, sequence=1_000_000, as_of_ms=2**50),
         "purge_dead": purge_dead_call(queue, before_ms=2**50),

@@ -36,4 +36,6 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     batch_queue: str | None = None
     members: Members | None = None
     has_key_limit: bool = False
+    expires_in_ms: int | None = None
+    """The time from the claim until the attempt may no longer start."""
     is_child: bool = False

@@ -128,6 +128,8 @@ def read_job(
         unique_key=fields.get("unique_key"),
         unique_for=int_or_zero(fields.get("unique_ttl")) / 1000 or None,
         key=fields.get("key"),
+        expires_at=datetime_or_none(fields.get("expires_at")),
+        debounce_until=datetime_or_none(fields.get("debounce_until")),
         key_limit=int_or_zero(fields.get("key_limit")) or None,
         cancel_requested=fields.get("cancel_requested") == "1",
         progress=read_progress(fields.get("progress"), fields.get("progress_at")),

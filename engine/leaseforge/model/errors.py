@@ -103,6 +103,8 @@ class JobFailed(LeaseforgeError):
     def __init__(self, job: "Job") -> None:
         self.job = job
         cause = f": {job.error.kind}: {job.error.message}" if job.error and job.state == "dead" else ""
+        if job.reason == "expired":
+            cause = ": it expired"
         super().__init__(f"job {job.id} ({job.type}) is {job.state}{cause}")
 
 

@@ -2,6 +2,7 @@
 
 import difflib
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any, Unpack
 
 from leaseforge import compat
@@ -17,8 +18,17 @@ _DURATIONS: Mapping[str, tuple[str, int, int]] = {
     "max_retry_delay": ("backoff_cap_ms", 0, limits.MAX_BACKOFF_MS),
     "keep_result": ("keep_result_ms", 1000, limits.MAX_KEEP_RESULT_MS),
     "unique_for": ("unique_ttl_ms", 1000, limits.MAX_UNIQUE_TTL_MS),
+    "debounce": ("debounce_ms", 1, limits.MAX_DEBOUNCE_MS),
+    "debounce_for": ("debounce_for_ms", 1, limits.MAX_DEBOUNCE_FOR_MS),
+    "expires": ("expires_ms", 1, limits.MAX_DELAY_MS),
 }
 """The argument of `new_job` for each duration, with its lowest and highest value in milliseconds."""
+_OPTION_NAMES = {
+    "unique_key": "unique",
+    "expires_at": "expires",
+    "debounce_ms": "debounce",
+    "debounce_for_ms": "debounce_for",
+}
 _PLAIN = frozenset({"queue", "priority"})
 _UNCHANGED = JobOptions.__annotations__.keys() - {*_DURATIONS, "tags", "unique"}
 
@@ -56,7 +66,7 @@ def job_from_options(
     try:
         job = new_job(name, payload, **arguments)
     except BadInput as error:
-        problems += [FieldProblem("unique", p.message) if p.field == "unique_key" else p for p in error.problems]
+        problems += [FieldProblem(_OPTION_NAMES.get(p.field, p.field), p.message) for p in error.problems]
         raise type(error)(problems) from None
     if problems:
         raise BadInput(problems)
@@ -73,6 +83,8 @@ def _to_argument(option: str, value: Any) -> dict[str, Any]:
         raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
     if value is None:
         return {}
+    if option == "expires" and isinstance(value, datetime):
+        return {"expires_at": value}
     if option in _DURATIONS:
         argument, low, high = _DURATIONS[option]
         ms = to_ms(value, option)

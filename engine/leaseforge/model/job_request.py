@@ -43,6 +43,12 @@ class SharedOptions(TypedDict, total=False):
     retry_delay: Seconds | None
     max_retry_delay: Seconds | None
     keep_result: Seconds | None
+    debounce: Seconds | None
+    """With `unique`: the job waits this long. Each further request replaces its payload and starts the wait again."""
+    debounce_for: Seconds | None
+    """The job is due at most this long after the first request. Default: ten times `debounce`."""
+    expires: Seconds | datetime | None
+    """No attempt starts after this time. A duration counts from the job's first due time."""
 
 
 class JobOptions(SharedOptions, total=False):
@@ -184,11 +190,15 @@ class NewJob(Generic[Out]):
     """For the idempotency key: the options as layout 1 encoded them, if the request names a kind of backoff."""
     bulk_position: int | None = field(default=None, compare=False, repr=False)
     """For the idempotency key: the position of the job, if the key covers a whole list."""
+    debounce_ms: int | None = None
+    debounce_for_ms: int | None = None
+    expires_ms: int | None = None
+    expires_at: datetime | None = None
 
     @property
     def delay(self) -> float:
         """Seconds until the job starts."""
-        return self.delay_ms / 1000
+        return (self.debounce_ms or self.delay_ms) / 1000
 
 
 @dataclass(frozen=True, init=False)

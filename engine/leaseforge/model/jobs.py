@@ -193,6 +193,10 @@ class Job:
     is_in_journal: bool = False
     unique_for: float | None = None
     """The longest time for which the job holds its `unique_key`, in seconds."""
+    expires_at: datetime | None = None
+    """No attempt starts after this time. The job is then cancelled with the `reason` expired."""
+    debounce_until: datetime | None = None
+    """For a debounced job: the latest due time that further requests can give it."""
     step: str | None = None
     """Name of the job's open wait, or else of its newest step."""
     earlier_failures: int = 0

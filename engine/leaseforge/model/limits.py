@@ -35,6 +35,12 @@ MAX_DELAY_MS = 10 * 365 * 86_400_000
 """Ten years. A longer delay is probably a mistake in the unit."""
 
 MAX_KEY_LIMIT = 1_000_000
+MAX_PAUSED_KEYS = 100
+"""For each queue. Every script of the queue reads them with its settings."""
+MAX_DEBOUNCE_MS = 30 * 86_400_000
+MAX_DEBOUNCE_FOR_MS = 365 * 86_400_000
+DEBOUNCE_FACTOR = 10
+"""Without `debounce_for`, a burst delays its job by at most this many times `debounce`."""
 MAX_UNIQUE_TTL_MS = 30 * 86_400_000
 MAX_FOLLOW_UPS = 200
 MAX_FOLLOW_UP_BYTES = 4 * 1024 * 1024

@@ -15,10 +15,13 @@ LIMIT_BOUNDS: Mapping[str, tuple[float, float]] = {
     "dead_keep": (0, 10_000_000),
     "key_limit": (1, limits.MAX_KEY_LIMIT),
     "stuck_after_ms": (1000, 365 * 86_400_000),
+    "key_rate": (0.001, limits.MAX_RATE),
 }
 """Lowest and highest value of each limit."""
 LIMIT_NAMES = tuple(LIMIT_BOUNDS)
 """In the order of the arguments of configure.lua."""
+RATES = ("rate", "key_rate")
+"""The limits that need not be whole numbers."""
 
 
 def check_limits(changes: Mapping[str, float | None]) -> Mapping[str, float | None]:
@@ -28,8 +31,8 @@ def check_limits(changes: Mapping[str, float | None]) -> Mapping[str, float | No
         bounds = LIMIT_BOUNDS.get(name)
         if bounds is None:
             problems.append(FieldProblem(name, f"is not a limit: use {', '.join(LIMIT_NAMES)}"))
-        elif value is not None and not _is_within(value, bounds, is_integer=name != "rate"):
-            kind = "a number" if name == "rate" else "a whole number"
+        elif value is not None and not _is_within(value, bounds, is_integer=name not in RATES):
+            kind = "a number" if name in RATES else "a whole number"
             problems.append(FieldProblem(name, f"must be {kind} from {bounds[0]:,} to {bounds[1]:,}"))
     if problems:
         raise BadInput(problems)

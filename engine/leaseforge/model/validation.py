@@ -55,6 +55,10 @@ def new_job(
     durability: Durability | str = Durability.LOCAL,
     key: str | None = None,
     key_limit: int | None = None,
+    debounce_ms: int | None = None,
+    debounce_for_ms: int | None = None,
+    expires_ms: int | None = None,
+    expires_at: datetime | None = None,
 ) -> NewJob:
     """Creates a job for the task `type` and checks all its fields. Nothing is stored yet.
 
@@ -86,6 +90,8 @@ def new_job(
         key,
         key_limit,
     )
+    job.debounce_ms, job.debounce_for_ms = debounce_ms, debounce_for_ms
+    job.expires_ms, job.expires_at = expires_ms, expires_at
     check_job(job)
     if idempotency_key is not None and not isinstance(payload, _ENCODED):
         job.sorted_payload = sort_sets(payload, body)
@@ -137,6 +143,14 @@ def check_action_id(action_id: str) -> None:
     problems = name_problems("action_id", action_id, limits.MAX_OPERATION_BYTES)
     if problems:
         raise BadInput(problems)
+
+
+def check_key(key: str) -> str:
+    """Returns the key of a job as a plain string. Raises BadInput."""
+    key = to_plain(key)
+    if problems := name_problems("key", key, limits.MAX_KEY_BYTES):
+        raise BadInput(problems)
+    return key
 
 
 def check_replay(action_id: str, payload: bytes | None) -> None:
@@ -212,6 +226,10 @@ def _job_problems(job: NewJob) -> list[FieldProblem]:
         problems += _integer_problems("unique_ttl_ms", job.unique_ttl_ms, 1000, limits.MAX_UNIQUE_TTL_MS)
     if job.key is not None or job.key_limit is not None:
         problems += _fairness_problems(job)
+    if job.debounce_ms is not None or job.debounce_for_ms is not None:
+        problems += _debounce_problems(job)
+    if job.expires_ms is not None or job.expires_at is not None:
+        problems += _expiry_problems(job)
     if job.created_by is not None:
         problems += name_problems("created_by", job.created_by, limits.MAX_KEY_BYTES)
     if job.traceparent is not None and not is_traceparent(job.traceparent):
@@ -267,6 +285,32 @@ def _fairness_problems(job: NewJob) -> Iterator[FieldProblem]:
         yield from _integer_problems("key_limit", job.key_limit, 1, limits.MAX_KEY_LIMIT)
         if job.key is None:
             yield FieldProblem("key_limit", "needs the option key")
+
+
+def _debounce_problems(job: NewJob) -> Iterator[FieldProblem]:
+    if job.debounce_ms is None:
+        yield FieldProblem("debounce_for_ms", "needs the option debounce")
+        return
+    problems = _integer_problems("debounce_ms", job.debounce_ms, 1, limits.MAX_DEBOUNCE_MS)
+    if job.debounce_for_ms is not None:
+        problems += _integer_problems("debounce_for_ms", job.debounce_for_ms, 1, limits.MAX_DEBOUNCE_FOR_MS)
+        if not problems and job.debounce_for_ms < job.debounce_ms:
+            yield FieldProblem("debounce_for_ms", "must be at least as long as debounce")
+    yield from problems
+    if job.unique_key is None:
+        yield FieldProblem("debounce_ms", "needs a unique key, which names the burst")
+    if job.delay_ms or job.at is not None:
+        yield FieldProblem("debounce_ms", "cannot be combined with a delay or a start time")
+
+
+def _expiry_problems(job: NewJob) -> Iterator[FieldProblem]:
+    at = job.expires_at
+    if at is None:
+        yield from _integer_problems("expires_ms", job.expires_ms, 1, limits.MAX_DELAY_MS)
+    elif job.expires_ms is not None:
+        yield FieldProblem("expires_at", "cannot be combined with a duration to expire")
+    elif not isinstance(at, datetime) or at.tzinfo is None or not 1971 <= at.year <= 2200:
+        yield FieldProblem("expires_at", "must be a time with a time zone, from 1971 to 2200")
 
 
 def _option_problems(options: Options) -> Iterator[FieldProblem]:

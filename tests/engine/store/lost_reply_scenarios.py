@@ -11,7 +11,7 @@ from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job, requeue_job, restore_job
 from leaseforge.core.transitions.job_actions import promote_job as engine_promote_job
 from leaseforge.core.transitions.journal_setting import enable_journal
-from leaseforge.core.transitions.queue_actions import configure_queue, purge_dead_jobs
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_dead_jobs, resume_queue
 from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.steps import (
     load_steps_call,
@@ -96,6 +96,16 @@ async def configure(door: AnyStore, live_queue: LiveQueue) -> None:
     assert await door.run(configure_queue(live_queue.name, {"max_running": 3})) is ResultCode.OK
 
     assert (await door.run(get_queue(live_queue.name))).limits.max_running == 3
+
+
+async def pause_key(door: AnyStore, live_queue: LiveQueue) -> None:
+    job_id = live_queue.add(key="acme")
+
+    await door.run(pause_queue(live_queue.name, key="acme"))
+    assert live_queue.job(job_id).waits_for == "key"
+    await door.run(resume_queue(live_queue.name, key="acme"))
+
+    assert live_queue.ready() == [job_id]
 
 
 async def speak(door: AnyStore, live_queue: LiveQueue) -> None:
@@ -295,6 +305,7 @@ SCENARIOS: dict[Callable[[AnyStore, LiveQueue], Awaitable[None]], set[str]] = {
     cancel: {"cancel"},
     restart: {"restart"},
     configure: {"configure"},
+    pause_key: {"pause_key", "hold_paused", "resume_key"},
     speak: {"progress", "log"},
     forward: {"register_queue", "read_outbox", "enqueue", "remove_forwarded", "expire_forwarded"},
     steps: {"save_step", "load_steps", "signal_job", "receive_replies", "answer_wait"},

@@ -1,4 +1,4 @@
-"""Reads the keys of a queue that have reached their limit."""
+"""Reads the keys of a queue that are paused or have reached a limit."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,12 +11,13 @@ from leaseforge.store.call import Call, Plan, script_call
 
 @dataclass(frozen=True, slots=True)
 class HeldKey:
-    """A key with `held` jobs that wait for a slot. `limit` is missing just after an operator removed it."""
+    """A key with `held` jobs. `limit` is its limit of running jobs, if it has one."""
 
     key: str
     held: int
     running: int
     limit: int | None
+    paused: bool = False
 
 
 def list_held_keys(queue: str, *, offset: int = 0, limit: int = 50) -> Plan[Page[HeldKey]]:
@@ -31,7 +32,10 @@ def held_keys_call(queue: str, offset: int, limit: int) -> Call[Page[HeldKey]]:
 
     def read(raw: Sequence[Any]) -> Page[HeldKey]:
         total, rows = raw
-        keys = tuple(HeldKey(key.decode(errors="replace"), *numbers) for key, *numbers in rows)
+        keys = tuple(
+            HeldKey(key.decode(errors="replace"), held, running, limit, bool(paused))
+            for key, held, running, limit, paused in rows
+        )
         return Page(keys, total, offset, limit)
 
     args = (("offset", offset), ("limit", limit))

@@ -13,7 +13,7 @@ from leaseforge.model.errors import QueueNotFound, WrongKeyType
 from leaseforge.model.jobs import JobState
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.limits import MAX_PAUSE_MS
-from leaseforge.model.queue_limits import LIMIT_NAMES
+from leaseforge.model.queue_limits import LIMIT_NAMES, RATES
 from leaseforge.model.validation import check_queue_name, queue_name_problem
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
@@ -28,6 +28,7 @@ class QueueLimits:
     can save up `burst` of them (default: a tenth of the rate). Completed and cancelled jobs are deleted after `keep_ms`
     or when there are more than `keep` of each. `dead_keep_ms` and `dead_keep` are the same for dead jobs.
     `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
+    `key_rate` limits the claims per second of each key. Jobs without a key have neither limit.
     A job that runs longer than `stuck_after_ms` opens an incident. It is not stopped.
     """
 
@@ -40,6 +41,7 @@ class QueueLimits:
     dead_keep: int | None = None
     key_limit: int | None = None
     stuck_after_ms: int | None = None
+    key_rate: float | None = None
 
     @property
     def keep_for(self) -> float | None:
@@ -55,6 +57,16 @@ class QueueLimits:
     def stuck_after(self) -> float | None:
         """`stuck_after_ms` in seconds."""
         return None if self.stuck_after_ms is None else self.stuck_after_ms / 1000
+
+
+@dataclass(frozen=True, slots=True)
+class PausedKey:
+    """A key whose jobs do not start, with the number of its `held` jobs. `by` is the user who paused it, or ''."""
+
+    key: str
+    held: int
+    until: datetime | None
+    by: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,13 +91,20 @@ class QueueInfo:
     error: str = ""
     claimed_ahead: int = 0
     held: int = 0
-    """Number of the scheduled jobs that wait for a slot of their key."""
+    """Number of the scheduled jobs whose key is paused or at a limit."""
     paused_until: datetime | None = None
     paused_by: str = ""
+    paused_keys: tuple[PausedKey, ...] = ()
+    """The key with the most held jobs comes first."""
+
+    @property
+    def held_by_pause(self) -> int:
+        """Number of the held jobs whose key is paused."""
+        return sum(paused.held for paused in self.paused_keys)
 
     @property
     def waiting(self) -> int:
-        """Number of the jobs that are due and have not started: ready, held by a key limit, or claimed ahead."""
+        """Number of the jobs that are due and have not started: ready, held, or claimed ahead."""
         return self.counts[JobState.READY] + self.held + self.claimed_ahead
 
     @property
@@ -163,7 +182,7 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
     def read(raw: Sequence[Any]) -> QueueInfo | None:
         if not raw:
             return None
-        now, pause, sequence, oldest, sizes, counts, limit_values, held = raw
+        now, pause, sequence, oldest, sizes, counts, limit_values, held, key_pauses = raw
         until_ms, user = pause or (0, b"")
         return QueueInfo(
             name=name,
@@ -175,11 +194,24 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
             as_of_ms=now,
             limits=_limits(limit_values),
             held=held,
-            paused_until=datetime.fromtimestamp(until_ms / 1000, UTC) if 0 < until_ms - now <= MAX_PAUSE_MS else None,
+            paused_until=_pause_end(until_ms, now),
             paused_by=user.decode(errors="replace"),
+            paused_keys=_paused_keys(key_pauses, now),
         )
 
     return script_call("read_queue", name, (), read)
+
+
+def _pause_end(until_ms: int, now_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(until_ms / 1000, UTC) if 0 < until_ms - now_ms <= MAX_PAUSE_MS else None
+
+
+def _paused_keys(rows: Sequence[Any], now_ms: int) -> tuple[PausedKey, ...]:
+    keys = (
+        PausedKey(key.decode(errors="replace"), held, _pause_end(until_ms, now_ms), user.decode(errors="replace"))
+        for key, until_ms, user, held in rows
+    )
+    return tuple(sorted(keys, key=lambda paused: (-paused.held, paused.key)))
 
 
 def _damaged_queue(name: str, error: WrongKeyType) -> QueueInfo:
@@ -193,4 +225,4 @@ def _limits(values: Sequence[bytes | None]) -> QueueLimits:
         with suppress(ValueError):  # scripts ignore damaged limits too
             if value is not None and isfinite(number := float(value)):
                 numbers[name] = number
-    return QueueLimits(**{name: number if name == "rate" else int(number) for name, number in numbers.items()})  # type: ignore[arg-type]  # only `rate` is a float
+    return QueueLimits(**{name: number if name in RATES else int(number) for name, number in numbers.items()})  # type: ignore[arg-type]  # only rates are floats

@@ -1,9 +1,9 @@
--- read_held_keys: reads a page of the keys whose jobs wait for a slot, the key with the most jobs first
+-- read_held_keys: reads a page of the keys with held jobs, the key with the most jobs first
 --
 -- keys guard, held_keys
 -- ARGV[1] offset int keys to skip
 -- ARGV[2] limit  int maximum number of keys
--- returns number of all such keys; per key: key, held jobs, running jobs, limit of its next job or nil
+-- returns number of all such keys; per key: key, held jobs, running jobs, limit of its next job or nil, 1 if it is paused
 -- flags no-writes
 -- uses queue
 local function read_held_keys(K, A)
@@ -14,7 +14,7 @@ local function read_held_keys(K, A)
     local first = redis.call('ZRANGE', PREFIX .. 'held:' .. key, 0, 0)[1]
     local record = first and read_record(entry_id(first), 'key_limit')
     rows[#rows + 1] = { key, int_or_zero(found[i + 1]), redis.call('SCARD', PREFIX .. 'slots:' .. key),
-      key_limit_of(read_meta(), record and record[2]) or false }
+      key_limit_of(read_meta(), record and record[2]) or false, read_meta()['paused:' .. key] and 1 or 0 }
   end
   return { redis.call('ZCARD', K.held_keys), rows }
 end

@@ -4,7 +4,7 @@
 -- While keys take turns, any job may be the oldest. The script then also looks at the first 50 jobs and the last one.
 --
 -- keys guard, meta, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted
--- returns now, {end or 0, user} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs; or empty
+-- returns now, {end or 0, user} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs, {key, end or 0, user, held jobs} of each paused key; or empty
 -- flags no-writes
 -- uses queue
 
@@ -37,23 +37,35 @@ local function oldest_ready(K, has_turns)
   return oldest
 end
 
+local function read_key_pauses()
+  local pauses = {}
+  for _, pause in ipairs(list_key_pauses(read_meta())) do
+    if pause[2] <= 0 or pause[2] > NOW then
+      pause[4] = int_or_zero(redis.pcall('ZCARD', PREFIX .. 'held:' .. pause[1]))
+      pauses[#pauses + 1] = pause
+    end
+  end
+  return pauses
+end
+
 local function read_queue(K, A)
   local meta = redis.call('HMGET', K.meta, 'paused', 'seq', 'max_running', 'rate', 'burst', 'keep_ms', 'keep',
-    'dead_keep_ms', 'dead_keep', 'key_limit', 'stuck_after_ms', 'held', 'turns_from', 'paused_until', 'paused_by')
+    'dead_keep_ms', 'dead_keep', 'key_limit', 'stuck_after_ms', 'key_rate', 'held', 'turns_from', 'paused_until',
+    'paused_by', 'paused_keys')
   if not meta[2] and redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
   local limits, sizes = {}, {}
-  for i = 3, 11 do
+  for i = 3, 12 do
     limits[i - 2] = meta[i] or false
   end
   for i, state in ipairs({ 'ready', 'running', 'scheduled', 'retrying', 'completed', 'cancelled', 'dead', 'deleted' }) do
     sizes[i] = redis.call('ZCARD', K[state])
   end
-  local oldest = sizes[1] > 0 and oldest_ready(K, meta[13]) or -1
+  local oldest = sizes[1] > 0 and oldest_ready(K, meta[14]) or -1
   -- A queue without workers has no sweep that would end its pause.
-  local until_ms = int_or_zero(meta[14])
-  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[15] or '' } or {}
+  local until_ms = int_or_zero(meta[15])
+  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[16] or '' } or {}
   return { NOW, pause, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
-    math.max(0, int_or_zero(meta[12])) }
+    math.max(0, int_or_zero(meta[13])), meta[17] and read_key_pauses() or {} }
 end

@@ -12,8 +12,8 @@ local SOON_MS = 5000
 
 local function check_idle(K, A)
   local prefix, bucket = string.sub(K.meta, 1, -#'meta' - 1), math.floor(NOW / 10000)
-  local rolled, paused = unpack(redis.call('HMGET', K.meta, 'rolled', 'paused'))
-  if paused or (tonumber(rolled) or 0) <= bucket - 3 then
+  local rolled, paused, paused_keys = unpack(redis.call('HMGET', K.meta, 'rolled', 'paused', 'paused_keys'))
+  if paused or paused_keys or (tonumber(rolled) or 0) <= bucket - 3 then
     return 0
   end
   local stats = prefix .. 'stats:10:'

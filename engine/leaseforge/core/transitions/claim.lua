@@ -1,9 +1,9 @@
--- claim: ready -> running | scheduled
+-- claim: ready -> running | scheduled | cancelled
 --
 -- Claims up to `want` jobs, highest priority first, then oldest first. Each gets a lease and a new fencing token. A
 -- claim never exceeds the queue's limits for running jobs and for claims per second.
 --
--- A job whose key has no free slot is held in `scheduled` until a slot is free: see lib/fairness.lua.
+-- A job whose key is paused or at a limit is held in `scheduled`: see lib/fairness.lua. An expired job is cancelled.
 --
 -- A worker numbers its claims. If a reply was lost, it sends the same number again: no new job is claimed. It gets the
 -- jobs of the first try that still run under their tokens, with new leases. An older number claims nothing.
@@ -17,21 +17,22 @@
 -- ARGV[2] number   int   the exchange's number within the run and queue
 -- ARGV[3] lease_ms int   length of the lease
 -- ARGV[4] want     int   maximum number of jobs, 0 to 200
--- returns status (ok, empty, paused, already_done), ms until the rate limit allows a claim or nil, 1 if more can be claimed, jobs
+-- returns status (ok, empty, paused, already_done), ms until a rate limit allows a claim or nil, 1 if more can be claimed, jobs
 -- Each job is id, token, attempt, payload, type, created_at, ready_at, and a list of optional fields if it has any.
 -- flags allow-oom
--- uses queue
+-- uses queue, expiry
 
 -- A claim stops before its payloads exceed this size.
 local CLAIM_BYTES = 4194304
--- It stops looking behind held jobs after this many entries. The next claim continues.
+-- It stops looking behind held and expired jobs after this many entries. The next claim continues.
 local CLAIM_ENTRIES = 400
 
 -- A job is one table from reading to the reply, because a new table costs time. Redis sends it up to the first nil, so
 -- the columns from 10 on stay in the script.
 local TOKEN, ATTEMPTS, PAYLOAD, TYPE, READY_AT, OPTIONALS, STATE, SEQ, REV, RECORD = 2, 3, 4, 5, 7, 8, 10, 11, 12, 13
 local COLUMNS = { token = TOKEN, attempts = ATTEMPTS, type = TYPE, created_at = 6, ready_at = READY_AT, state = STATE,
-  payload = PAYLOAD, seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit' }
+  payload = PAYLOAD, seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit',
+  expires_at = 'expires_at' }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true, reply_as = true }
@@ -43,6 +44,16 @@ local function add_optional(job, name, value)
     fields[#fields + 1] = value
   else
     job[OPTIONALS] = { name, value }
+  end
+end
+
+-- Adds the optional fields that depend on the claim.
+local function add_limits(job)
+  if job.key_limit then
+    add_optional(job, 'key_limit', job.key_limit)
+  end
+  if deadline_of(job.expires_at) < math.huge then
+    add_optional(job, 'expires_in', text(deadline_of(job.expires_at) - NOW))
   end
 end
 
@@ -73,9 +84,7 @@ local function repeat_last_claim(K, run_id, fence, ids, lease)
     local job = read_job(id)
     if job and job[STATE] == 'running' and job[TOKEN] == text(fence + i - 1) .. '.' .. run_id then
       job[ATTEMPTS], job[PAYLOAD] = int_or_zero(job[ATTEMPTS] or '1'), read_payload(id) or ''
-      if job.key_limit then
-        add_optional(job, 'key_limit', job.key_limit)
-      end
+      add_limits(job)
       jobs[#jobs + 1] = job
       scores[#scores + 1] = text(NOW + lease)
       scores[#scores + 1] = id
@@ -93,12 +102,12 @@ local function repeat_last_claim(K, run_id, fence, ids, lease)
 end
 
 -- Reads from the front of `ready`. Returns up to `limit` jobs with their payloads, id and fault of each unreadable job,
--- and the number of entries that the caller must remove.
+-- the number of entries that the caller must remove, and the ids of expired jobs or nil.
 local function select_jobs(K, meta, limit)
   local entries = limit > 0 and redis.call('ZRANGE', K.ready, '0', text(limit - 1)) or {}
   local jobs, payload_keys, corrupt = {}, {}, {}
   local n, used, bytes = 0, 0, 0
-  local used_slots, held_keys
+  local keys, expired
   while n < limit and entries[used + 1] do
     local entry = entries[used + 1]
     local id = entry_id(entry)
@@ -107,40 +116,40 @@ local function select_jobs(K, meta, limit)
       corrupt[#corrupt + 1] = { id, fault or 'sequence_missing' }
     elseif job[STATE] ~= 'ready' or ready_member(job[SEQ], id) ~= entry then
       count('dropped')
+    elseif job.expires_at and deadline_of(job.expires_at) <= NOW then
+      expired = expired or {}
+      expired[#expired + 1] = id
     else
       local size = job.size and tonumber(job.size) or 16384
       if bytes + size > CLAIM_BYTES and n > 0 then
         break
       end
       if job.key then
-        used_slots, job.key_limit = used_slots or {}, key_limit_of(meta, job.key_limit)
+        keys, job.key_limit = keys or { slots = {}, rates = {}, held = {} }, key_limit_of(meta, job.key_limit)
       end
-      if job.key and not take_slot(K, used_slots, id, job.key, job.key_limit) then
-        hold_job(K, entry, job.key, job[TYPE])
-        held_keys = held_keys or {}
-        held_keys[job.key] = true
+      if job.key and not admit_job(K, meta, keys, id, job.key, job.key_limit) then
+        hold_job(K, entry, job.key, job[TYPE], job.expires_at)
+        keys.held[job.key] = true
       else
         n, bytes = n + 1, bytes + size
         jobs[n] = job
         if not job[PAYLOAD] then
           payload_keys[#payload_keys + 1] = job[RECORD] .. ':in'
         end
-        if job.key_limit then
-          add_optional(job, 'key_limit', job.key_limit)
+        if job.key_limit or job.expires_at then
+          add_limits(job)
         end
       end
     end
     used = used + 1
-    if held_keys and n < limit and used == #entries and used < CLAIM_ENTRIES then
+    if (expired or (keys and next(keys.held))) and n < limit and used == #entries and used < CLAIM_ENTRIES then
       for i, further in ipairs(redis.call('ZRANGE', K.ready, used, used + 49)) do
         entries[used + i] = further
       end
     end
   end
-  if held_keys then
-    for key in pairs(held_keys) do
-      count_held(key)
-    end
+  if keys then
+    save_keys(meta, keys)
   end
   if payload_keys[1] then
     local payloads, last = redis.call('MGET', unpack(payload_keys)), #payload_keys
@@ -153,7 +162,7 @@ local function select_jobs(K, meta, limit)
       end
     end
   end
-  return jobs, corrupt, used
+  return jobs, corrupt, used, expired
 end
 
 -- Gives each job a token and a lease, and saves the claim for `repeat_last_claim`.
@@ -204,7 +213,7 @@ local function claim(K, A)
   if other_lane and cmsgpack.unpack(other_lane)[1] > number then
     return repeat_last_claim(K, run_id, 0, {}, lease)
   end
-  if meta.held then
+  if meta.held or meta.key_rate then
     return_held_jobs(K, meta)
   end
   local allowed, paused, bucket, rate = claim_limit(K, want + 1)
@@ -212,7 +221,7 @@ local function claim(K, A)
     return { 'paused', false, 0, {} }
   end
 
-  local jobs, corrupt, used_entries = select_jobs(K, meta, math.min(want, allowed))
+  local jobs, corrupt, used_entries, expired = select_jobs(K, meta, math.min(want, allowed))
   if used_entries > 0 then
     redis.call('ZREMRANGEBYRANK', K.ready, '0', text(used_entries - 1))
   end
@@ -225,6 +234,9 @@ local function claim(K, A)
   for i = 1, #corrupt do
     quarantine(K, corrupt[i][1], corrupt[i][2])
   end
+  if expired then
+    expire_jobs(expired)
+  end
   -- Each claim wakes at most one more worker, and only if jobs are left.
   local left = redis.call('ZCARD', K.ready) > 0
   local more = left and allowed > #jobs
@@ -234,6 +246,12 @@ local function claim(K, A)
   local wait = false
   if bucket and left and bucket - #jobs < 1 then
     wait = math.max(1, math.ceil((1 - bucket + #jobs) * 1000 / rate))
+  elseif meta.key_rate and not more then
+    wait = wait_for_keys()
+    -- This worker may be busy when the time comes. An idle one learns the time from its own claim.
+    if wait and #jobs == want and not left then
+      wake(K)
+    end
   end
   return { (#jobs > 0 and 'ok') or 'empty', wait, more and 1 or 0, jobs }
 end

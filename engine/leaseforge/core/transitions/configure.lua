@@ -12,6 +12,7 @@
 -- ARGV[7] dead_keep    int   maximum number of dead jobs
 -- ARGV[8] key_limit    int   maximum number of running jobs of one key
 -- ARGV[9] stuck_after_ms int run time after which a job is reported as stuck
+-- ARGV[10] key_rate    float claims per second of one key
 -- returns ok
 -- flags allow-oom
 -- uses queue
@@ -20,7 +21,7 @@ local function configure(K, A)
   -- Creates the queue, also if no limit is left.
   redis.call('HSETNX', K.meta, 'seq', '0')
   local changes = { max_running = A[1], rate = A[2], burst = A[3], keep_ms = A[4], keep = A[5],
-    dead_keep_ms = A[6], dead_keep = A[7], key_limit = A[8], stuck_after_ms = A[9] }
+    dead_keep_ms = A[6], dead_keep = A[7], key_limit = A[8], stuck_after_ms = A[9], key_rate = A[10] }
   for name, value in pairs(changes) do
     if value == '' then
       redis.call('HDEL', K.meta, name)
@@ -32,7 +33,7 @@ local function configure(K, A)
     -- A new rate limit starts with a full bucket.
     redis.call('HDEL', K.meta, 'tokens', 'tokens_at')
   end
-  if A[8] ~= '~' then
+  if A[8] ~= '~' or A[10] ~= '~' then
     ignore_damage(redis.pcall('ZUNIONSTORE', PREFIX .. 'freed_keys', 1, PREFIX .. 'held_keys'))
     return_held_jobs(K, read_meta())
   end

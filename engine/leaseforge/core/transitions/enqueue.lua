@@ -1,6 +1,6 @@
 -- enqueue: (nothing) -> ready | scheduled
 --
--- Stores up to 1,000 new jobs. It never changes an existing job. A job counts as a duplicate if its id exists, if its
+-- Stores up to 1,000 new jobs. Only lib/debounce.lua changes an existing job. A job counts as a duplicate if its id exists, if its
 -- idempotency key was used in the last 24 h for the same request, or if a live job holds its unique key. The answer
 -- then names the first job. An idempotency key that was used for another request is refused. A deleted job with the
 -- same id is erased.
@@ -11,11 +11,12 @@
 -- ARGV[1...] id text | type text | payload bytes | priority int32 | delay_ms int | extra msgpack map or empty
 -- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
 -- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.
--- uses queue
+-- uses queue, debounce
 -- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
+-- defers store_debounced, hold_paused_jobs
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
-  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from', 'reply_as' }
+  'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from', 'expires_at', 'reply_as' }
 local NO_FIELDS = {}
 
 -- Raises if `enqueue` would raise for these jobs. Scripts that write before they call `enqueue` call this first,
@@ -41,6 +42,14 @@ local function is_journal_full()
   return when_full == 'refuse' and not are_follow_ups and redis.call('XLEN', PREFIX .. 'changes') >= limit
 end
 
+local function take_idempotency_key(id, extra)
+  redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. (extra.idem_mark or ' ') .. id, 'PX', '86400000')
+  if extra.body_sorted then
+    -- A second key, because other processes of this layout allow nothing else in the first.
+    redis.call('SET', PREFIX .. 'idem:' .. extra.idem .. ':sorted', extra.body_sorted, 'PX', '86400000')
+  end
+end
+
 -- Returns the fields that few jobs have, and takes the job's unique key, idempotency key and place in a batch.
 local function store_extra(id, payload, priority, extra, due)
   local fields = {}
@@ -55,11 +64,13 @@ local function store_extra(id, payload, priority, extra, due)
     set('size', text(#payload))
   end
   if extra.idem then
-    redis.call('SET', PREFIX .. 'idem:' .. extra.idem, extra.body .. (extra.idem_mark or ' ') .. id, 'PX', '86400000')
-    if extra.body_sorted then
-      -- A second key, because other processes of this layout allow nothing else in the first.
-      redis.call('SET', PREFIX .. 'idem:' .. extra.idem .. ':sorted', extra.body_sorted, 'PX', '86400000')
-    end
+    take_idempotency_key(id, extra)
+  end
+  if extra.expires_ms then
+    set('expires_at', text(int_or_zero(due or NOW) + extra.expires_ms))
+  end
+  if extra.debounce_for then
+    set('debounce_until', text(NOW + extra.debounce_for))
   end
   index_job(id, extra, NOW_TEXT)
   if extra.unique or extra.key or extra.batch_queue or extra.reply_as then
@@ -122,13 +133,13 @@ local function choose_idem(extra)
 end
 
 -- Returns the answer for a job and the id that it names. `taken` holds the ids, idempotency keys and unique keys of the
--- jobs that this call creates.
-local function decide(id, extra, taken)
+-- jobs that this call creates. A third value is true if the request debounces the named job.
+local function decide(id, job_type, extra, taken)
   local exists = redis.call('EXISTS', record_key(id)) == 1
   local holder = extra.unique and (taken['unique:' .. extra.unique] or unique_holder(id, extra.unique))
   -- A moved job was accepted before, so only its idempotency key may make it a duplicate.
   if extra.spare_id and id ~= extra.spare_id and (exists or taken[id]) then
-    return decide(extra.spare_id, extra, taken)
+    return decide(extra.spare_id, job_type, extra, taken)
   end
   if extra.spare_id and holder then
     extra.unique, holder = nil, nil
@@ -143,17 +154,37 @@ local function decide(id, extra, taken)
   if used then
     return is_repeat(extra, string.sub(used, 1, 64), taken) and 'duplicate' or 'refused', string.sub(used, 66)
   end
-  if holder then
+  if extra.debounce_for then
+    local earlier = find_debounced(id, taken)
+    if earlier then
+      return 'duplicate', earlier
+    end
+    holder = choose_debounced(id, job_type, extra, holder, taken)
+  elseif holder then
     return 'duplicate', holder
   end
   if extra.idem then
-    taken['idem:' .. extra.idem] = extra.body .. ' ' .. id
+    taken['idem:' .. extra.idem] = extra.body .. ' ' .. (holder or id)
     taken['idem:' .. extra.idem .. ':sorted'] = extra.body_sorted
+  end
+  if holder then
+    return 'duplicate', holder, true
   end
   if extra.unique then
     taken['unique:' .. extra.unique] = id
   end
   return 'created', id
+end
+
+-- Applies the requests that debounce a job, given as exceptions. That job may be new in this call.
+local function store_debounced(K, A, extras, requests)
+  for _, request in ipairs(requests) do
+    local n, holder = request[1], request[3]
+    debounce_job(K, holder, A[6 * n - 5], A[6 * n - 3], A[6 * n - 2], A[6 * n - 1], extras[n])
+    if extras[n].idem then
+      take_idempotency_key(holder, extras[n])
+    end
+  end
 end
 
 local function enqueue(K, A)
@@ -165,7 +196,7 @@ local function enqueue(K, A)
   local any_exists = size > 0 and redis.call('EXISTS', unpack(keys)) > 0
 
   local exceptions, taken, ids, extras, due_times = {}, {}, {}, {}, {}
-  local created, to_ready = 0, 0
+  local created, to_ready, debounced = 0, 0, nil
   for n = 1, size do
     local answer, id, delay, packed = 'created', A[6 * n - 5], A[6 * n - 1], A[6 * n]
     local extra = NO_FIELDS
@@ -174,9 +205,14 @@ local function enqueue(K, A)
       extras[n] = extra
     end
     if any_exists or taken[id] or extra.idem or extra.unique then
-      answer, id = decide(id, extra, taken)
+      local is_debounce
+      answer, id, is_debounce = decide(id, A[6 * n - 4], extra, taken)
       if answer ~= 'created' or id ~= A[6 * n - 5] then
         exceptions[#exceptions + 1], keys[n] = { n, answer, id }, RECORDS .. id
+      end
+      if is_debounce then
+        debounced = debounced or {}
+        debounced[#debounced + 1] = exceptions[#exceptions]
       end
     end
     if answer == 'created' then
@@ -189,7 +225,7 @@ local function enqueue(K, A)
       end
     end
   end
-  if created == 0 then
+  if created == 0 and not debounced then
     return { 0, NOW, unpack(exceptions) }
   end
   local meta = read_meta()
@@ -225,7 +261,15 @@ local function enqueue(K, A)
   end
   if to_ready > 0 then
     add_to_ready(K, entries)
+    if meta.paused_keys then
+      hold_paused_jobs(K, meta, entries, 2)
+    end
   end
-  count('enqueued', created)
+  if debounced then
+    store_debounced(K, A, extras, debounced)
+  end
+  if created > 0 then
+    count('enqueued', created)
+  end
   return { meta.seq and 0 or 1, NOW, unpack(exceptions) }
 end

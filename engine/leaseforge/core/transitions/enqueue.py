@@ -89,7 +89,7 @@ def store_jobs(
 
 def due_ms(job: NewJob, created_ms: int) -> int:
     """Unix time in ms at which a job created at `created_ms` is due. It can be in the past."""
-    return created_ms + job.delay_ms if job.at is None else _at_ms(job.at)
+    return created_ms + (job.debounce_ms or job.delay_ms) if job.at is None else _at_ms(job.at)
 
 
 def register_queue(queue: str, *, after_first_job: bool = False) -> Plan[FieldsByType]:
@@ -148,7 +148,7 @@ def pack_jobs(jobs: Sequence[NewJob]) -> list[PackedJob]:
 
 def pack_job(job: NewJob) -> PackedJob:
     """Converts a job to the arguments of the enqueue script."""
-    return job.id, job.type, job.payload, job.priority, job.delay_ms, _extra(job)
+    return job.id, job.type, job.payload, job.priority, job.debounce_ms or job.delay_ms, _extra(job)
 
 
 def _extra(job: NewJob) -> bytes:
@@ -186,6 +186,12 @@ def _extra(job: NewJob) -> bytes:
     if job.unique_key is not None:
         extra["unique"] = job.unique_key
         extra["unique_ttl"] = job.unique_ttl_ms
+        if job.debounce_ms:
+            extra["debounce_for"] = job.debounce_for_ms or limits.DEBOUNCE_FACTOR * job.debounce_ms
+    if job.expires_ms:
+        extra["expires_ms"] = job.expires_ms
+    elif job.expires_at:
+        extra["expires_at"] = str(_at_ms(job.expires_at))
     if job.idempotency_key is not None:
         extra |= idempotency_fields(job)
     return _pack(extra) if extra else b""

@@ -52,4 +52,6 @@ def _request_hash(job: NewJob, *last_parts: object, options: str | None = None) 
         job.unique_key,
         *last_parts,
     )
-    return sha256(_pack(parts)).hexdigest()
+    timing = (job.debounce_ms, job.debounce_for_ms, job.expires_ms, job.expires_at and job.expires_at.timestamp())
+    # Requests without these options keep the hash that earlier releases compute.
+    return sha256(_pack((*parts, timing) if any(timing) else parts)).hexdigest()

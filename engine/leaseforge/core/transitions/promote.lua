@@ -79,6 +79,9 @@ local function promote_due(K, only, limit)
   for _, fault in ipairs(corrupt) do
     quarantine(K, fault[1], fault[2])
   end
+  if settings.paused_keys then
+    hold_paused_jobs(K, settings, entries, 2)
+  end
   if n > 0 then
     wake_if_claimable(K)
   end

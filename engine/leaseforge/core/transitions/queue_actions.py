@@ -19,8 +19,11 @@ from leaseforge.model.errors import (
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
 from leaseforge.model.schedule import to_unix_ms
-from leaseforge.model.validation import check_queue_name
+from leaseforge.model.validation import check_key, check_queue_name
 from leaseforge.store.call import Call, Plan, read_result_code, script_call
+
+_MAX_HOLD_CALLS = 1000
+"""A pause looks at the first 200,000 ready jobs, so that it ends within seconds. Claims hold the others."""
 
 
 def pause_call(queue: str, until_ms: int = 0, user: str = "") -> Call[ResultCode]:
@@ -32,6 +35,22 @@ def pause_call(queue: str, until_ms: int = 0, user: str = "") -> Call[ResultCode
 def resume_call(queue: str) -> Call[ResultCode]:
     """Resumes a queue: ok, already_done or not_found."""
     return script_call("resume", queue, (), read_result_code)
+
+
+def pause_key_call(queue: str, key: str, until_ms: int = 0, user: str = "") -> Call[ResultCode]:
+    """Pauses a key: ok, already_done, not_found, or refused if too many keys are paused."""
+    args = (("key", key), ("until_ms", until_ms), ("user", user), ("limit", limits.MAX_PAUSED_KEYS))
+    return script_call("pause_key", queue, args, read_result_code)
+
+
+def hold_paused_call(queue: str, skip: int = 0) -> Call[int]:
+    """Holds the jobs of paused keys among 200 ready jobs. Returns the next `skip`, or -1 after the last job."""
+    return script_call("hold_paused", queue, (("skip", skip),), int)
+
+
+def resume_key_call(queue: str, key: str) -> Call[ResultCode]:
+    """Resumes a key: ok, already_done or not_found."""
+    return script_call("resume_key", queue, (("key", key),), read_result_code)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,20 +103,40 @@ class Purged:
     restorable: int
 
 
-def pause_queue(queue: str, *, until: datetime | None = None, user: str = "") -> Plan[ResultCode]:
-    """Stops all claims from a queue, until a time if given: ok or already_done. Raises BadInput, QueueNotFound."""
+def pause_queue(
+    queue: str, *, key: str | None = None, until: datetime | None = None, user: str = ""
+) -> Plan[ResultCode]:
+    """Stops claims from a queue or of one of its keys, until a time if given: ok or already_done.
+
+    Raises BadInput, QueueNotFound.
+    """
     until_ms = 0
     if until is not None:
         until_ms = to_unix_ms(until, "until")
         if not 0 < until_ms - (yield from get_queue(queue)).as_of_ms <= limits.MAX_PAUSE_MS:
             raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
+    if key is not None:
+        return (yield from _pause_key(check_queue_name(queue), check_key(key), until_ms, user))
     result = yield from pause_call(check_queue_name(queue), until_ms, user)
     return _check_found(queue, result)
 
 
-def resume_queue(queue: str) -> Plan[ResultCode]:
-    """Allows claims again: ok or already_done. Raises QueueNotFound."""
-    result = yield from resume_call(check_queue_name(queue))
+def _pause_key(queue: str, key: str, until_ms: int, user: str) -> Plan[ResultCode]:
+    result = _check_found(queue, (yield from pause_key_call(queue, key, until_ms, user)))
+    if result is ResultCode.REFUSED:
+        message = f"cannot be paused: {queue} has {limits.MAX_PAUSED_KEYS} paused keys. Resume one, or pause the queue"
+        raise BadInput([FieldProblem("key", message)])
+    skip = 0
+    for _ in range(_MAX_HOLD_CALLS):
+        if (skip := (yield from hold_paused_call(queue, skip))) < 0:
+            break
+    return result
+
+
+def resume_queue(queue: str, *, key: str | None = None) -> Plan[ResultCode]:
+    """Ends the pause of a queue or of one of its keys: ok or already_done. Raises BadInput, QueueNotFound."""
+    name = check_queue_name(queue)
+    result = yield from (resume_call(name) if key is None else resume_key_call(name, check_key(key)))
     return _check_found(queue, result)
 
 

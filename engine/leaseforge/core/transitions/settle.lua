@@ -7,6 +7,7 @@
 -- fail       retrying, or dead when no attempts are left or the failure is permanent; a snooze instead for the
 --            first `spare` failures that name this limit, with a delay that grows by `spare_step` up to `spare_delay`
 -- snooze     retrying, without counting a failure
+--            Both cancel the job instead if it expires before the retry.
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
 -- release    ready at its old place, without charge
 -- suspend    scheduled until its wait ends; a new wait stores follow-ups as its children (lib/suspension.lua)
@@ -20,7 +21,7 @@
 -- ARGV[1...] id text | token text | outcome complete, fail, snooze, crash, release, suspend or cancelled | result bytes | detail msgpack map or empty | follow_ups packed jobs or empty
 -- returns per job: the state it has now, or fenced, or already_done
 -- flags allow-oom
--- uses queue, crash_budget, enqueue, outbox, suspension
+-- uses queue, crash_budget, expiry, enqueue, outbox, suspension
 
 -- Names of the outcomes in a job's history.
 local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', release = 'released', cancelled = 'cancelled',
@@ -60,6 +61,8 @@ local function settle_unsuccessful(K, id, outcome, detail)
   elseif outcome == 'cancelled' or job.cancel_requested == '1' then
     change_state(job, 'cancelled', fields)
     count('cancelled')
+  elseif (outcome == 'fail' or outcome == 'snooze') and deadline_of(job.expires_at) <= NOW + (detail.delay or 0) then
+    expire_job(job, fields)
   elseif outcome == 'fail' or outcome == 'snooze' then
     change_state(job, 'retrying', fields, text(NOW + (detail.delay or 0)))
     if outcome == 'fail' then

@@ -1,7 +1,7 @@
 -- sweep: recovers, promotes and trims jobs of a queue, and rolls up its statistics
 --
 -- Any number of workers may sweep the same queue: each expired lease and each due job is handled once. The sweep also
--- replaces a wake token that a worker took before it died, and resumes a queue whose pause has ended.
+-- replaces a wake token that a worker took before it died, and resumes a queue or key whose pause has ended.
 -- check_idle.lua must notice every kind of work that cannot wait for 30 s.
 --
 -- keys guard, meta, counts, types, ready, running, scheduled, retrying, completed, cancelled, dead, groups, wake
@@ -23,7 +23,7 @@
 -- uses queue, deletion, crash_budget, recover, promote, trim, roll_up
 -- defers load_job, recover_job, quarantine
 -- defers promote_due, return_held_jobs, read_indexed, unlist_job, leave_group, delete_jobs, delete_job_keys
--- defers flush_batches, flush_index
+-- defers end_due_key_pauses, flush_batches, flush_index
 
 -- Returns the names of the schedules that are due, and the ms until the next other one or -1.
 local function read_due_schedules()
@@ -49,6 +49,9 @@ local function sweep(K, A)
   local trimmed = trim(K, { A[7], A[8], A[9], A[10], A[11], A[12] })
   roll_up(K, {})
   end_due_pause(K)
+  if read_meta().paused_keys then
+    end_due_key_pauses(K, read_meta())
+  end
   if read_meta().held then
     return_held_jobs(K, read_meta())
   end

@@ -37,6 +37,8 @@ def create_batch(jobs: Iterable[NewJob], then: NewJob, *, within_ms: int = DEFAU
         raise BadInput([FieldProblem("within", "must be more than 0 seconds and at most 365 days")])
     if then.delay_ms or then.at:
         raise BadInput([FieldProblem("then", "runs when the batch ends: remove `delay` and `at`, or use `within`")])
+    if then.debounce_ms:
+        raise BadInput([FieldProblem("then", "runs when the batch ends: remove `debounce`")])
     check_job(then)
     jobs = _check_first_chunk(jobs)
     producer_id = _producer_id(f"then {then.queue} {then.idempotency_key or then.id}")

@@ -19,6 +19,11 @@ local function start_batch(K, A)
   local status, _, exception = unpack(reply)
   if status ~= 'journal_full' and not exception then
     redis.call('HSET', record_key(id), 'waits', 'batch', 'holds', '1', 'members', '0')
+    -- The time to expire counts from the end of the batch.
+    local expires_ms = job[6] ~= '' and cmsgpack.unpack(job[6]).expires_ms
+    if expires_ms then
+      redis.call('HSET', record_key(id), 'expires_ms', text(expires_ms))
+    end
     redis.call('HSET', batch_key(name), 'is_started', '1', 'producer:' .. A[2], 'adding')
     count_member(name, nil, 'open')
   end

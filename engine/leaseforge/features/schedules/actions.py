@@ -211,9 +211,12 @@ def _template_problems(job: NewJob, when: Schedule) -> Iterator[FieldProblem]:
         "at": job.at,
         "idempotency_key": job.idempotency_key,
         "unique": job.unique_key,
+        "debounce": job.debounce_ms,
         "durability": job.durability is not Durability.LOCAL,
     }
     yield from (FieldProblem(name, "must be left out in a schedule") for name, value in options.items() if value)
+    if job.expires_at:
+        yield FieldProblem("expires", "must be a duration in a schedule, not a time")
     if when.overlap == "queue" and job.key is not None:
         yield FieldProblem("key", "must be left out with the overlap policy queue, which sets the key")
     if len(job.payload) > MAX_PAYLOAD_BYTES:

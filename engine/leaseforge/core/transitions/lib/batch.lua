@@ -42,7 +42,7 @@ end
 
 -- Copies the counts to `then`, and makes it due if no member is open. Returns its deadline if it still waits.
 local function update_then(id, counts, not_before)
-  local job = read_record(id, 'members', 'waits', 'scheduled_at', 'rev')
+  local job = read_record(id, 'members', 'waits', 'scheduled_at', 'rev', 'expires_ms')
   if not job or not job[2] then
     return nil
   end
@@ -60,6 +60,9 @@ local function update_then(id, counts, not_before)
   redis.call('HDEL', record_key(id), 'waits')
   redis.call('HSET', record_key(id), 'scheduled_at', NOW_TEXT, 'rev', text(int_or_zero(job[5]) + 1))
   set_due_time(id, job[1], NOW)
+  if job[6] then
+    redis.call('HSET', record_key(id), 'expires_at', text(NOW + int_or_zero(job[6])))
+  end
   changed(id)
   wake({ wake = PREFIX .. 'wake' })
   return nil

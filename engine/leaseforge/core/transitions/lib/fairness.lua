@@ -1,11 +1,14 @@
--- Turns and limits by key: see docs/fairness.md.
+-- Turns, limits and pauses by key: see docs/fairness.md.
 --
--- Turns change only the sequence with which a job enters `ready`. A job whose key has no free slot is held: it waits in
--- `scheduled`, and `held:<key>` keeps its place. A damaged key never stops a transition.
+-- Turns change only the sequence with which a job enters `ready`. A job is held if its key is paused, has no free slot or
+-- has reached its rate: it waits in `scheduled`, and `held:<key>` keeps its place. `freed_keys` has one timer for each key
+-- whose held jobs may be able to start. A damaged key never stops a transition.
 -- Holding and returning a job keep its `rev`, so that a bulk operation does not skip it as changed.
 -- uses records, index
 
 local HOLD_MS = 3600000
+-- A key whose jobs were claimed late may make up this much time, so that slow timers do not lower its rate.
+local CATCH_UP_MS = 100
 
 -- priority -> place of the turn that workers are claiming
 local current_turns
@@ -48,6 +51,26 @@ end
 local function key_limit_of(meta, own_limit)
   local limit = int_or_zero(own_limit ~= '1' and meta.key_limit or own_limit)
   return limit > 0 and limit or nil
+end
+
+-- Returns the time from which the next job of a key may start, and the ms between two starts. Nil without a rate.
+local function next_start(meta, key)
+  local rate = meta.key_rate and tonumber(meta.key_rate)
+  if not (rate and rate > 0) then
+    return nil
+  end
+  local last, interval = tonumber(redis.call('MGET', PREFIX .. 'rate:' .. key)[1]), 1000 / rate
+  return last and math.max(math.min(last, NOW) + interval, NOW - CATCH_UP_MS) or NOW, interval
+end
+
+local function free_key_at(key, time)
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'freed_keys', text(math.ceil(time)), key))
+end
+
+-- Returns the ms until the first timer of a key, or false.
+local function wait_for_keys()
+  local first = ignore_damage(redis.pcall('ZRANGE', PREFIX .. 'freed_keys', 0, 0, 'WITHSCORES'))[2]
+  return first and math.max(1, int_or_zero(first) - NOW) or false
 end
 
 -- Updates the numbers of held jobs of a key and of its queue. Call it after changing `held:<key>`.
@@ -107,50 +130,174 @@ local function take_slot(K, used, id, key, limit)
 end
 
 -- ready -> scheduled. The caller removes `entry` from `ready` and calls `count_held`. The job is due in an hour, so
--- that it runs even if the keys above are damaged.
-local function hold_job(K, entry, key, job_type)
+-- that it runs even if the keys above are damaged. It is due earlier if it expires before that.
+local function hold_job(K, entry, key, job_type, expires_at)
   local id = entry_id(entry)
-  redis.call('ZADD', K.scheduled, text(NOW + HOLD_MS), id)
+  redis.call('ZADD', K.scheduled, text(math.min(NOW + HOLD_MS, deadline_of(expires_at))), id)
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. key, redis.call('ZSCORE', K.ready, entry), entry))
   redis.call('HSET', record_key(id), 'state', 'scheduled', 'waits', 'key')
   count_state(job_type, 'ready', 'scheduled')
 end
 
--- scheduled -> ready. Returns held jobs to their old places, one for each free slot of the keys in `freed_keys`. It
--- looks at 500 jobs at most; the next claim or sweep continues.
+-- Returns whether a claim may start a job, and then uses a slot and a start of its key. `keys` collects the keys of one
+-- claim for `save_keys`.
+local function admit_job(K, meta, keys, id, key, limit)
+  if meta['paused:' .. key] then
+    return false
+  end
+  local rate = keys.rates[key]
+  if not rate and meta.key_rate then
+    local start, interval = next_start(meta, key)
+    rate = start and { start = start, interval = interval }
+    keys.rates[key] = rate
+  end
+  if (rate and rate.start > NOW) or not take_slot(K, keys.slots, id, key, limit) then
+    return false
+  end
+  if rate then
+    rate.last, rate.start = rate.start, rate.start + rate.interval
+  end
+  return true
+end
+
+-- Ends a claim: counts the jobs that it has held, stores each key's last start, and sets the timers.
+local function save_keys(meta, keys)
+  for key in pairs(keys.held) do
+    count_held(key)
+  end
+  for key, rate in pairs(keys.rates) do
+    if rate.last then
+      redis.call('SET', PREFIX .. 'rate:' .. key, string.format('%.3f', rate.last), 'PX', text(rate.interval + 1000))
+    end
+    if (rate.last or rate.start > NOW)
+        and (keys.held[key] or (meta.held and redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1)) then
+      free_key_at(key, rate.start)
+    end
+  end
+end
+
+-- ready -> scheduled. Holds the jobs of paused keys before a claim meets them, so that they never count as a backlog.
+-- Every second value of `entries`, from position `first`, is a member of `ready`. Returns the number of held jobs.
+local function hold_paused_jobs(K, meta, entries, first)
+  local keys, n = {}, 0
+  for i = first, #entries, 2 do
+    local entry, id = entries[i], entry_id(entries[i])
+    local state, seq, key, job_type, expires_at = unpack(read_record(id, 'seq', 'key', 'type', 'expires_at') or {})
+    if key and meta['paused:' .. key] and state == 'ready' and ready_member(seq, id) == entry
+        and deadline_of(expires_at) > NOW then
+      hold_job(K, entry, key, job_type, expires_at)
+      redis.call('ZREM', K.ready, entry)
+      keys[key], n = true, n + 1
+    end
+  end
+  for key in pairs(keys) do
+    count_held(key)
+  end
+  return n
+end
+
+-- Returns a new member of `ready` for a job of a resumed key. At their old places, all its jobs would run before those
+-- of other keys. They take turns under a name that no key can have, and later jobs of the key go behind them.
+local function take_new_turn(K, meta, id, priority, key)
+  local place = take_turn(K, meta, id, redis.call('HINCRBY', K.meta, 'seq', 1), priority, key .. '\n')
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'turns', 'GT', text(place), ready_score(priority) .. ':' .. key))
+  redis.call('HSET', record_key(id), 'seq', text(place))
+  return ready_member(place, id)
+end
+
+-- scheduled -> ready. Returns the held jobs of a key that its limits allow, to their old places. It looks at `budget` jobs
+-- at most, and returns the rest of the budget.
+local function return_jobs_of_key(K, meta, key, budget)
+  local held, used = PREFIX .. 'held:' .. key, int_or_zero(redis.pcall('SCARD', PREFIX .. 'slots:' .. key))
+  local start, interval = next_start(meta, key)
+  if start and start > NOW then
+    free_key_at(key, start)
+    return budget - 1
+  end
+  -- From here on no timer is needed: the claim of a returned job sets the next one.
+  while budget > 0 and not (start and start > NOW) do
+    budget = budget - 1
+    local entry = ignore_damage(redis.pcall('ZRANGE', held, 0, 0))[1]
+    if not entry then
+      break
+    end
+    local id = entry_id(entry)
+    local state, waits, seq, own_limit, priority, job_type =
+      unpack(read_record(id, 'waits', 'seq', 'key_limit', 'priority', 'type') or {})
+    if state == 'scheduled' and waits == 'key' and ready_member(seq, id) == entry then
+      local limit = key_limit_of(meta, own_limit)
+      if limit and used >= limit then
+        break
+      end
+      used, start = used + 1, start and start + interval
+      local is_flood = meta['resumed:' .. key] and not limit and not start
+      redis.call('ZREM', K.scheduled, id)
+      redis.call('ZADD', K.ready, ready_score(priority), is_flood and take_new_turn(K, meta, id, priority, key) or entry)
+      redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT)
+      redis.call('HDEL', record_key(id), 'waits')
+      count_state(job_type, 'scheduled', 'ready')
+    end
+    redis.call('ZREM', held, entry)
+  end
+  count_held(key)
+  return budget
+end
+
+-- Returns held jobs of the keys whose timer is due. It looks at 500 jobs at most; the next claim or sweep continues.
 local function return_held_jobs(K, meta)
   local freed_keys, budget = PREFIX .. 'freed_keys', 500
-  while budget > 0 do
+  -- Only a rate sets timers in the future.
+  local due = meta.key_rate and int_or_zero(redis.pcall('ZCOUNT', freed_keys, '-inf', NOW_TEXT)) or budget
+  for _ = 1, due do
     local key = ignore_damage(redis.pcall('ZPOPMIN', freed_keys))[1]
     if not key then
       return
     end
-    local held, used = PREFIX .. 'held:' .. key, int_or_zero(redis.pcall('SCARD', PREFIX .. 'slots:' .. key))
-    while budget > 0 do
-      budget = budget - 1
-      local entry = ignore_damage(redis.pcall('ZRANGE', held, 0, 0))[1]
-      if not entry then
-        break
-      end
-      local id = entry_id(entry)
-      local state, waits, seq, own_limit, priority, job_type =
-        unpack(read_record(id, 'waits', 'seq', 'key_limit', 'priority', 'type') or {})
-      if state == 'scheduled' and waits == 'key' and ready_member(seq, id) == entry then
-        if used >= (key_limit_of(meta, own_limit) or math.huge) then
-          break
-        end
-        used = used + 1
-        redis.call('ZREM', K.scheduled, id)
-        redis.call('ZADD', K.ready, ready_score(priority), entry)
-        redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT)
-        redis.call('HDEL', record_key(id), 'waits')
-        count_state(job_type, 'scheduled', 'ready')
-      end
-      redis.call('ZREM', held, entry)
+    if not meta['paused:' .. key] then
+      budget = return_jobs_of_key(K, meta, key, budget)
+    end
+    if budget == 0 and redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 then
+      ignore_damage(redis.pcall('ZADD', freed_keys, 'NX', NOW_TEXT, key))
+    elseif meta['resumed:' .. key] then
+      redis.call('HDEL', K.meta, 'resumed:' .. key)
     end
     if budget == 0 then
-      redis.call('ZADD', freed_keys, NOW_TEXT, key)
+      return
     end
-    count_held(key)
+  end
+end
+
+-- Ends the pause of a key. The caller calls `return_held_jobs`.
+local function end_key_pause(K, meta, key)
+  meta['paused:' .. key] = nil
+  redis.call('HDEL', K.meta, 'paused:' .. key)
+  if int_or_zero(redis.pcall('HINCRBY', K.meta, 'paused_keys', -1)) <= 0 then
+    redis.call('HDEL', K.meta, 'paused_keys')
+  end
+  if redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 then
+    meta['resumed:' .. key] = '1'
+    redis.call('HSET', K.meta, 'resumed:' .. key, '1')
+    free_key_at(key, NOW)
+  end
+end
+
+-- Returns the paused keys, each as a list of the key, the end of its pause or 0, and the user.
+local function list_key_pauses(meta)
+  local pauses = {}
+  for field, value in pairs(meta) do
+    local key = string.match(field, '^paused:(.+)$')
+    if key then
+      local until_ms, user = string.match(value, '^(%d*) ?(.*)$')
+      pauses[#pauses + 1] = { key, int_or_zero(until_ms), user }
+    end
+  end
+  return pauses
+end
+
+local function end_due_key_pauses(K, meta)
+  for _, pause in ipairs(list_key_pauses(meta)) do
+    if pause[2] > 0 and pause[2] <= NOW then
+      end_key_pause(K, meta, pause[1])
+    end
   end
 end

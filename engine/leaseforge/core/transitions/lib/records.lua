@@ -18,6 +18,12 @@ local function plus_one(value)
   return value and text(int_or_zero(value) + 1) or '1'
 end
 
+-- Reads the field `expires_at`. A job without it never expires.
+local function deadline_of(expires_at)
+  local time = int_or_zero(expires_at)
+  return time > 0 and time or math.huge
+end
+
 -- Members of `ready` start with the sequence, so that jobs of equal priority are sorted by age.
 local function ready_member(seq, id)
   return string.format('%016d', int_or_zero(seq)) .. id

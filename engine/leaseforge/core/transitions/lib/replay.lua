@@ -1,7 +1,7 @@
 -- Runs an ended job again, for `retry` and `requeue`.
 -- uses rewind
 local FIELDS_OF_LAST_RUN = { 'failures', 'recoveries', 'error', 'error_kind', 'reason', 'fp', 'finished_at', 'progress',
-  'progress_at', 'earlier_failures' }
+  'progress_at', 'earlier_failures', 'expires_at' }
 
 -- Replaces a payload, with its size and its search tags.
 local function edit_payload(id, payload, search)
@@ -18,7 +18,7 @@ local function edit_payload(id, payload, search)
   list_job(id)
 end
 
--- The job goes behind the jobs that are already ready at its priority.
+-- The job goes behind the jobs that are already ready at its priority. It no longer expires.
 -- Returns ok, already_done (the same action was repeated), not_found, or conflict: the state does not allow it, the
 -- payload is missing, or another live job holds its unique key. Returns refused if the job has no step `from_step`.
 local function replay(K, id, action_id, may_replay, from_step, payload, search)

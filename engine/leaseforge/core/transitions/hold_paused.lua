@@ -1,0 +1,17 @@
+-- hold_paused: ready -> scheduled
+--
+-- Looks at 200 ready jobs, and holds those whose key is paused. The caller repeats the call with the returned position.
+-- Claims shift the jobs meanwhile, so it may miss some. The claim that meets them holds them.
+--
+-- keys guard, ready, scheduled
+-- ARGV[1] skip int ready jobs to skip
+-- returns the next value of `skip`, or -1 after the last job
+-- flags allow-oom
+-- uses queue
+local function hold_paused(K, A)
+  check_sets(K)
+  local skip, meta = tonumber(A[1]), read_meta()
+  local entries = meta.paused_keys and redis.call('ZRANGE', K.ready, skip, skip + 199, 'WITHSCORES') or {}
+  local held = hold_paused_jobs(K, meta, entries, 1)
+  return #entries == 400 and skip + 200 - held or -1
+end

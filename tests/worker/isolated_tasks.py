@@ -103,7 +103,7 @@ def dies(ctx: Context, payload: str) -> None:
             os.write(fd, b"\x00\x00\x10\x00half")
             os._exit(0)
         case "closed":
-            os.closerange(3, 64)
+            os.closerange(3, 4096)  # its socket has the same number as in the test process
             time.sleep(60)
 
 

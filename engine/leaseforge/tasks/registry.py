@@ -7,6 +7,7 @@ from leaseforge.tasks.app import App
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.current import running_attempt
 from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.django_connections import with_async_connections, with_connections
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
 from leaseforge.tasks.middleware import Handler, async_hooks, wrap_handler
@@ -21,6 +22,10 @@ class Registry:
         self._handlers: dict[str, Handler] = {}
         self.redis_url: str | None = None
         """Set by the worker, so that the jobs that its tasks enqueue go to the same Redis."""
+        self.setup_modules: list[str] = []
+        """Modules that a child process imports before the tasks."""
+        self.declared_queues: list[str] = []
+        """Queues that a worker serves by default, besides those of the tasks."""
         problems = []
         for task in tasks:
             try:
@@ -59,7 +64,7 @@ class Registry:
             running_attempt.set((ctx, self.redis_url))
             return handler(ctx, payload)
 
-        self._handlers[task.name] = run
+        self._handlers[task.name] = with_async_connections(run) if task.is_async else with_connections(run)
         self._tasks[task.name] = task
 
     def get(self, name: str) -> AnyTask | None:

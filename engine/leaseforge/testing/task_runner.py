@@ -17,6 +17,7 @@ from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, Task, build_job
+from leaseforge.tasks.django_connections import share_async_connections, share_connections
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -97,6 +98,7 @@ async def run_task_async(
     context shows. `async def` tasks run on this event loop, `def` tasks in a thread. Isolated tasks run in this
     process, so that patches apply to them. No lifespan runs: `state` becomes `ctx.state`.
     `members` becomes `ctx.members`. `batch` makes the job a member of a batch with this id, for `ctx.add_to_batch`.
+    In a Django test, the task uses the test's database connections, so it sees the rows of its transaction.
 
     Raises BadInput or TaskError.
     """
@@ -108,7 +110,8 @@ async def run_task_async(
         claimed_job.stop = Stop.CANCELLED
     recorder = _Recorder()
     local_task = job.task.copy(isolation=None)
-    await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
+    async with share_async_connections():
+        await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
     return _task_result(claimed_job, recorder)
 
 
@@ -144,7 +147,8 @@ def run_task(*args: Any, **fields: Any) -> TaskResult:
     except RuntimeError:
         event_loop = WorkerEventLoop()
         try:
-            return event_loop.run(run_task_async(*args, **fields))
+            with share_connections():
+                return event_loop.run(run_task_async(*args, **fields))
         finally:
             event_loop.close()
     raise RuntimeError("an event loop is already running: use `await run_task_async(...)`")

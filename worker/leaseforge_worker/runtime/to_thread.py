@@ -7,6 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
+from leaseforge.tasks.django_connections import with_connections
 from leaseforge_worker.jobs.job import ClaimedJob
 
 T = TypeVar("T")
@@ -28,7 +29,7 @@ class ToThreadPool(ThreadPoolExecutor):
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """Runs the function in a thread."""
-        job = running_job.get()
+        job, fn = running_job.get(), with_connections(fn)
         if job is None:
             return super().submit(fn, *args, **kwargs)
         thread_ids: list[int] = []

@@ -1,0 +1,132 @@
+"""Treats each attempt as Django treats a request: no broken or obsolete database connection outlives it.
+
+Does nothing, and imports nothing, in a program without a Django database.
+"""
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+_test_connections: ContextVar[Sequence[Any]] = ContextVar("test_connections", default=())
+"""The connections of the test that called `run_task`. Its task uses them and leaves them open."""
+
+
+def has_database() -> bool:
+    """Returns whether the program uses Django with a database."""
+    if "django.db" not in sys.modules:
+        return False
+    from django.conf import settings
+
+    databases = settings.DATABASES.values() if settings.configured else ()
+    return any(not database.get("ENGINE", "dummy").endswith("dummy") for database in databases)
+
+
+def with_connections(function: Callable[..., T]) -> Callable[..., T]:
+    """Wraps a function that runs in a reused thread. `CONN_MAX_AGE` decides whether its connections stay open."""
+    if not has_database():
+        return function
+    from django.db import close_old_connections, reset_queries
+
+    test_connections = _test_connections.get()
+
+    def run(*args: Any, **kwargs: Any) -> T:
+        if test_connections:
+            _adopt(test_connections)
+            return function(*args, **kwargs)
+        reset_queries()
+        close_old_connections()
+        try:
+            return function(*args, **kwargs)
+        finally:
+            _release()
+
+    return run
+
+
+def with_async_connections(function: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
+    """Wraps a coroutine function. Like an ASGI request, each call has its own thread for the ORM."""
+    if not has_database():
+        return function
+    from asgiref.sync import ThreadSensitiveContext, sync_to_async
+    from django.db import connections
+
+    test_connections = _test_connections.get()
+
+    async def run(*args: Any) -> T:
+        async with ThreadSensitiveContext():
+            if test_connections:
+                await sync_to_async(_adopt)(test_connections)
+                return await function(*args)
+            try:
+                result = await function(*args)
+            except GeneratorExit:  # the event loop was closed, so that nothing can be awaited
+                raise
+            except BaseException:
+                await _finish(sync_to_async(connections.close_all)())
+                raise
+            await _finish(sync_to_async(connections.close_all)())
+            return result
+
+    return run
+
+
+@contextmanager
+def share_connections(connections: Sequence[Any] | None = None) -> Iterator[None]:
+    """Lets the functions that are wrapped in this block use the connections of this thread, or the given ones."""
+    shared = _list_connections() if connections is None else connections
+    token = _test_connections.set(shared)
+    for connection in shared:
+        connection.inc_thread_sharing()
+    try:
+        yield
+    finally:
+        for connection in shared:
+            connection.dec_thread_sharing()
+        _test_connections.reset(token)
+
+
+@asynccontextmanager
+async def share_async_connections() -> AsyncIterator[None]:
+    """`share_connections` for an asynchronous test, whose queries run in another thread."""
+    connections = _test_connections.get()
+    if not connections and has_database():
+        from asgiref.sync import sync_to_async
+
+        connections = await sync_to_async(_list_connections)()
+    with share_connections(connections):
+        yield
+
+
+def _list_connections() -> Sequence[Any]:
+    return sys.modules["django.db"].connections.all() if has_database() else ()
+
+
+def _adopt(shared: Sequence[Any]) -> None:
+    for connection in shared:
+        sys.modules["django.db"].connections[connection.alias] = connection
+
+
+def _release() -> None:
+    from django.db import connections
+
+    for connection in connections.all(initialized_only=True):
+        if connection.in_atomic_block:  # an interrupted task left it open, and Django would never reconnect
+            del connections[connection.alias]
+            connection.close()
+        else:
+            connection.close_if_unusable_or_obsolete()
+
+
+async def _finish(closing: Awaitable[None]) -> None:
+    """Waits even if the attempt is cancelled meanwhile. A connection that is not closed never returns to its pool."""
+    future = asyncio.ensure_future(closing)
+    while not future.done():
+        try:
+            await asyncio.shield(future)
+        except asyncio.CancelledError:
+            continue  # the task has ended, so there is nothing left to stop

@@ -9,10 +9,14 @@ from typing import Any
 import pytest
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+from django.utils.safestring import mark_safe
 
-from leaseforge import JobFailed, JobState, Task, Worker
-from leaseforge.django import Backend
+from leaseforge import JobFailed, JobState, Schedule, Task, TaskError, Worker
+from leaseforge.client.default import redirect_to
+from leaseforge.django import Backend, task_options
+from leaseforge.django.adapter import Adapter
 from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
+from tests.support import eventually_sync
 
 
 @pytest.fixture(scope="session")
@@ -28,11 +32,11 @@ def tasks() -> Any:
 
 
 @pytest.fixture(autouse=True)
-def backend(tasks: Any, redis_url: str) -> Backend:
-    settings.TASKS["default"]["OPTIONS"]["url"] = redis_url
+def backend(tasks: Any, redis_url: str) -> Iterator[Backend]:
     backend = task_backends["default"]
     assert isinstance(backend, Backend)
-    return backend
+    with redirect_to(redis_url):
+        yield backend
 
 
 @pytest.fixture
@@ -51,9 +55,13 @@ def statuses() -> Iterator[list[str]]:
         signal.disconnect(receive)
 
 
-def run_jobs(redis_url: str) -> None:
+def worker(redis_url: str) -> Worker:
     found = [value for value in vars(sys.modules["leaseforge.django.tasks"]).values() if isinstance(value, Task)]
-    Worker(found, redis_url=redis_url).run_until_idle(skip_delays=True)
+    return Worker(found, redis_url=redis_url)
+
+
+def run_jobs(redis_url: str) -> None:
+    worker(redis_url).run_until_idle(skip_delays=True)
 
 
 @pytest.mark.parametrize("name", ["add", "add_async"])
@@ -67,6 +75,80 @@ def test_result_has_the_return_value_after_a_refresh(tasks: Any, redis_url: str,
 
     assert (result.status, result.return_value, result.args, result.kwargs) == ("SUCCESSFUL", 3, [1], {"b": 2})
     assert result.enqueued_at <= result.started_at <= result.finished_at
+
+
+def test_result_is_equal_when_it_is_read_back(tasks: Any) -> None:
+    result = tasks.add.enqueue(1, b=2)
+
+    assert result.enqueued_at is not None
+    assert tasks.add.get_result(result.id) == result
+
+
+def test_rendered_template_is_an_argument_and_a_result(tasks: Any, redis_url: str) -> None:
+    result = tasks.echo.enqueue(mark_safe("<b>"))
+
+    run_jobs(redis_url)
+
+    assert tasks.echo.get_result(result.id).return_value == "<b>"
+
+
+@pytest.mark.parametrize(("kind", "attempts"), [("KeyError", 3), ("ValueError", 1)])
+def test_options_of_a_task_override_those_of_its_backend(tasks: Any, redis_url: str, kind: str, attempts: int) -> None:
+    result = tasks.raise_error.enqueue(kind)
+
+    run_jobs(redis_url)
+
+    result.refresh()
+    assert (result.status, result.attempts) == ("FAILED", attempts)
+
+
+@pytest.mark.parametrize(
+    ("args", "kwargs", "key"), [(["ada", 7], {}, "7"), ([], {"team": 7, "address": "ada"}, "7"), (["ada"], {}, "1")]
+)
+def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args, kwargs, key: str) -> None:
+    result = tasks.invite.using(priority=1).enqueue(*args, **kwargs)
+
+    [job] = backend.client.jobs("address:ada")
+    assert (job.id, job.key, job.key_limit) == (result.id, key, 1)
+
+
+def test_scheduled_task_runs_with_its_defaults(tasks: Any, backend: Backend, redis_url: str) -> None:
+    with worker(redis_url):
+        eventually_sync(backend.client.schedules)
+        job = backend.client.wait(backend.client.run_schedule(tasks.clean_up.module_path).job_id, timeout=30)
+
+    assert (job.queue, backend.get_result(job.id).return_value) == ("nightly", 30)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"queue": "mail"}, r"write @task\(queue_name="),
+        ({"retries": 3}, "unexpected keyword argument 'retries'"),
+        ({"schedule": Schedule("0 3 * * *")}, "all its arguments need defaults"),
+        ({"key": lambda user: user}, "write key=lambda a: a"),
+        ({"search": ["c"]}, "search field 'c' is not one of its arguments"),
+    ],
+)
+def test_wrong_task_option_is_rejected(tasks: Any, monkeypatch: pytest.MonkeyPatch, options, message: str) -> None:
+    monkeypatch.setattr(tasks.add.func, "__dict__", {})
+
+    with pytest.raises(TaskError, match=message):
+        Adapter(task_options(**options)(tasks.add))
+
+
+@pytest.mark.parametrize(
+    ("times", "counts", "ends"),
+    [(2, False, ["READY", "READY", "SUCCESSFUL"]), (1, True, ["READY", "SUCCESSFUL"]), (2, True, ["READY", "FAILED"])],
+)
+def test_retry_is_no_error_while_attempts_are_left(tasks: Any, redis_url: str, statuses, caplog, times, counts, ends):
+    tasks.retry.enqueue(times, counts)
+
+    run_jobs(redis_url)
+
+    assert statuses[2::2] == ends
+    errors = [record for record in caplog.records if record.name.startswith("django") and record.levelname == "ERROR"]
+    assert len(errors) == ends.count("FAILED")  # Django mails these to ADMINS
 
 
 def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_url: str, statuses: list[str]) -> None:
@@ -131,6 +213,17 @@ def test_other_jobs_have_no_result_and_import_nothing(backend: Backend) -> None:
 def test_argument_that_is_not_json_is_rejected(tasks: Any) -> None:
     with pytest.raises(TypeError, match="Unsupported type"):
         tasks.add.enqueue(datetime.now(UTC), 1)
+
+
+@pytest.mark.one_server
+def test_alias_can_have_its_own_redis(tasks: Any, backend: Backend, databases: Any) -> None:
+    other = Backend("default", {"OPTIONS": {"url": databases.clean_database()}})
+
+    with other.client:
+        result = other.enqueue(tasks.add, [1, 2], {})
+        assert other.get_result(result.id) == result
+    with pytest.raises(TaskResultDoesNotExist):
+        backend.get_result(result.id)
 
 
 def test_unknown_option_is_rejected() -> None:

@@ -23,7 +23,6 @@ GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("quickstart.md", 
 ORDER = {"number": 7, "customer": "ada"}
 
 DJANGO_SETTINGS = """
-INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "accounts"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
 EMAIL_BACKEND = "django.core.mail.backends.console.EmailBackend"
 """
@@ -145,7 +144,7 @@ def test_repeated_request_enqueues_one_job(
     assert (job.type, job.queue, json.loads(job.payload or b"")) == ("charge", "payments", ORDER)
 
 
-def test_one_worker_runs_both_kinds_of_django_task(project: Path, redis_url: str, processes: StartProcess) -> None:
+def test_django_worker_sends_the_welcome_mail(project: Path, redis_url: str, processes: StartProcess) -> None:
     with (project / "mysite/settings.py").open("a") as settings:
         settings.write(DJANGO_SETTINGS)
     env = {
@@ -156,8 +155,7 @@ def test_one_worker_runs_both_kinds_of_django_task(project: Path, redis_url: str
     sign_up = processes([sys.executable, "-m", "django", "shell", "-c", DJANGO_SIGN_UP], cwd=project, env=env)
     assert sign_up.wait() == 0, sign_up.output()
 
-    worker = processes([*printed_command("DJANGO_SETTINGS_MODULE"), "mysite.jobs"], cwd=project, env=env)
+    [arguments] = re.findall(r"^python manage.py (.*)$", GUIDES, re.MULTILINE)
+    worker = processes([sys.executable, "-m", "django", *arguments.split()], cwd=project, env=env)
 
     worker.wait_for_output("To: ada@example.com")
-    with Client(redis_url) as client:
-        assert client.result(client.enqueue("count_users"), timeout=30) == 1

@@ -30,4 +30,6 @@ sentry_sdk.init("http://key@127.0.0.1/1", transport=FileTransport, integrations=
 
 def sentry_events(folder: Path) -> list[dict]:
     """The events of the processes that ran in this folder."""
-    return [json.loads(line) for line in (folder / "sentry.jsonl").read_text().splitlines()]
+    file = folder / "sentry.jsonl"
+    *lines, _unfinished = (file.read_text() if file.exists() else "").split("\n")
+    return list(map(json.loads, lines))

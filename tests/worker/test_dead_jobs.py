@@ -12,6 +12,7 @@ from leaseforge import Context, task
 from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER
 from leaseforge_worker.jobs.error_copies import copy_error, rebuild_error
+from tests.support import eventually
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.sentry import SENTRY_SETUP, sentry_events
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
@@ -51,7 +52,7 @@ async def test_logging_gets_the_exception_once_and_prints_it_masked(store, redis
     [job_id] = await enqueue(store, new_job("log_in", "canary"))
 
     async with a_worker(redis_url, log_in):
-        await ended(store, job_id)
+        await eventually(lambda: " is dead" in caplog.text)
 
     [record] = [record for record in caplog.records if record.name == DEAD_JOBS_LOGGER]
     assert (record.levelname, record.job_id, record.type, record.queue) == ("ERROR", job_id, "log_in", "default")
@@ -73,7 +74,7 @@ async def test_a_broken_log_handler_does_not_end_the_reports(store, redis_url, m
     ids = await enqueue(store, new_job("log_in", "a"), new_job("log_in", "b"))
 
     async with a_worker(redis_url, log_in):
-        await all_ended(store, 2)
+        await eventually(lambda: len(seen) >= 2)
 
     assert sorted(seen) == sorted(ids)
 
@@ -122,6 +123,7 @@ async def test_sentry_gets_one_event_for_each_dead_job(store, redis_url, process
 
     worker = processes([*LEASEFORGE, "worker", "setup", "shop", "--concurrency", "1"], cwd=tmp_path, env=env)
     await all_ended(store, len(jobs))
+    await eventually(lambda: len(sentry_events(tmp_path)) >= len(jobs) - 1)
     worker.end()
 
     events = sentry_events(tmp_path)

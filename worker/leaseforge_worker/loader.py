@@ -16,6 +16,9 @@ from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker import compat
 
+_DJANGO_MODULES = ("leaseforge.django.project", "leaseforge.django.tasks")
+"""Importing one of them sets up Django and finds the tasks of its installed apps."""
+
 
 class LoadError(LeaseforgeError):
     """The tasks cannot be loaded. The message names the module or task and the reason."""
@@ -50,6 +53,10 @@ def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path |
         registry.task_references()
     except TaskError as error:
         raise LoadError(str(error)) from error
+    for module in modules:
+        if module.__name__ in _DJANGO_MODULES:
+            registry.setup_modules.append(module.__name__)
+            registry.declared_queues += getattr(module, "QUEUES", ())
     return registry
 
 
@@ -122,6 +129,8 @@ def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
         return tasks
     tasks = [value for value in vars(module).values() if isinstance(value, Task)]
     if not tasks and not _apps_of(module) and not compat.middleware_of(module):
+        if module.__name__ in _DJANGO_MODULES:
+            raise LoadError("no tasks found: define them in tasks.py of an app in INSTALLED_APPS")
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
     return tasks
 

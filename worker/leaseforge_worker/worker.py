@@ -92,7 +92,8 @@ class BaseWorker(BackgroundRunner):
         self.meters = self._monitor.metrics  # `metrics` is the method that formats them
         self.redis_status = self._monitor.redis_status
         self.heartbeats = self._monitor.heartbeats
-        self._settings = replace(settings, queues=settings.queues.with_default(task.queue for task in tasks))
+        queues = settings.queues.with_default([*(task.queue for task in tasks), *tasks.declared_queues])
+        self._settings = replace(settings, queues=queues)
         self._tasks = tasks
         self._began = began
         self._beat = beat

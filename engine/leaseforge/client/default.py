@@ -2,10 +2,11 @@
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
+from functools import partial
+from typing import Protocol, TypeVar
 
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
@@ -51,6 +52,19 @@ async def _close_with_loop(client: AsyncClient) -> AsyncGenerator[None, None]:
         await client.aclose()
 
 
+class Deferral(Protocol):
+    """Can postpone the jobs of `task.enqueue`, for example until a database transaction commits."""
+
+    def defer(self, store: Callable[[], object]) -> bool:
+        """Arranges a later call of `store`, or returns False if the job is to be stored at once."""
+        ...
+
+    async def adefer(self, store: Callable[[], object]) -> bool:
+        """`defer` for asyncio."""
+        ...
+
+
+deferral: Deferral | None = None
 _timeout: Seconds = 5
 _clients: dict[str | None, _Clients] = {}
 """By the URL that the program chose, or inside a job that of its worker. The key is None if the environment decides."""
@@ -115,11 +129,17 @@ class DefaultEnqueuer:
 
     def enqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""
-        return _current_clients().sync.enqueue(job)
+        client = _current_clients().sync
+        if deferral is not None and deferral.defer(partial(client.enqueue, job)):
+            return JobRef(job.id, job.queue, True, job.task)
+        return client.enqueue(job)
 
     async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""
-        client = await _current_clients().of_running_loop()
+        clients = _current_clients()
+        if deferral is not None and await deferral.adefer(partial(clients.sync.enqueue, job)):
+            return JobRef(job.id, job.queue, True, job.task)
+        client = await clients.of_running_loop()
         return await client.enqueue(job)
 
     def result(self, job: JobRef[Result], timeout: Seconds | None) -> Result:

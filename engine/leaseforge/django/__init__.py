@@ -1,5 +1,20 @@
-"""A backend for Django's tasks framework. See docs/frameworks.md."""
+"""Leaseforge in a Django project: an app, and a backend for Django's tasks framework. See docs/frameworks.md."""
 
-from leaseforge.django.backend import Backend
+from typing import TYPE_CHECKING, Any
 
-__all__ = ["Backend"]
+from leaseforge.django.options import task_options
+
+if TYPE_CHECKING:
+    from leaseforge.django.backend import Backend
+else:
+
+    def __getattr__(name: str) -> Any:
+        """Imports the backend at first use, because the app also works without Django's tasks framework."""
+        if name != "Backend":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from leaseforge.django.backend import Backend
+
+        return Backend
+
+
+__all__ = ["Backend", "task_options"]

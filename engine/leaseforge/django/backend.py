@@ -1,16 +1,19 @@
 """Enqueues Django tasks as jobs and reads their results."""
 
-import atexit
 import sys
-from functools import cache
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import msgspec
-from django.core.exceptions import ImproperlyConfigured
-from django.utils import timezone
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client
+from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_checked_jobs
+from leaseforge.django.adapter import adapt
+from leaseforge.django.apps import OnCommit
 from leaseforge.django.compat import (
     BaseTaskBackend,
     Task,
@@ -19,10 +22,12 @@ from leaseforge.django.compat import (
     normalize_json,
     signals,
 )
-from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
+from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
+from leaseforge.django.settings import check_options, client_for
 from leaseforge.model.errors import JobNotFound
-
-_OPTIONS = ("url", "max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
+from leaseforge.model.jobs import NewJob
+from leaseforge.store.call import Call, Plan
+from leaseforge.tasks.codec import EMPTY_PAYLOADS
 
 
 class Backend(BaseTaskBackend):
@@ -35,28 +40,26 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
-        for name in self.options:
-            if name not in _OPTIONS:
-                raise ImproperlyConfigured(f"TASKS[{alias!r}] has no option {name!r}. Use {', '.join(_OPTIONS)}.")
+        check_options(alias, self.options)
 
     @property
     def client(self) -> Client:
         """The client for this backend's Redis, for example to cancel a job."""
-        return _shared_client(self.options.get("url"))
+        return client_for(self.options)
 
     def enqueue(self, task: DjangoTask, args: Any, kwargs: Any) -> JobResult:
-        """Stores a job. Raises TypeError for arguments that are not JSON, and the errors of `Client.enqueue`."""
+        """Stores a job. Raises TypeError for arguments that are not JSON, and the errors of `Client.enqueue`.
+
+        With the option `on_commit` and inside a transaction, `enqueued_at` is None until the commit stores the job.
+        """
         self.validate_task(task)
         payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
-        options = {name: value for name, value in self.options.items() if name != "url"}
-        if start := task.run_after:
-            options["at"] = start if timezone.is_aware(start) else timezone.make_aware(start)
-        job = self.client.enqueue(task.module_path, payload, queue=task.queue_name, priority=task.priority, **options)
+        job = adapt(task).create_job(task, payload, self.options)
         result = JobResult(
             task=task,
             id=job.id,
             status=TaskResultStatus(TaskResultStatus.READY),
-            enqueued_at=timezone.now(),
+            enqueued_at=None,
             started_at=None,
             last_attempted_at=None,
             finished_at=None,
@@ -66,14 +69,24 @@ class Backend(BaseTaskBackend):
             errors=[],
             worker_ids=[],
         )
-        signals.task_enqueued.send(type(self), task_result=result)
+        store = partial(self._store, job, result)
+        if not (self.options.get("on_commit") and OnCommit().defer(store)):
+            store()
         return result
+
+    def _store(self, job: NewJob[Any], result: JobResult) -> None:
+        job_id, created_at = self.client.run(_enqueue(job))
+        object.__setattr__(result, "id", job_id)
+        object.__setattr__(result, "enqueued_at", to_django_time(created_at))
+        signals.task_enqueued.send(type(self), task_result=result)
 
     def get_result(self, result_id: str) -> JobResult:
         """Reads a job. Raises TaskResultDoesNotExist if it is unknown, has expired or is not a Django task."""
         try:
             job = self.client.job(str(result_id))
-            payload = msgspec.json.decode(job.payload or b"", type=Payload)
+            stored = job.payload or b""
+            is_empty = stored in EMPTY_PAYLOADS
+            payload = Payload(backend=self.alias) if is_empty else msgspec.json.decode(stored, type=Payload)
         except (JobNotFound, msgspec.DecodeError) as error:
             raise TaskResultDoesNotExist(result_id) from error
         # Any producer can choose a job's type, so it must never decide which module is imported.
@@ -86,9 +99,18 @@ class Backend(BaseTaskBackend):
         return to_result(job, task, payload)
 
 
-@cache
-def _shared_client(url: str | None) -> Client:
-    """Django creates a backend for each thread and each async request. They share one connection pool."""
-    client = Client(url)
-    atexit.register(client.close)
-    return client
+def _enqueue(job: NewJob[Any]) -> Plan[tuple[str, datetime]]:
+    """Stores a job, and returns its id and the time that Redis gave it. Reading the job would take a second call."""
+    replies: list[EnqueueReply] = []
+
+    def make_call(queue: str, jobs: Sequence[NewJob[Any]]) -> Call[EnqueueReply]:
+        call = enqueue_call(queue, jobs)
+
+        def read(raw: Any) -> EnqueueReply:
+            replies.append(call.read(raw))
+            return replies[-1]
+
+        return replace(call, read=read)
+
+    [enqueued] = yield from enqueue_checked_jobs([job], make_call)
+    return enqueued.id, datetime.fromtimestamp(replies[-1].as_of_ms / 1000, UTC)

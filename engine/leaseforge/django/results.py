@@ -48,7 +48,8 @@ class JobResult(BaseResult):
     def return_value(self) -> Any:
         """The task's return value. Raises ValueError if the task has failed or is not finished."""
         if self.status != TaskResultStatus.SUCCESSFUL:
-            raise ValueError("the task has failed" if self.is_finished else "the task is not finished")
+            # The same words as in other backends, for tests that match them.
+            raise ValueError("Task failed" if self.is_finished else "Task has not finished yet")
         return self.value
 
     def refresh(self) -> None:
@@ -69,10 +70,10 @@ def to_result(job: Job, task: DjangoTask, payload: Payload) -> JobResult:
         task=_with_job_options(task.using(backend=payload.backend), job),
         id=job.id,
         status=TaskResultStatus(_STATUSES[job.state]),
-        enqueued_at=_to_django_time(job.created_at),
-        started_at=_to_django_time(job.history[0].started_at if job.history else job.started_at),
-        last_attempted_at=_to_django_time(job.started_at),
-        finished_at=_to_django_time(job.finished_at),
+        enqueued_at=to_django_time(job.created_at),
+        started_at=to_django_time(job.history[0].started_at if job.history else job.started_at),
+        last_attempted_at=to_django_time(job.started_at),
+        finished_at=to_django_time(job.finished_at),
         args=payload.args,
         kwargs=payload.kwargs,
         backend=payload.backend,
@@ -89,7 +90,7 @@ def to_result(job: Job, task: DjangoTask, payload: Payload) -> JobResult:
 def _with_job_options(task: DjangoTask, job: Job) -> DjangoTask:
     """Returns the task with the job's queue, priority and start time, unless Django rejects them."""
     try:
-        return task.using(queue_name=job.queue, priority=job.priority, run_after=_to_django_time(job.scheduled_at))
+        return task.using(queue_name=job.queue, priority=job.priority, run_after=to_django_time(job.scheduled_at))
     except TaskException:  # an operator can set a priority outside Django's range
         return task
 
@@ -105,5 +106,6 @@ def _class_path(attempt: Attempt) -> str:
     return "leaseforge.JobFailed"
 
 
-def _to_django_time(time: datetime | None) -> datetime | None:
+def to_django_time(time: datetime | None) -> datetime | None:
+    """Returns the time without a zone if USE_TZ is off."""
     return time if time is None or settings.USE_TZ else timezone.make_naive(time)

@@ -1,10 +1,14 @@
 """Django tasks for test_django.py. Django needs its settings before a task is defined."""
 
+import builtins
 from typing import TYPE_CHECKING
 
 import django
 from django.core.exceptions import PermissionDenied
+from django.utils.safestring import mark_safe
 
+from leaseforge import Retry, Schedule
+from leaseforge.django import task_options
 from leaseforge.django.compat import TaskContext
 
 if TYPE_CHECKING or django.VERSION < (6, 0):
@@ -33,3 +37,32 @@ def fail_once(context: TaskContext) -> str:
 @task()
 def return_too_much() -> str:
     return "x" * 300_000
+
+
+@task()
+def echo(text: str) -> str:
+    return mark_safe(text)
+
+
+@task_options(retry_on=KeyError, max_attempts=3)
+@task()
+def raise_error(kind: str) -> None:
+    raise getattr(builtins, kind)
+
+
+@task(takes_context=True)
+@task_options(key=lambda team: team, key_limit=1, search=["address"])
+def invite(context: TaskContext, address: str, team: int = 1) -> None:
+    pass
+
+
+@task(takes_context=True)
+def retry(context: TaskContext, times: int, counts: bool) -> None:
+    if context.attempt <= times:
+        raise Retry(counts=counts)
+
+
+@task_options(schedule=Schedule("0 3 1 1 *"), timeout=60)
+@task(queue_name="nightly")
+def clean_up(days: int = 30) -> int:
+    return days

@@ -9,6 +9,7 @@ import contextlib
 import contextvars
 import ctypes
 import faulthandler
+import importlib
 import io
 import os
 import select
@@ -18,6 +19,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Awaitable, Callable
+from functools import cached_property
 from queue import SimpleQueue
 from typing import Any
 
@@ -62,6 +64,7 @@ from leaseforge_worker.runtime import forks
 from leaseforge_worker.runtime.event_loop import run_to_end
 from leaseforge_worker.runtime.interrupts import interruptible_main_thread
 from leaseforge_worker.runtime.lifespan import run_lifespan
+from leaseforge_worker.runtime.to_thread import ToThreadPool
 
 _PR_SET_PDEATHSIG = 1
 _M_ARENA_MAX = -8
@@ -107,15 +110,24 @@ class Child:
         self._current: ChildRun | None = None
         self._registry = Registry()
         self._tasks: dict[str, AnyTask] = {}
-        self._runner = asyncio.Runner()  # creates the event loop at its first use
+        self._runner = asyncio.Runner()
         self._context = contextvars.copy_context()
         self._state: object = NO_STATE
         self._is_exiting = asyncio.Event()
+
+    @cached_property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        """Created at its first use, because `def` tasks need none."""
+        loop = self._runner.get_loop()
+        loop.set_default_executor(ToThreadPool(slots=1))
+        return loop
 
     def serve(self) -> None:
         """Runs jobs until the worker sends Exit. Returns at once if it cannot start."""
         try:
             begin = self._receive_begin()
+            for module in begin.setup_modules:
+                importlib.import_module(module)
             self._registry = _import_tasks(begin.tasks)
             self._registry.redis_url = begin.redis_url
             if begin.log_level:
@@ -126,9 +138,7 @@ class Child:
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS
                 )
-            lifespan = (
-                run_to_end(self._runner.get_loop(), self._start_lifespan()) if self._registry.app.lifespan else None
-            )
+            lifespan = run_to_end(self._loop, self._start_lifespan()) if self._registry.app.lifespan else None
         except BaseException as error:  # a module of the author may raise anything, even SystemExit
             self._writer.send(TaskUnavailable(_describe(error)))
             return
@@ -147,7 +157,7 @@ class Child:
                 self._writer.send(Raised(failure.cut(), end.must_replace))
         self._is_exiting.set()
         if lifespan is not None:
-            run_to_end(self._runner.get_loop(), asyncio.wait([lifespan]))
+            run_to_end(self._loop, asyncio.wait([lifespan]))
         # Python now exits as usual: it runs `atexit` and flushes files. The worker kills it if that takes too long.
 
     async def _start_lifespan(self) -> asyncio.Task[None]:
@@ -217,7 +227,7 @@ class Child:
         variables.run(current_job.set, run.job)
         variables.run(tracing.enter_span, *run.trace)
         if task.is_async:
-            return run_to_end(self._runner.get_loop(), _call_async(run, handler, context, payload), variables)
+            return run_to_end(self._loop, _call_async(run, handler, context, payload), variables)
         return variables.run(_call_sync, run, handler, context, payload)
 
     def _listen(self) -> None:

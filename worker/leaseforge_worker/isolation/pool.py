@@ -94,7 +94,9 @@ class ChildPool:
         is_tracing: bool = False,
     ) -> None:
         """`is_tracing`: child processes record traces. Raises TaskError for a task that they cannot import."""
-        self._begin = Begin(tasks.task_references(), *configured_logging(), is_tracing, tasks.redis_url)
+        self._begin = Begin(
+            tasks.task_references(), *configured_logging(), is_tracing, tasks.redis_url, tuple(tasks.setup_modules)
+        )
         self._exit_s = _END_S if tasks.app.lifespan is None else SHUTDOWN_S
         self._send_soon = in_event_loop(_Child.send)
         self._loop = loop

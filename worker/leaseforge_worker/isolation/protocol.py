@@ -34,6 +34,8 @@ class Begin(msgspec.Struct, tag=True):
     log_format: str
     is_tracing: bool = False
     redis_url: str | None = None
+    setup_modules: tuple[str, ...] = ()
+    """Modules to import before the tasks."""
 
 
 class Run(msgspec.Struct, tag=True):

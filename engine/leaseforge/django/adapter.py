@@ -1,0 +1,134 @@
+"""Wraps a Django task in a Leaseforge task, which creates and runs its jobs."""
+
+import sys
+import traceback
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from django.utils import timezone
+
+from leaseforge.core.queries.search_fields import check_search_fields, search_tags
+from leaseforge.django import compat
+from leaseforge.django.compat import TaskContext, TaskResultStatus, normalize_json, signals, task_backends
+from leaseforge.django.options import options_of
+from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
+from leaseforge.django.settings import JOB_OPTIONS, client_for, is_own_backend
+from leaseforge.model.jobs import JobRef, NewJob
+from leaseforge.model.payloads import encode_json
+from leaseforge.model.retry_policy import Retry, RetryPolicy
+from leaseforge.observability import sentry
+from leaseforge.tasks.arguments import ArgumentsCodec
+from leaseforge.tasks.context import Context, Interrupted
+from leaseforge.tasks.decorator import task
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import PermanentFailure, TaskError
+
+_adapters: dict[Callable[..., Any], "Adapter"] = {}
+
+
+def adapt(django_task: DjangoTask) -> "Adapter":
+    """Returns the adapter that a task shares with its variants from `using`. Raises TaskError for a wrong option."""
+    function = django_task.func
+    if function not in _adapters:
+        declared = getattr(sys.modules.get(function.__module__), function.__qualname__, None)
+        _adapters[function] = Adapter(declared if isinstance(declared, compat.Task) else django_task)
+    return _adapters[function]
+
+
+class Adapter:
+    """A Django task with its options. `task` is what a worker runs."""
+
+    def __init__(self, django_task: DjangoTask) -> None:
+        self._django_task = django_task
+        self._own_options = options_of(django_task.func)
+        try:
+            self.task = self._create_task()
+        except (TypeError, ValueError) as error:
+            raise TaskError(f"task '{django_task.module_path}': {error}") from None
+
+    def create_job(self, variant: DjangoTask, payload: Payload, backend_options: dict[str, Any]) -> NewJob[Any]:
+        """Creates the job of one call. Raises BadInput."""
+        options: Any = {"queue": variant.queue_name, "priority": int(variant.priority)}
+        options |= self._inherited(backend_options)
+        if start := variant.run_after:
+            options["at"] = start if timezone.is_aware(start) else timezone.make_aware(start)
+        job = self.task.create_job(payload, options)
+        if self.task.search:
+            job.search = search_tags(encode_json(self._by_name(payload)), self.task.search)
+        return job
+
+    def _create_task(self) -> AnyTask:
+        django_task, options = self._django_task, dict(self._own_options)
+        function, no_arguments = django_task.func, Payload(backend=django_task.backend)
+
+        def run(ctx: Context, payload: Payload = no_arguments) -> Any:
+            return self._run(ctx, payload)
+
+        run.__module__, run.__qualname__, run.__doc__ = function.__module__, function.__qualname__, function.__doc__
+        # The payload has the arguments as they were passed, but `key` and `search` refer to them by name.
+        search = check_search_fields(options.pop("search", ()))
+        if options.keys() & {"key", "schedule"} or search:
+            plain = partial(function, None) if django_task.takes_context else function
+            self._arguments = ArgumentsCodec(django_task.module_path, plain, ())
+        for field in search:
+            if field not in self._arguments.signature.parameters:
+                raise TypeError(f"search field '{field}' is not one of its arguments")
+        if callable(options.get("key")):
+            key = self._arguments.key_function(options["key"])
+            options["key"] = lambda payload: key(self._by_name(payload))
+        if options.get("schedule") is not None:
+            if self._arguments.needs_payload:
+                raise TypeError("it has a schedule, so all its arguments need defaults")
+            options |= self._inherited(django_task.get_backend().options)  # no producer adds them
+        name, queue, priority = django_task.module_path, django_task.queue_name, int(django_task.priority)
+        created: AnyTask = task(name=name, queue=queue, priority=priority, **options)(run)
+        return created.copy(search=search)
+
+    def _inherited(self, backend_options: dict[str, Any]) -> dict[str, Any]:
+        names = [name for name in JOB_OPTIONS if name in backend_options and self._own_options.get(name) is None]
+        return {name: backend_options[name] for name in names}
+
+    def _by_name(self, payload: Payload) -> dict[str, Any]:
+        return self._arguments.bind(tuple(payload.args), payload.kwargs)
+
+    def _run(self, ctx: Context, payload: Payload) -> Any:
+        """Calls the task and sends Django's signals. An error in a receiver is logged and does not fail the job."""
+        if not is_own_backend(payload.backend):
+            raise PermanentFailure(f"set TASKS[{payload.backend!r}]['BACKEND'] to 'leaseforge.django.Backend'")
+        backend = task_backends[payload.backend]
+        job = client_for(backend.options).job(JobRef(ctx.job_id, ctx.job.queue, created=False))
+        result = to_result(job, self._django_task, payload)
+        signals.task_started.send_robust(type(backend), task_result=result)
+        context = [TaskContext(task_result=result)] if result.task.takes_context else []
+        try:
+            value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
+        except BaseException as error:
+            if self._is_postponed(ctx, error):
+                _send_finished(result, status=TaskResultStatus.READY, finished_at=None)
+            else:
+                _send_failed(result, error)
+            raise
+        _send_finished(result, status=TaskResultStatus.SUCCESSFUL, value=value)
+        return value
+
+    def _is_postponed(self, ctx: Context, error: BaseException) -> bool:
+        """Returns whether the job runs again and nothing is wrong. Django would mail ADMINS about a FAILED task."""
+        if isinstance(error, Retry):
+            policy = RetryPolicy().with_options(self.task.options).with_options(ctx.job.options)
+            return not (error.counts and 0 < policy.max_attempts <= ctx.job.failures + 1)
+        return isinstance(error, Interrupted) and error.reason in ("shutdown", "lease_lost")
+
+
+def _send_failed(result: JobResult, error: BaseException) -> None:
+    # Django logs each failed attempt as an error. The worker reports the last one, with the job's id.
+    sentry.ignore_loggers("django.tasks", "django_tasks")
+    path = f"{type(error).__module__}.{type(error).__qualname__}"
+    failure = compat.TaskError(exception_class_path=path, traceback=traceback.format_exc())
+    _send_finished(result, status=TaskResultStatus.FAILED, errors=[*result.errors, failure])
+
+
+def _send_finished(result: JobResult, **changes: Any) -> None:
+    finished = replace(result, **{"finished_at": timezone.now(), **changes})
+    signals.task_finished.send_robust(type(result.task.get_backend()), task_result=finished)

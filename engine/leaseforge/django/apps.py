@@ -1,0 +1,49 @@
+"""The app `leaseforge.django`: makes `task.enqueue` of Leaseforge's own tasks follow the TASKS setting."""
+
+from collections.abc import Callable
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.apps import AppConfig
+from django.core.signals import setting_changed
+from django.db import connection, transaction
+
+from leaseforge.client import default
+from leaseforge.django.settings import default_options
+
+
+class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types
+    """Applies the options `url` and `on_commit`, also after `override_settings`."""
+
+    name = "leaseforge.django"
+    label = "leaseforge"
+    _url: str | None = None
+
+    def ready(self) -> None:
+        """Applies the settings."""
+        self._apply("TASKS")
+        setting_changed.connect(self._apply)
+
+    def _apply(self, setting: str, **_: Any) -> None:
+        if setting != "TASKS":
+            return
+        options = default_options()
+        if (url := options.get("url") or None) != self._url:  # without one, the program's own `configure` stays
+            default.configure(url=url)
+            self._url = url
+        default.deferral = OnCommit() if options.get("on_commit") else None
+
+
+class OnCommit:
+    """The `Deferral` of the option `on_commit`."""
+
+    def defer(self, store: Callable[[], object]) -> bool:
+        """Calls `store` when the transaction of the default database commits. Returns False if there is none."""
+        if not connection.in_atomic_block:
+            return False
+        transaction.on_commit(store)
+        return True
+
+    async def adefer(self, store: Callable[[], object]) -> bool:
+        """`defer` for asyncio. Only the thread of the ORM knows the transaction."""
+        return await sync_to_async(self.defer)(store)

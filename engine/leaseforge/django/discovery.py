@@ -1,0 +1,49 @@
+"""Finds the tasks of a Django project: in `tasks.py` of each installed app, and in the modules that these import."""
+
+import sys
+from typing import Any
+
+import django
+from django.apps import apps
+from django.utils.module_loading import autodiscover_modules
+
+from leaseforge.django.settings import HAS_TASKS_FRAMEWORK
+from leaseforge.tasks.app import App
+from leaseforge.tasks.definition import AnyTask, Task
+
+
+def import_task_modules() -> None:
+    """Sets up Django if necessary, and imports the `tasks` module of each installed app."""
+    if not apps.apps_ready:
+        django.setup()
+    autodiscover_modules("tasks")
+
+
+def find_django_tasks() -> dict[str, AnyTask]:
+    """Returns the adapted Django tasks of all imported modules."""
+    if not HAS_TASKS_FRAMEWORK:
+        return {}
+    from leaseforge.django import adapter, compat
+
+    return {_name(each.module_path): adapter.adapt(each).task for each in _variables(compat.Task).values()}
+
+
+def find_own_objects() -> dict[str, object]:
+    """Returns the Leaseforge tasks and Apps of all imported modules."""
+    return _variables(Task, App)
+
+
+def _variables(*kinds: type) -> dict[str, Any]:
+    """Leaves out the variables of Leaseforge's own modules, such as the demo tasks."""
+    return {
+        _name(f"{module_name}.{name}"): value
+        for module_name, module in list(sys.modules.items())
+        if module_name.partition(".")[0] not in ("leaseforge", "leaseforge_worker", "leaseforge_cli")
+        for name, value in list(getattr(module, "__dict__", {}).items())
+        if issubclass(type(value), kinds)  # isinstance() would evaluate Django's lazy objects
+    }
+
+
+def _name(path: str) -> str:
+    """Child processes import a task as `module:attribute`, where a dot would select an attribute."""
+    return path.replace(".", "/")

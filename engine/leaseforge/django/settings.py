@@ -1,0 +1,72 @@
+"""Reads the aliases of the TASKS setting that use Leaseforge. Works without Django's tasks framework."""
+
+import atexit
+from functools import cache
+from importlib.util import find_spec
+from typing import Any
+
+import django
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
+
+from leaseforge.client import Client, default, url
+
+HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or find_spec("django_tasks") is not None
+JOB_OPTIONS = ("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
+_OPTIONS = ("url", *JOB_OPTIONS, "on_commit")
+_BACKEND = "leaseforge.django.Backend"
+
+
+def check_options(alias: str, options: dict[str, Any]) -> None:
+    """Raises ImproperlyConfigured for an unknown option."""
+    for name in options:
+        if name not in _OPTIONS:
+            raise ImproperlyConfigured(f"TASKS[{alias!r}] has no option {name!r}. Use {', '.join(_OPTIONS)}.")
+    if not isinstance(options.get("on_commit", False), bool):
+        raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'on_commit' must be True or False.")
+
+
+def default_options() -> dict[str, Any]:
+    """Returns the OPTIONS of the alias `default`, or else of the first one that uses Leaseforge."""
+    aliases = _own_aliases()
+    if not aliases:
+        return {}
+    alias = "default" if "default" in aliases else next(iter(aliases))
+    options: dict[str, Any] = aliases[alias].get("OPTIONS", {})
+    check_options(alias, options)
+    return options
+
+
+def declared_queues() -> list[str]:
+    """Returns the QUEUES of all aliases that use Leaseforge."""
+    return [queue for params in _own_aliases().values() for queue in params.get("QUEUES", ["default"])]
+
+
+def client_for(options: dict[str, Any]) -> Client:
+    """Returns the client for the OPTIONS of an alias: the default client, unless they name another Redis."""
+    own_url = options.get("url") or None
+    return default.default_client() if own_url in (None, url.configured_url) else _shared_client(own_url)
+
+
+@cache
+def _shared_client(own_url: str | None) -> Client:
+    """Django creates a backend for each thread and each async request. They share one connection pool."""
+    client = Client(own_url)
+    atexit.register(client.close)
+    return client
+
+
+def is_own_backend(alias: str) -> bool:
+    """Returns whether this alias uses `leaseforge.django.Backend` or a subclass."""
+    path = getattr(settings, "TASKS", {}).get(alias, {}).get("BACKEND", "")
+    if path == _BACKEND or not HAS_TASKS_FRAMEWORK:
+        return bool(path == _BACKEND)
+    try:
+        return issubclass(import_string(path), import_string(_BACKEND))
+    except ImportError:  # Django reports it when a task uses the alias
+        return False
+
+
+def _own_aliases() -> dict[str, Any]:
+    return {alias: params for alias, params in getattr(settings, "TASKS", {}).items() if is_own_backend(alias)}

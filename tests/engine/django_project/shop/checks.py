@@ -1,0 +1,81 @@
+"""Tests as a Django project writes them. Not named tests.py, because they need `manage.py test`."""
+
+from asgiref.sync import async_to_sync
+from django.conf import settings
+from django.contrib.auth.models import Group
+from django.db import transaction
+from django.test import TestCase, TransactionTestCase, override_settings
+
+from leaseforge import Client, JobNotFound
+from leaseforge.testing import run_task, run_task_async
+from shop import tasks
+
+
+class RunTask(TestCase):
+    def test_task_sees_the_rows_of_the_test_and_leaves_its_transaction_open(self):
+        Group.objects.create(name="staff")
+
+        for task in (tasks.count_groups, tasks.count_groups_async):
+            assert run_task(task).raise_if_failed().result == 1
+        assert Group.objects.count() == 1
+
+    async def test_the_same_in_an_async_test(self):
+        await Group.objects.acreate(name="staff")
+
+        for task in (tasks.count_groups, tasks.count_groups_async):
+            assert (await run_task_async(task)).raise_if_failed().result == 1
+        assert await Group.objects.acount() == 1
+
+
+def enqueue_in_every_way():
+    both = (tasks.django_def, tasks.own_def)
+    return [task.enqueue() for task in both] + [async_to_sync(task.aenqueue)() for task in both]
+
+
+def count_stored(jobs):
+    count = 0
+    with Client(settings.TASKS["default"]["OPTIONS"]["url"]) as client:
+        for job in jobs:
+            try:
+                count += bool(client.job(job.id))
+            except JobNotFound:
+                continue
+    return count
+
+
+class OnCommit(TransactionTestCase):
+    available_apps = ("leaseforge.django", "shop")
+
+    def test_jobs_are_stored_by_the_commit(self):
+        with transaction.atomic():
+            jobs = enqueue_in_every_way()
+            assert (count_stored(jobs), jobs[0].enqueued_at) == (0, None)
+
+        assert count_stored(jobs) == 4
+        assert jobs[0] == tasks.django_def.get_result(jobs[0].id)
+
+    def test_rollback_of_a_savepoint_drops_only_its_jobs(self):
+        with transaction.atomic():
+            kept = enqueue_in_every_way()
+            with transaction.atomic():
+                dropped = enqueue_in_every_way()
+                transaction.set_rollback(True)
+
+        assert (count_stored(kept), count_stored(dropped)) == (4, 0)
+
+    def test_rollback_drops_the_jobs(self):
+        with transaction.atomic():
+            jobs = enqueue_in_every_way()
+            transaction.set_rollback(True)
+
+        assert count_stored(jobs) == 0
+
+    def test_jobs_are_stored_at_once_outside_a_transaction(self):
+        assert count_stored(enqueue_in_every_way()) == 4
+
+    def test_jobs_are_stored_at_once_without_the_option(self):
+        default = settings.TASKS["default"]
+        without = {"default": {**default, "OPTIONS": {"url": default["OPTIONS"]["url"]}}}
+
+        with override_settings(TASKS=without), transaction.atomic():
+            assert count_stored(enqueue_in_every_way()) == 4

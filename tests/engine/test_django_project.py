@@ -1,0 +1,150 @@
+"""A whole Django project through manage.py: its worker, its own tests, and the hazards of a real database."""
+
+import json
+import shutil
+import sys
+import uuid
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from leaseforge import Client, JobState
+from tests.support import eventually_sync
+from tests.support.leaseforge_processes import LEASEFORGE
+from tests.support.sentry import SENTRY_SETUP, sentry_events
+
+DJANGO_TASKS = [f"shop.tasks.django_{kind}" for kind in ("def", "async", "isolated")]
+OWN_TASKS = [f"own_{kind}" for kind in ("def", "async", "to_thread", "isolated", "isolated_async")]
+ROOT_HANDLER = {
+    "version": 1,
+    "disable_existing_loggers": False,
+    "handlers": {"console": {"class": "logging.StreamHandler"}},
+    "root": {"handlers": ["console"], "level": "INFO"},
+}
+
+
+@pytest.fixture
+def manage(processes, redis_url, tmp_path):
+    """Runs manage.py from another folder. Only the settings name Redis."""
+    shutil.copytree(Path(__file__).with_name("django_project"), tmp_path / "src")
+    backend = {"BACKEND": "leaseforge.django.Backend", "QUEUES": ["default", "declared"]}
+    tasks = {"default": {**backend, "OPTIONS": {"url": redis_url, "on_commit": True}}}
+
+    def start(*arguments, **settings):
+        env = {
+            "SITE_SETTINGS": json.dumps({"TASKS": tasks, **settings}),
+            "LEASEFORGE_REDIS_URL": None,
+            "LEASEFORGE_METRICS_ADDR": "off",
+            "LOG_EVENTS": "1",
+        }
+        return processes([sys.executable, "src/manage.py", *arguments], cwd=tmp_path, env=env)
+
+    return start
+
+
+@pytest.fixture
+def client(redis_url):
+    with Client(redis_url) as client:
+        yield client
+
+
+@pytest.fixture
+def admin(postgres):
+    with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+def database(postgres, admin):
+    """The entry of DATABASES for a new database."""
+    name = f"django_{uuid.uuid4().hex}"
+    admin.execute(f"CREATE DATABASE {name}")
+    address = {"HOST": str(postgres.folder), "PORT": postgres.port, "USER": "postgres"}
+    return {"ENGINE": "django.db.backends.postgresql", "NAME": name, **address}
+
+
+def sessions(admin, database, column="pid"):
+    return admin.execute(f"SELECT {column} FROM pg_stat_activity WHERE datname = %s", [database["NAME"]]).fetchall()
+
+
+def run_all(client, *types, max_attempts=1):
+    """The results of one job of each type."""
+    jobs = [client.enqueue(name, max_attempts=max_attempts, retry_delay=0.001) for name in types]
+    return [client.result(job, timeout=60) for job in jobs]
+
+
+def test_worker_runs_all_tasks_and_queues_and_reports_each_failure_once(manage, client, tmp_path):
+    with (tmp_path / "src/site_settings.py").open("a") as settings:
+        settings.write(SENTRY_SETUP)
+    failing = [client.enqueue(f"shop.tasks.{name}") for name in ("fail", "fail_here")]
+    others = [client.enqueue("shop.tasks.postpone"), client.enqueue("shop.tasks.django_def", queue="declared")]
+    others += [client.enqueue(name, queue="own") for name in ("own_isolated", "own_async")]
+
+    # With --max-jobs the worker is a new process that does not run manage.py.
+    options = ["--concurrency", "1", "--max-jobs", "100", "--settings", "site_settings"]
+    worker = manage("leaseforge", "worker", *options, LOGGING=ROOT_HANDLER)
+    ended = [client.wait(job, timeout=60) for job in (*failing, *others)]
+    eventually_sync(lambda: len(sentry_events(tmp_path)) >= len(failing))
+    worker.end()
+
+    assert [job.state for job in ended] == [JobState.DEAD] * 2 + [JobState.COMPLETED] * 4, worker.output()
+    assert sorted(event["tags"]["job_id"] for event in sentry_events(tmp_path)) == sorted(job.id for job in failing)
+    output = worker.output()
+    assert output.count("attempt 1 of postpone") == output.count("path=shop.tasks.django_def state=RUNNING") == 1
+
+
+def test_worker_without_the_app_runs_djangos_tasks(manage, processes, client, redis_url, tmp_path):
+    settings = {
+        "INSTALLED_APPS": ["django.contrib.auth", "django.contrib.contenttypes", "shop"],
+        "TASKS": {"default": {"BACKEND": "leaseforge.django.Backend"}},
+    }
+    env = {"SITE_SETTINGS": json.dumps(settings), "DJANGO_SETTINGS_MODULE": "site_settings"}
+    env |= {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+
+    worker = processes([*LEASEFORGE, "worker", "leaseforge.django.tasks"], cwd=tmp_path / "src", env=env)
+
+    assert run_all(client, *DJANGO_TASKS) == [1, 1, 1]
+    assert '"queues": ["default"]' in worker.output()
+
+
+def test_projects_tests_see_their_rows_and_enqueue_on_commit(manage):
+    tests = manage("test", "shop.checks")
+
+    assert tests.wait(within_s=60) == 0, tests.output()
+    assert "Ran 7 tests" in tests.output()
+
+
+def test_the_same_tests_pass_on_postgres(manage, database):
+    tests = manage("test", "shop.checks", DATABASES={"default": database})
+
+    assert tests.wait(within_s=60) == 0, tests.output()  # an open connection would keep the test database
+
+
+def test_idle_worker_holds_no_connection(manage, client, admin, database):
+    manage("leaseforge", "worker", "--concurrency", "2", DATABASES={"default": database})
+    client.wait(client.enqueue("own_timeout"), timeout=60)
+
+    assert set(run_all(client, "leave_transaction_open", *DJANGO_TASKS, *OWN_TASKS)[1:]) == {1}
+    eventually_sync(lambda: not sessions(admin, database))
+
+
+@pytest.mark.parametrize("has_health_checks", [True, False])
+def test_tasks_recover_from_a_killed_connection(manage, client, admin, database, has_health_checks):
+    database |= {"CONN_MAX_AGE": 600, "CONN_HEALTH_CHECKS": has_health_checks}
+    manage("leaseforge", "worker", "--concurrency", "1", DATABASES={"default": database})
+    run_all(client, *DJANGO_TASKS, *OWN_TASKS)
+
+    assert sessions(admin, database, "pg_terminate_backend(pid, 5000)")
+
+    # Without health checks, the first query of each thread finds out, as in a request.
+    assert set(run_all(client, *DJANGO_TASKS, *OWN_TASKS, max_attempts=1 if has_health_checks else 5)) == {1}
+
+
+def test_sixteen_slots_share_a_pool_of_four(manage, client, database):
+    manage("leaseforge", "worker", DATABASES={"default": {**database, "OPTIONS": {"pool": True}}})
+    in_worker = [name for name in (*DJANGO_TASKS, *OWN_TASKS) if "isolated" not in name]
+    for job in [client.enqueue(name) for name in ("own_timeout", "leave_transaction_open") * 5]:
+        client.wait(job, timeout=60)
+
+    assert run_all(client, *in_worker * 20) == [1] * 100

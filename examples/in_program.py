@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from leaseforge import Client, Context, Worker, task
+from leaseforge import Client, Worker, task
 from leaseforge.observability.logging import configure_logging
 
 
 @task(queue="words")
-def word_count(ctx: Context, text: str) -> int:
+def word_count(text: str) -> int:
     """Counts the words of a text."""
     return len(text.split())
 

@@ -1,14 +1,14 @@
 """A batch: run `leaseforge dev letters`, then `python letters.py`."""
 
-from leaseforge import Client, Context, JobRef, PermanentFailure, task
+from leaseforge import Client, Context, JobRef, PermanentFailure, current_context, task
 
 
 @task(queue="mail")
-def send_letter(ctx: Context, address: str) -> None:
+def send_letter(address: str) -> None:
     """Sends one letter. A letter that bounces is dead, and the batch goes on."""
     if "@" not in address:
         raise PermanentFailure(f"{address} is not an address")
-    ctx.log(f"sent to {address}")
+    current_context().log(f"sent to {address}")
 
 
 @task(queue="reports")

@@ -2,23 +2,22 @@
 
 import asyncio
 
-from ledger_tasks import Booking, book, remind
+from ledger_tasks import book, remind
 
-from leaseforge import AsyncClient, Client, JobRef
+from leaseforge import AsyncClient, JobRef
 
 
-def enqueue_with_client() -> None:
+def enqueue_twice() -> None:
     """Enqueues the same booking twice. The idempotency key makes the second call return the first job."""
-    with Client() as client:
-        for _ in range(2):
-            show(client.enqueue(book, Booking("ada", 1250), priority=5, idempotency_key="invoice-17"))
+    for _ in range(2):
+        show(book.using(priority=5, idempotency_key="invoice-17").enqueue("ada", cents=1250))
 
 
 async def enqueue_with_asyncio() -> None:
     """Enqueues a delayed job, and several jobs in one call."""
+    show(await remind.using(delay=0.5).aenqueue("ada"))
     async with AsyncClient() as client:
-        show(await client.enqueue(remind, {"account": "ada"}, delay=0.5))
-        for job in await client.enqueue_many(book.job(Booking("grace", cents)) for cents in (100, 200, 0)):
+        for job in await client.enqueue_many(book.job("grace", cents) for cents in (100, 200, 0)):
             show(job)
 
 
@@ -28,5 +27,5 @@ def show(job: JobRef[object]) -> None:
 
 
 if __name__ == "__main__":
-    enqueue_with_client()
+    enqueue_twice()
     asyncio.run(enqueue_with_asyncio())

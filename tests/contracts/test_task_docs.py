@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, JobState, task
+from leaseforge.client.default import redirect_to
 from leaseforge.model.job_request import SharedOptions
 from tests.support import eventually_sync
 
@@ -27,8 +28,8 @@ def test_its_lines_run(redis_url: str) -> None:
     for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL):
         exec(compile(block, "docs/tasks.md", "exec"), lines)
 
-    with Client(redis_url) as client:
-        lines.pop("test_a_delayed_order_is_confirmed")(redis_url, client)
+    with redirect_to(redis_url):
+        lines.pop("test_a_delayed_order_is_confirmed")(redis_url)
     tests = [name for name in lines if name.startswith("test_")]
     for name in tests:
         lines[name]()

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, Worker, task
+from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
 from tests.support.docs import sources
 from tests.support.leaseforge_processes import PASSWORD, SharedServer
@@ -36,6 +37,10 @@ def charge(ctx: Context, order: Order) -> str:
     return f"charged {order.number}"
 
 
+@task(queue="mail")
+def send_receipt(customer: str, reference: str) -> None: ...
+
+
 def run(source: str, **names: Any) -> dict[str, Any]:
     names |= {"task": task, "Context": Context}
     exec(source, names)
@@ -52,15 +57,23 @@ def test_client_guide_enqueues_and_waits(
     client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     get_result, enqueue, watch, _ = sources("client.md", "python")
-    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
     monkeypatch.setitem(sys.modules, "shop", sys.modules[__name__])
 
-    with Worker([charge]):
+    with redirect_to(redis_url), Worker([charge]):
         ref = run(get_result)["ref"]
     run(watch, client=client, ref=ref)
-    run(enqueue, client=client, charge=charge, order=Order(8, "ada"), orders=[Order(9, "ada")])
+    run(
+        enqueue,
+        client=client,
+        charge=charge,
+        send_receipt=send_receipt,
+        order=Order(8, "ada"),
+        orders=[Order(9, "ada")],
+    )
 
-    assert {"charged 7", "completed None"} <= set(capsys.readouterr().out.splitlines())
+    assert "completed None" in capsys.readouterr().out.splitlines()
+    receipts = [client.job(job.id).payload for job in client.jobs("queue:mail")]
+    assert b'{"customer":"ada","reference":"charged 7"}' in receipts
     assert client.count_jobs("queue:payments").total == 4
 
 

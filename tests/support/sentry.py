@@ -22,8 +22,9 @@ class FileTransport(sentry_sdk.Transport):
                 file.write(json.dumps(event) + "\\n")
 
 # Version 2 of the SDK makes events of logged errors by default.
-integrations = [LoggingIntegration(event_level=40)] if os.environ.get("LOG_EVENTS") else []
-sentry_sdk.init("http://key@127.0.0.1/1", transport=FileTransport, integrations=integrations)
+# Its other integrations would import every installed web framework, which takes seconds.
+options = {"integrations": [LoggingIntegration(event_level=40)], "auto_enabling_integrations": False}
+sentry_sdk.init("http://key@127.0.0.1/1", transport=FileTransport, **options if os.environ.get("LOG_EVENTS") else {})
 """
 """Source code for a module of the program under test."""
 

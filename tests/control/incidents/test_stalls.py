@@ -16,6 +16,7 @@ from leaseforge.features.schedules.actions import get_schedule, pause_schedule, 
 from leaseforge.features.schedules.calls import NewRun
 from leaseforge.features.schedules.firing import record_run, run_id
 from leaseforge.model.keys import queue_key
+from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot_cache import read_snapshot
@@ -71,7 +72,7 @@ async def test_metric_counts_stuck_jobs_until_they_are_restarted(store, client, 
     assert 'leaseforge_queue_stuck{queue="default"} 0.0' in (await client.get("/metrics", headers=admin)).text
 
 
-@pytest.mark.parametrize("remedy", ["finish", "pause"])
+@pytest.mark.parametrize("remedy", ["finish", "pause", "wait"])
 async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_client, remedy):
     await store.run(save_schedule("sync", new_job("echo"), Schedule(every=1)))
     now_ms = redis_client.time()[0] * 1000
@@ -86,7 +87,10 @@ async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_clien
     assert before == [[], [], []]
     assert (incident.key, incident.count, incident.job_type) == ("schedule_blocked:default:sync", 3, "")
     assert incident.action.path == f"/jobs/{job.id}"
-    await (settle(store, job, Outcome.COMPLETE) if remedy == "finish" else store.run(pause_schedule("sync")))
+    if remedy == "wait":
+        await settle(store, job, Outcome.SUSPEND, wait=Wait(StepKind.APPROVAL, "check", 60_000))
+    else:
+        await (settle(store, job, Outcome.COMPLETE) if remedy == "finish" else store.run(pause_schedule("sync")))
     assert await find(store) == []
 
 

@@ -242,7 +242,7 @@ def _count_moved(work: BulkProgress, queue: str, to_queue: str) -> Plan[None]:
             counters[job_id] = ""
         elif job.state is JobState.COMPLETED:
             counters[job_id] = "well"
-        elif job.state is JobState.DEAD or job.failures:
+        elif job.state is JobState.DEAD or job.failures or job.earlier_failures:
             counters[job_id] = "again"
     yield from count_moved_call(queue, work.operation.id, counters, limit=0)
     work.by_queue[queue], _ = yield from read_progress_call(queue, work.operation.id)

@@ -25,6 +25,7 @@ local function job_size(id)
     + total_length(redis.call('MGET', key .. ':in', key .. ':out'))
     + total_length(ignore_damage(redis.pcall('LRANGE', key .. ':history', 0, -1)))
     + total_length(ignore_damage(redis.pcall('LRANGE', key .. ':log', 0, -1)))
+    + int_or_zero(redis.pcall('HGET', key, 'step_bytes'))
 end
 
 local function sample_job_sizes(K, A)

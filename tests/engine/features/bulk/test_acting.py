@@ -15,6 +15,7 @@ from leaseforge.model.jobs import JobState
 from tests.engine.features.bulk.test_collecting import bring
 from tests.support.bulk_steps import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
+from tests.support.steps import save, start
 
 LEADS_TO = {
     BulkAction.RETRY: JobState.READY,
@@ -259,6 +260,20 @@ def test_outcomes_of_replayed_jobs_are_counted_once(live_queue: LiveQueue, runne
 
     assert (work.counts().completed, work.counts().failed_again) == (1, 2)
     assert live_queue.raw.zcard(live_queue.key(f"bulk:{made.id}:watched")) == 1
+
+
+def test_a_new_failure_counts_although_a_step_has_reset_the_earlier_ones(live_queue: LiveQueue, runner: Runner) -> None:
+    live_queue.settle(start(live_queue), Outcome.FAIL, error_kind="Broken", delay_ms=600_000)
+    work = runner.do("promote", queue=live_queue.name, stop_at=0.5)
+    job = live_queue.claim_one()
+    save(live_queue, job, "charge")
+    live_queue.run(count_outcomes(work))
+    assert work.counts().failed_again == 0
+
+    live_queue.settle(job, Outcome.FAIL, error_kind="Broken", delay_ms=600_000)
+    live_queue.run(count_outcomes(work))
+
+    assert work.counts().failed_again == 1
 
 
 def test_an_ended_operation_leaves_no_keys_in_the_queue(live_queue: LiveQueue, runner: Runner) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement, exchange_call, renew_call
 from leaseforge.model.claim import Claim
 from tests.interleavings.explorer import TurnStore
-from tests.support.live_queue import LEASE_MS
+from tests.support.live_queue import LEASE_MS, settlement
 
 
 class FlowWorker:
@@ -35,7 +35,7 @@ class FlowWorker:
 
     async def settle(self, claimed: Claim, outcome: Outcome = Outcome.COMPLETE, **details: Any) -> str:
         """Ends one attempt: the state it led to, or fenced, or already_done."""
-        answer = await self.exchange(0, Settlement(claimed.id, claimed.token, outcome, **details))
+        answer = await self.exchange(0, settlement(claimed, outcome, **details))
         return str(answer.states[0] or answer.settled[0])
 
     async def renew(self, *held: Claim) -> tuple[str, ...]:

@@ -18,6 +18,7 @@ ENDS = {
     "crash": "retrying",
     "snooze": "retrying",
     "release": "ready",
+    "suspend": "scheduled",
     "cancelled": "cancelled",
 }
 

@@ -234,11 +234,13 @@ _ORDER = st.builds(
     root=st.sampled_from([None, "00000000-0000-4000-8000-000000000000"]),
     tags=st.sampled_from([(), ("vip",), ("vip", "order:1"), ('a "b", c',)]),
 )
+_OUTCOMES = [outcome for outcome in Outcome if outcome is not Outcome.SUSPEND]
+"""test_steps_model.py covers suspensions."""
 _ENDING = st.builds(
     Ending,
     pick=_PICK,
     whose=_WHOSE,
-    outcome=st.sampled_from([Outcome.COMPLETE, Outcome.COMPLETE, Outcome.FAIL, Outcome.FAIL, *Outcome]),
+    outcome=st.sampled_from([Outcome.COMPLETE, Outcome.COMPLETE, Outcome.FAIL, Outcome.FAIL, *_OUTCOMES]),
     delay_ms=st.sampled_from([0, GRID_MS, 3 * GRID_MS]),
     permanent=st.sampled_from(["", "", "", "bad_payload"]),
     timed_out=st.sampled_from([False, False, True]),

@@ -143,7 +143,7 @@ class Comparison(WorkerComparison):
             reply.trimmed,
             reply.next_due_ms,
             reply.full,
-            reply.follow_ups,
+            reply.pending_forwards,
         )
         assert replace(answered, next_due_ms=None) == replace(expected, next_due_ms=None)
         check_wait(answered.next_due_ms, expected.next_due_ms)

@@ -20,6 +20,7 @@ from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
+from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from tests.model.script_calls import script_call
 from tests.model.transition_table import Effect, Event, Row, State, When
@@ -27,6 +28,7 @@ from tests.support.live_queue import LiveQueue
 
 MAX_RECOVERIES = 2
 LATER_MS = 60_000
+SLEEP = Wait(StepKind.SLEEP, "nap", LATER_MS)
 STRANGER = "1.nobody"
 """A token no claim ever gave out: older than any."""
 
@@ -37,6 +39,7 @@ _OUTCOMES: Mapping[Event, Outcome] = {
     Event.SNOOZE: Outcome.SNOOZE,
     Event.CRASH: Outcome.CRASH,
     Event.RELEASE: Outcome.RELEASE,
+    Event.SUSPEND: Outcome.SUSPEND,
     Event.STOP: Outcome.CANCELLED,
 }
 _CHARGES: Mapping[Effect, str] = {
@@ -90,7 +93,10 @@ class RowCase:
         self._line.add(delay_ms=LATER_MS)
 
     def _scheduled(self) -> None:
-        self._add(delay_ms=LATER_MS)
+        if When.SETTLED in self._row.when:
+            self._settle(self._claimed(), Outcome.SUSPEND, wait=SLEEP)
+        else:
+            self._add(delay_ms=LATER_MS)
 
     def _ready(self) -> None:
         if When.SETTLED in self._row.when:
@@ -186,7 +192,7 @@ class RowCase:
                 return str(line.run(script_call("promote", line.name, 200)))
             case Event.CLAIM:
                 return str(line.exchange(1).status)
-            case Event.ADOPT:
+            case Event.REPEAT_LAST_CLAIM:
                 again = line.exchange(1, number=line.last_number)
                 assert [job.token for job in again.claimed] == [self._token]
                 return str(again.status)
@@ -212,7 +218,7 @@ class RowCase:
         return self._fire_operation(event)
 
     def _fire_settlement(self, outcome: Outcome) -> str:
-        details: dict[str, Any] = {}
+        details: dict[str, Any] = {"wait": SLEEP} if outcome is Outcome.SUSPEND else {}
         if outcome is Outcome.FAIL:
             budget = 1 if When.SPENT in self._row.when else 5
             permanent = "told_so" if When.PERMANENT in self._row.when else ""

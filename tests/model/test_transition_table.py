@@ -14,7 +14,7 @@ from tests.model.row_cases import RowCase
 from tests.model.transition_table import TABLE, Effect, Event, Row, State
 from tests.support.live_queue import LiveQueue
 
-WITHOUT_ENTRY = {Event.PROMOTE, Event.CLAIM, Event.ADOPT, Event.RENEW, Event.TRIM}
+WITHOUT_ENTRY = {Event.PROMOTE, Event.CLAIM, Event.REPEAT_LAST_CLAIM, Event.RENEW, Event.TRIM}
 """A restored job is promoted and claimed again, and Postgres keeps ended jobs for longer than Redis."""
 PAGE = Path("docs/architecture.md").read_text("utf-8")
 SIDEWAYS = frozenset({Effect.NEW_LEASE, Effect.ASK_STOP})

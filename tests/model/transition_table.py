@@ -23,13 +23,13 @@ class State(StrEnum):
 
 
 class Event(StrEnum):
-    """What can happen to a job. `stop` is a worker's settlement `cancelled`; `adopt` is a claim sent again."""
+    """What can happen to a job. `stop` is a worker's settlement `cancelled`."""
 
     ENQUEUE = "enqueue"
     PROMOTE = "promote"
     PROMOTE_JOB = "promote_job"
     CLAIM = "claim"
-    ADOPT = "adopt"
+    REPEAT_LAST_CLAIM = "repeat_last_claim"
     RENEW = "renew"
     PROGRESS = "progress"
     COMPLETE = "complete"
@@ -37,6 +37,7 @@ class Event(StrEnum):
     SNOOZE = "snooze"
     CRASH = "crash"
     RELEASE = "release"
+    SUSPEND = "suspend"
     STOP = "stop"
     RECOVER = "recover"
     CANCEL = "cancel"
@@ -111,10 +112,8 @@ LIVE = (State.SCHEDULED, State.READY, State.RUNNING, State.RETRYING)
 ENDED = (State.COMPLETED, State.CANCELLED, State.DEAD)
 STORED = (*LIVE, *ENDED)
 WAITING = (State.SCHEDULED, State.READY, State.RETRYING)
-HAS_SETTLED = (State.READY, State.RUNNING, State.RETRYING, *ENDED)
-"""States a job can be in after a token settled it."""
 
-SETTLING = (Event.COMPLETE, Event.FAIL, Event.SNOOZE, Event.CRASH, Event.RELEASE, Event.STOP)
+SETTLING = (Event.COMPLETE, Event.FAIL, Event.SNOOZE, Event.CRASH, Event.RELEASE, Event.SUSPEND, Event.STOP)
 
 
 def _row(
@@ -164,7 +163,7 @@ def _under_token() -> list[Row]:
     rows = [
         _row(Event.CLAIM, ready, running, "ok", [When.OPEN], [Effect.NEW_TOKEN, Effect.NEW_LEASE]),
         _row(Event.CLAIM, ready, ready, "paused", [When.PAUSED]),
-        _row(Event.ADOPT, running, running, "already_done", [held], [Effect.NEW_LEASE]),
+        _row(Event.REPEAT_LAST_CLAIM, running, running, "already_done", [held], [Effect.NEW_LEASE]),
         _row(Event.RENEW, running, running, "ok", [held, When.NO_STOP], [Effect.NEW_LEASE]),
         _row(Event.RENEW, running, running, "cancelled", [held, When.STOP_WANTED], [Effect.NEW_LEASE]),
         _row(Event.PROGRESS, running, running, "ok", [held, When.NO_STOP]),
@@ -182,12 +181,14 @@ def _under_token() -> list[Row]:
         _row(Event.CRASH, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], crashed),
         _row(Event.RELEASE, running, ready, "ready", [held, When.NO_STOP], released),
         _row(Event.RELEASE, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
+        _row(Event.SUSPEND, running, State.SCHEDULED, "scheduled", [held, When.NO_STOP], done),
+        _row(Event.SUSPEND, running, State.CANCELLED, "cancelled", [held, When.STOP_WANTED], done),
         _row(Event.STOP, running, State.CANCELLED, "cancelled", [held], done),
     ]
     for event in (*SETTLING, Event.RENEW):
-        rows += _stays(event, HAS_SETTLED, "already_done", When.SETTLED)
+        rows += _stays(event, STORED, "already_done", When.SETTLED)
         rows += _stays(event, State, "fenced", When.STALE)
-    rows += _stays(Event.PROGRESS, HAS_SETTLED, "fenced", When.SETTLED)
+    rows += _stays(Event.PROGRESS, STORED, "fenced", When.SETTLED)
     rows += _stays(Event.PROGRESS, State, "fenced", When.STALE)
     return rows
 

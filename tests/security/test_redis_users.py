@@ -12,7 +12,7 @@ import redis
 from click.testing import CliRunner
 from redis.exceptions import NoPermissionError
 
-from leaseforge import Client, Schedule
+from leaseforge import Client, Schedule, StepNotFound
 from leaseforge.model import keys
 from leaseforge.model.errors import ErrorGroupNotFound, JobNotFound, StoreError
 from leaseforge.model.validation import new_job
@@ -181,6 +181,8 @@ def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, 
             "watch": lambda: list(client.watch(job_id, timeout=0)),
             "jobs": lambda: list(client.jobs("queue:mail state:ready")) + list(client.jobs("4711")),
             "count_jobs": lambda: [client.count_jobs(query) for query in ("type:work", "order:4711 state:dead")],
+            "signal": lambda: client.signal(client.enqueue("work", queue="mail"), "paid"),
+            "steps": lambda: client.steps(job_id),
             "job_log": lambda: client.job_log(job_id),
             "error_groups": lambda: client.error_groups(),
             "reprioritise": lambda: client.reprioritise(client.enqueue("work", queue="mail"), 1),
@@ -209,13 +211,15 @@ def test_a_producer_may_call_every_client_method_except_bulk(urls: Mapping[str, 
         with pytest.raises(ErrorGroupNotFound):
             client.mark_error_known("mail", "missing")
         assert client.restore(job_id)
+        with pytest.raises(StepNotFound):
+            client.decide(job_id, "check", approved=True)
         assert refusals(admin) == []
         with pytest.raises(StoreError):
             client.prepare_bulk("delete", "queue:mail", timeout=0)
 
     methods = {name for name in dir(Client) if not name.startswith("_")} - {"run", "close"}
     bulk = {name for name in methods if "bulk" in name}
-    assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore"}
+    assert methods - bulk == calls.keys() | {"retry", "result", "mark_error_known", "restore", "decide"}
 
 
 def test_a_reader_sees_jobs_and_has_no_command_that_writes(urls: Mapping[str, str], admin: Any) -> None:
@@ -226,7 +230,7 @@ def test_a_reader_sees_jobs_and_has_no_command_that_writes(urls: Mapping[str, st
         assert [job.id for job in reader.jobs("type:work state:ready")] == [job_id]
         for read in (reader.queues, reader.schedules, reader.error_groups):
             read()
-        for read_job in (reader.job, reader.job_log, reader.family):
+        for read_job in (reader.job, reader.job_log, reader.family, reader.steps):
             read_job(job_id)
         for read_queue in (reader.queue, reader.held_keys, reader.composition, reader.count_jobs):
             read_queue("mail")

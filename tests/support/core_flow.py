@@ -13,6 +13,7 @@ import msgspec
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.jobs import Page, get_job, get_job_log, list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queue
+from leaseforge.core.queries.steps import list_approvals, list_steps
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, promote_job, requeue_job, retry_job
@@ -23,6 +24,7 @@ from leaseforge.core.transitions.queue_actions import (
     purge_queue,
     resume_queue,
 )
+from leaseforge.core.transitions.steps import decide_step, load_steps_call, save_step_call, signal_job, skip_step
 from leaseforge.core.transitions.worker import (
     ExchangeResult,
     Outcome,
@@ -41,8 +43,9 @@ from leaseforge.features.workers.queries import get_worker, list_workers
 from leaseforge.features.workers.registration import command_worker, deregister_worker, register_worker
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import LeaseforgeError, StoreError
-from leaseforge.model.jobs import Job, JobState, NewJob
+from leaseforge.model.jobs import Job, JobState, NewJob, Parent
 from leaseforge.model.query import parse_query
+from leaseforge.model.steps import Child, StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 
@@ -54,7 +57,7 @@ SWEEPS = 2000
 def core_flow(queue: str) -> Plan[Transcript]:
     """Enqueues, claims, settles in every way, recovers, acts as an operator, reads; answers without times and ids.
 
-    Its follow-ups go to the queue `<queue>.next`, which stands elsewhere in a cluster.
+    Its follow-ups and children go to the queue `<queue>.next`, which stands elsewhere in a cluster.
     """
     flow = _Flow(queue)
     yield from flow.produce()
@@ -62,6 +65,7 @@ def core_flow(queue: str) -> Plan[Transcript]:
     yield from flow.lose_leases()
     yield from flow.operate()
     yield from flow.follow_up()
+    yield from flow.use_steps()
     yield from flow.look()
     return flow.said
 
@@ -202,6 +206,34 @@ class _Flow:
         self.say("forward", (yield from forward_follow_ups(self.queue)))
         self.say("forward again", (yield from forward_follow_ups(self.queue)))
         self.say("elsewhere", (yield from get_job(elsewhere.id)))
+
+    def use_steps(self) -> Plan[None]:
+        job_id = yield from self.add("with steps", priority=99)
+        [job] = yield from self.claim()
+        self.say("save", (yield from save_step_call(self.queue, job_id, job.token, "charge", b"1", duration_ms=1)))
+        yield from self.settle(job, Outcome.SUSPEND, wait=Wait(StepKind.APPROVAL, "check", 60_000))
+        self.say("approvals", (yield from list_approvals(self.queue)))
+        self.say("signal", (yield from signal_job(job_id, "paid", b"2")))
+        self.say("decide", (yield from decide_step(job_id, "check", approved=True)))
+        yield from self.settle(*(yield from self.claim()), Outcome.SUSPEND, wait=Wait(StepKind.SIGNAL, "paid", 60_000))
+        there, parent = f"{self.queue}.next", Parent(job_id, self.queue, "with steps")
+        children = tuple(replace(self.job(name, queue=there, priority=99), parent=parent) for name in ("done", "late"))
+        wait = Wait(StepKind.CHILDREN, "map", 60_000, children=tuple(Child(child.id, there) for child in children))
+        yield from self.settle(*(yield from self.claim()), Outcome.SUSPEND, wait=wait, follow_ups=children)
+        yield from forward_follow_ups(self.queue)
+        [child] = (yield from exchange_call(there, run_id="w1", number=1, lease_ms=60_000, want=1)).claimed
+        completion = Settlement(child.id, child.token, Outcome.COMPLETE, result=b"3")
+        yield from exchange_call(there, run_id="w1", number=2, lease_ms=60_000, want=0, settlements=[completion])
+        yield from forward_follow_ups(there)
+        self.say("skip", (yield from skip_step(job_id, "map")))
+        yield from forward_follow_ups(self.queue)
+        assert (yield from get_job(children[1].id)).state is JobState.CANCELLED
+        [job] = yield from self.claim()
+        stored = yield from load_steps_call(self.queue, job_id, job.token)
+        assert stored is not None
+        assert [child.result for child in stored.steps[StepKind.CHILDREN, "map"].children] == [b"3", None]
+        yield from self.settle(job)
+        self.say("steps", (yield from list_steps(job_id, with_values=True)))
 
     def look(self) -> Plan[None]:
         for state in JobState:

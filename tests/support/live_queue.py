@@ -21,6 +21,7 @@ from leaseforge.model import limits
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.model.keys import queue_key
+from leaseforge.model.steps import StepKind, Wait
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Call, Plan, script_call
 from leaseforge.store.sync_store import connect_sync
@@ -111,7 +112,7 @@ class LiveQueue:
 
     def settle(self, claimed: Claim, outcome: Outcome, **details: Any) -> ResultCode:
         """Settles one attempt in an exchange of its own."""
-        return self.exchange(0, [Settlement(claimed.id, claimed.token, outcome, **details)]).settled[0]
+        return self.exchange(0, [settlement(claimed, outcome, **details)]).settled[0]
 
     def renew(self, *held: Claim, lease_ms: int = LEASE_MS) -> tuple[ResultCode, ...]:
         return self.run(renew_call(self.name, lease_ms=lease_ms, leases=[(job.id, job.token) for job in held]))
@@ -239,6 +240,13 @@ class LiveQueue:
     def _move(self, state: str, job_ids: Sequence[str], score: int) -> None:
         for job_id in job_ids:
             self.raw.zadd(self.key(state), {job_id: score}, xx=True)
+
+
+def settlement(claimed: Claim, outcome: Outcome, **details: Any) -> Settlement:
+    """A suspension without a wait is a sleep that is over at once."""
+    if outcome is Outcome.SUSPEND:
+        details.setdefault("wait", Wait(StepKind.SLEEP, "nap"))
+    return Settlement(claimed.id, claimed.token, outcome, **details)
 
 
 def replies_lost(plan: Plan[T]) -> Plan[T]:

@@ -4,10 +4,7 @@ import pytest
 
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
 from leaseforge.model.jobs import JobState, ResultCode
-from leaseforge.model.steps import StepKind, Wait
 from tests.support.live_queue import LEASE_MS, LiveQueue
-
-NAP = Wait(StepKind.SLEEP, "nap", 1000)
 
 
 def test_a_completed_job_keeps_its_result(live_queue: LiveQueue) -> None:
@@ -41,7 +38,7 @@ def test_settling_again_changes_nothing(live_queue: LiveQueue) -> None:
     live_queue.settle(claimed, Outcome.COMPLETE, result=b"first")
 
     with live_queue.unchanged():
-        answers = [live_queue.settle(claimed, outcome, result=b"second", wait=NAP) for outcome in Outcome]
+        answers = [live_queue.settle(claimed, outcome, result=b"second") for outcome in Outcome]
 
     assert answers == [ResultCode.ALREADY_DONE] * len(Outcome)
 

@@ -79,7 +79,9 @@ def _to_argument(option: str, value: Any) -> dict[str, Any]:
     if option not in known:
         similar = difflib.get_close_matches(option, known, n=1)
         unit = ", in seconds" if similar and similar[0] in _DURATIONS else ""
-        advice = f"did you mean {similar[0]}{unit}?" if similar else "pass the task's data as one positional payload"
+        advice = "pass the task's data to task.enqueue(...) or task.job(...), or as one positional payload"
+        if similar:
+            advice = f"did you mean {similar[0]}{unit}?"
         raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
     if value is None:
         return {}

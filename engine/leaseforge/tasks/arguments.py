@@ -12,6 +12,7 @@ from msgspec import UNSET
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
+from leaseforge.model.redaction import is_secret, redacted_text
 from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.middleware import Handler
@@ -135,8 +136,7 @@ class ArgumentsCodec(Codec):
             return name, annotation, msgspec.NODEFAULT
         if default is None and annotation is not Any:
             annotation = Optional[annotation]  # noqa: UP045 - `|` does not work on every annotation
-        # Forms show a simple default. Python fills in the others.
-        return name, annotation, default if type(default) in (str, int, float, bool) else UNSET
+        return name, annotation, default if _is_shown_in_forms(name, default) else UNSET  # Python fills in the others
 
     def _with_other_fields(
         self, decode: Callable[[bytes], Arguments], parameter: Parameter
@@ -155,3 +155,9 @@ class ArgumentsCodec(Codec):
             return {**arguments, **decode_value(payloads.encode_json(others))}
 
         return decode_all
+
+
+def _is_shown_in_forms(name: str, default: object) -> bool:
+    """The schema is stored in Redis, so it gets only simple defaults that do not look like a secret."""
+    is_simple = type(default) in (int, float, bool) or (type(default) is str and redacted_text(default) == default)
+    return is_simple and not is_secret(name, default)

@@ -144,6 +144,25 @@ def test_a_type_that_json_cannot_hold_is_allowed_for_an_optional_parameter_only(
         Registry([required])
 
 
+def test_the_schema_for_forms_has_simple_defaults_but_no_secrets() -> None:
+    @task
+    def sync(shop: str, limit: int = 5, api_key: str = "k", database: str = "postgres://ada:pw@db/shop") -> None: ...
+
+    schema = msgspec.json.decode(Registry([sync]).forms()["sync"])["$defs"]["Arguments"]
+
+    defaults = [(name, field.get("default")) for name, field in schema["properties"].items()]
+    assert defaults == [("shop", None), ("limit", 5), ("api_key", None), ("database", None)]
+    assert schema["required"] == ["shop"]
+
+
+def test_a_traceback_starts_in_the_task() -> None:
+    @task
+    def divide(by: int) -> float:
+        return 1 / by
+
+    assert run_task(divide.job(0)).traceback.splitlines()[1].endswith("in divide")
+
+
 def test_a_stacked_decorator_gets_required_arguments_by_position() -> None:
     def recorded(function: Callable[..., Any]) -> Any:
         @functools.wraps(function)

@@ -19,8 +19,10 @@ _cached_stacks: dict[tuple[object, ...], str] = {}
 
 
 def format_traceback(error: BaseException) -> str:
-    """Formats the error and its causes, without the frame that caught it. Never raises."""
+    """Formats the error and its causes, without the frames that called the task. Never raises."""
     stack = error.__traceback__.tb_next if error.__traceback__ else None
+    while stack and stack.tb_next and stack.tb_frame.f_globals.get("__package__") == "leaseforge.tasks":
+        stack = stack.tb_next
     try:
         return _format_chain(error, stack) or "".join(_summarise(error, stack, _MAX_FRAMES).format())
     except Exception as broken:

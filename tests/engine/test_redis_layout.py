@@ -8,6 +8,7 @@ import pytest
 from msgspec import structs
 
 from leaseforge.core.queries.search_fields import publish_search_fields
+from leaseforge.core.queries.watch import watch_call
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
@@ -20,6 +21,8 @@ from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.incidents.calls import save_incident_call
 from leaseforge.features.journal.changes import read_changes, trim_changes
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
+from leaseforge.features.search.rare_types import collect_type_call
+from leaseforge.features.search.sets import JobSet
 from leaseforge.features.statistics.history import roll_up_all
 from leaseforge.features.statistics.trends import record_history
 from leaseforge.features.workers.registration import command_worker, register_worker
@@ -171,6 +174,8 @@ def lived(live_queue: LiveQueue, redis_url: str) -> LiveQueue:
     live_queue.run(save_stack_call(REPORT.id, full.id, "stack"))
     live_queue.run(request_stack_call(REPORT.id, full.id))
     live_queue.run(roll_up_all(holder="one", missed_s=7200))
+    live_queue.run(watch_call(live_queue.name, live_queue.add("rare"), "0123456789ab"))
+    live_queue.run(collect_type_call(JobSet(live_queue.name, "ready", 1), "rare", 1000))
     return live_queue
 
 

@@ -10,10 +10,12 @@ from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.features.leases.running import list_running
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import RequestContext
 from leaseforge_console.forms import MAX_TEXT, FromForm
 from leaseforge_console.job_detail.action_routes import confirm_action, run_action
@@ -25,6 +27,10 @@ from leaseforge_control.actions import leases as actions
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import CACHE_S
+
+_MANY_RUNNING = 2000
+"""With this many running jobs, all pages and filters share one list for a few seconds. Each row is still current."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,8 +41,14 @@ class RestartForm:
     reason: str = ""
 
 
-async def _load(store: Store, snapshot: Snapshot, chosen: LeaseFilter, offset: int) -> views.LeaseList:
-    running = await store.run(list_running(snapshot.queues))
+async def _load(
+    store: Store, snapshot: Snapshot, cache: TimedCache, chosen: LeaseFilter, offset: int
+) -> views.LeaseList:
+    plan = list_running(snapshot.queues)
+    if snapshot.total(JobState.RUNNING) < _MANY_RUNNING:
+        running = await store.run(plan)
+    else:
+        running = await cache.get("running jobs", lambda: store.run(plan), ttl_s=CACHE_S)
     matches = chosen.apply(running, snapshot.workers)
     offset = offset if 0 <= offset < len(matches) else 0
     leases = await store.run(read_leases(matches[offset : offset + views.PAGE_SIZE], snapshot))
@@ -53,7 +65,7 @@ async def list_leases(
 ) -> Response[Any]:
     """Lists the running jobs, the longest running first."""
     chosen = LeaseFilter(*(text.strip()[:MAX_TEXT] for text in (queue, job_type, worker)))
-    live_page = LivePage(Topic(_load, (chosen, offset)), PageInfo("Leases", "leases"), views.build)
+    live_page = LivePage(Topic(_load, (ctx.console.cache, chosen, offset)), PageInfo("Leases", "leases"), views.build)
     return await ctx.render_live("leases/index.html", live_page)
 
 

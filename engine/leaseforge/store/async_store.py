@@ -322,6 +322,8 @@ class Store(BaseStore):
                 replies = await pipeline.execute(raise_on_error=False)
         except CLIENT_ERRORS:
             return [await self._call(call) for call in calls]
+        if all(isinstance(reply, NoScriptError) for reply in replies):
+            return [await self._call(calls[0]), *await self.run_many(calls[1:])]  # the first call loads the script
         return [
             await self._call(call) if isinstance(reply, Exception) else call.read(reply)
             for call, reply in zip(calls, replies, strict=True)

@@ -24,6 +24,7 @@ SILENCE_S = 30.0
 RECONNECT_S = 1.0
 REFUSED_S = 60.0
 """Time until the next try if the Redis user may not subscribe."""
+_CALLS_AT_ONCE = 8
 
 E = TypeVar("E", threading.Event, asyncio.Event)
 
@@ -131,6 +132,17 @@ class SyncSubscription(_Subscription[threading.Event]):
         self._client: Client = None
         self._pubsub: Any = None
         self._expires_at = 0.0
+        self._turns = threading.Semaphore(_CALLS_AT_ONCE)
+
+    @contextmanager
+    def take_turn(self, timeout_s: float) -> Iterator[None]:
+        """Lets few waiters call Redis at once, so that they leave connections for others. Waits at most `timeout_s`."""
+        has_turn = self._turns.acquire(timeout=timeout_s)
+        try:
+            yield
+        finally:
+            if has_turn:
+                self._turns.release()
 
     def wait(self, waiter: Waiter[threading.Event], seconds: float, connect: Callable[[], Client]) -> None:
         """Waits for a notification, at most `seconds`. `connect` creates a client for one server."""

@@ -117,8 +117,9 @@ class SyncStore(BaseStore):
             self._subscription = SyncSubscription()
         subscription = self._subscription
         with subscription.listen(step.topic) as waiter:
-            call = step.call_for(subscription.subscriber)
-            reply = self._call(call)
+            with subscription.take_turn(self.timeout_s):
+                call = step.call_for(subscription.subscriber)
+                reply = self._call(call)
             if step.seconds > 0 and not step.is_done(reply):
                 subscription.wait(waiter, step.seconds, lambda: self._open(self._node_of(call), self.timeout_s))
         return reply
@@ -199,6 +200,8 @@ class SyncStore(BaseStore):
             replies = pipeline.execute(raise_on_error=False)
         except CLIENT_ERRORS:
             return [self._call(call) for call in calls]
+        if all(isinstance(reply, NoScriptError) for reply in replies):
+            return [self._call(calls[0]), *self.run_many(calls[1:])]  # the first call loads the script
         return [
             self._call(call) if isinstance(reply, Exception) else call.read(reply)
             for call, reply in zip(calls, replies, strict=True)

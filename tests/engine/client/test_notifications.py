@@ -10,9 +10,11 @@ import pytest
 
 from leaseforge import AsyncClient, Client, JobNotFound, JobRef
 from leaseforge.client import plans
+from leaseforge.client.results import wait_for_end
 from leaseforge.core.queries.watch import watch_call
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.keys import waiter_channel
+from leaseforge.store.sync_store import connect_sync
 from leaseforge_cli.commands.acl import user_rules
 from tests.engine.client.conftest import Either
 from tests.support import eventually
@@ -102,6 +104,19 @@ def test_threads_share_one_subscription_and_take_turns_to_read_it(live_queue: Li
 
         assert len(complete_when_all_wait(live_queue, ids)) == 1
         assert [job.id for job in ended] == ids
+
+
+@pytest.mark.usefixtures("no_polling")
+def test_more_waiting_threads_than_connections_need_no_retry(live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(60)
+
+    with connect_sync(live_queue.url, retry_s=0, timeout_s=WITHIN_S, connections=10) as store:
+        waits = [wait_for_end(JobRef(job_id, live_queue.name, created=True), None) for job_id in ids]
+        with ThreadPoolExecutor(len(ids)) as threads:
+            ended = [threads.submit(store.run, plan) for plan in waits]
+            complete_when_all_wait(live_queue, ids)
+
+            assert [future.result(WITHIN_S).id for future in ended] == ids
 
 
 @pytest.mark.one_server

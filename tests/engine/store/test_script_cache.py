@@ -2,6 +2,8 @@
 
 import threading
 
+import pytest
+
 from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.queue_actions import pause_queue
@@ -32,6 +34,16 @@ async def test_calls_sent_together_may_all_be_unknown_or_some(door: AnyStore, li
     mixed = [look_ups[0], next(pause_queue(live_queue.name)), look_ups[1]]
     answers = await door.run_many(mixed)  # type: ignore[arg-type]  # calls of two kinds on purpose
     assert [getattr(answers[0], "id", None), str(answers[1]), getattr(answers[2], "id", None)] == [ids[0], "ok", ids[1]]
+
+
+@pytest.mark.one_server
+async def test_a_pipeline_of_an_unknown_script_stays_a_pipeline(door: AnyStore, live_queue: LiveQueue) -> None:
+    look_ups = [job_call(live_queue.name, job_id) for job_id in live_queue.add_many(100)]
+    live_queue.raw.script_flush()
+    live_queue.raw.config_resetstat()
+
+    assert all(await door.run_many(look_ups))
+    assert live_queue.raw.info("stats")["total_reads_processed"] < len(look_ups) / 2
 
 
 async def test_flushes_in_the_middle_of_everything_lose_and_double_nothing(

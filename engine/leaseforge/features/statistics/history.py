@@ -282,7 +282,8 @@ def redis_time_s() -> Plan[int]:
 
 def _stats_call(queue: str, step: BucketSize, buckets: int, ago_s: int = 0) -> Call[tuple[int, list[list[int]]]]:
     def read(raw: Sequence[Any]) -> tuple[int, list[list[int]]]:
-        return raw[0], [[int_or_zero(value) if value else 0 for value in row] for row in raw[1]]
+        zeros = [0] * len(SERIES)
+        return raw[0], [[int_or_zero(value) for value in row] if row else zeros for row in raw[1]]
 
     args = (("step", int(step)), ("buckets", buckets), ("ago_s", ago_s))
     return script_call("read_statistics", queue, args, read, SERIES)

@@ -5,14 +5,15 @@
 -- ARGV[2] buckets int number of buckets, 1 to 720
 -- ARGV[3] ago_s   int age of the newest bucket in seconds
 -- ARGV[4...] field text
--- returns now, then per bucket the values of the fields, nil for 0
+-- returns now, then per bucket the values of the fields, nil for 0, or nil for an empty bucket
 -- flags no-writes
 -- uses queue
 local function read_statistics(K, A)
   local last = math.floor((NOW / 1000 - tonumber(A[3])) / tonumber(A[1]))
-  local fields, rows = { unpack(A, 4) }, {}
+  local prefix, fields, rows = PREFIX .. 'stats:' .. A[1] .. ':', { unpack(A, 4) }, {}
   for bucket = last - tonumber(A[2]) + 1, last do
-    rows[#rows + 1] = redis.call('HMGET', PREFIX .. 'stats:' .. A[1] .. ':' .. text(bucket), unpack(fields))
+    local key = prefix .. text(bucket)
+    rows[#rows + 1] = redis.call('EXISTS', key) == 1 and redis.call('HMGET', key, unpack(fields))
   end
   return { NOW, rows }
 end

@@ -14,7 +14,7 @@ from leaseforge_auth.scripts import SCRIPTS
 
 
 def server_permissions() -> Permissions:
-    """Everything about jobs and accounts, and the journal's check for new entries."""
+    """Everything about jobs and accounts. Servers of the previous release need XREAD to start."""
     commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS) | {"xread"}
     return Permissions((JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE_SCRIPTS, SCRIPTS), JOB_STEPS)
 

@@ -9,8 +9,12 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from bench.harness.server import QUEUE
 from bench.scale import growth
 from bench.scale.__main__ import main
+from bench.tools import sleeping
+from leaseforge import JobState
+from tests.support.live_queue import LiveQueue
 
 JOBS = 1000
 
@@ -78,3 +82,14 @@ def test_waits_prints_a_row_for_each_figure() -> None:
     command = [sys.executable, "-m", "bench.scale.waits", "--scale=0.005"]
 
     assert subprocess.check_output(command, text=True).count("\n| ") == 17
+
+
+def test_a_sleeping_job_stays_below_its_memory_goal(redis_url: str) -> None:
+    with LiveQueue(redis_url, QUEUE) as queue:
+        queue.add_many(250)
+
+        queue.run(sleeping.put_to_sleep(250))
+
+        sizes = [queue.raw.memory_usage(key, samples=0) for key in queue.raw.keys(queue.key("job:*"))]
+        assert queue.size(JobState.SCHEDULED) == 250
+        assert sum(sizes) / 250 < sleeping.MAX_BYTES

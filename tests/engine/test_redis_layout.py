@@ -13,6 +13,8 @@ from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.journal_setting import disable_journal, enable_journal
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
+from leaseforge.core.transitions.steps import signal_job
+from leaseforge.core.transitions.waiting import reprioritise_job
 from leaseforge.core.transitions.worker import Outcome, log_call, progress_call
 from leaseforge.features.alerts.calls import save_rule_call
 from leaseforge.features.batches.producer import create_batch
@@ -32,12 +34,14 @@ from leaseforge.model.jobs import Parent
 from leaseforge.model.limits import MIN_JOURNAL_ENTRIES
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 from leaseforge.store.server_check import layout_call
 from tests.support.bulk_steps import Runner, order
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
+from tests.support.steps import start, start_children, suspend
 
 PAGE = Path(__file__).parents[2] / "docs" / "redis-layout.md"
 NEVER_THERE = {"guard", "job:<id>:corrupt", "bulk:<id>:seen"}
@@ -147,6 +151,7 @@ def lived(live_queue: LiveQueue, redis_url: str) -> LiveQueue:
     live_queue.add()
     live_queue.sweep_stopped(ago_ms=60_000)
     live_queue.sweep()
+    use_steps(live_queue)
     begin_bulk_operation(live_queue)
     live_queue.run(configure_queue(live_queue.name, {"key_limit": 1}))
     live_queue.add_many(2, priority=20, key="acme", key_limit=1)
@@ -177,6 +182,16 @@ def lived(live_queue: LiveQueue, redis_url: str) -> LiveQueue:
     live_queue.run(watch_call(live_queue.name, live_queue.add("rare"), "0123456789ab"))
     live_queue.run(collect_type_call(JobSet(live_queue.name, "ready", 1), "rare", 1000))
     return live_queue
+
+
+def use_steps(live_queue: LiveQueue) -> None:
+    """A job with an early signal, whose child has failed once and now waits for an approval."""
+    parent = start(live_queue, priority=30)
+    live_queue.run(signal_job(parent.id, "early", b"1"))
+    [child] = start_children(live_queue, parent, [live_queue.name])
+    live_queue.run(reprioritise_job(child, 30, action_id="op"))
+    live_queue.settle(live_queue.claim_one(), Outcome.FAIL, error_kind="Broken")
+    suspend(live_queue, live_queue.claim_one(), StepKind.APPROVAL)
 
 
 def begin_bulk_operation(live_queue: LiveQueue) -> None:

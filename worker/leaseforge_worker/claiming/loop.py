@@ -288,7 +288,7 @@ class ClaimLoop:
             self._recorder.moved(answer.moves, since_ns=exchange.sent_ns)
         jobs, lease_s = [], self._lease_ms / 1000
         for claim in answer.claimed:
-            job = ClaimedJob(claim, exchange.sent_at, lease_s, self._clock)
+            job = ClaimedJob(claim, exchange.sent_at, lease_s, self._clock, exchange.sent_at)
             if self._claimed_jobs.add(job):
                 jobs.append(job)
         self._recorder.claimed(jobs, since_ns=exchange.sent_ns)

@@ -91,7 +91,8 @@ class JobRecorder:
         if state is JobState.DEAD:
             self.dead_jobs.report(job, settlement)
             log.error(log_events.JOB_DEAD, **log_fields)
-        elif settlement.is_spared:  # Redis decides the delay
+        elif settlement.is_spared or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
+            # Redis decides the delay, or the job expires before its retry.
             log.warning(log_events.JOB_FAILED, **log_fields)
         elif state is not JobState.CANCELLED:
             log.warning(log_events.JOB_FAILED, delay_ms=settlement.delay_ms, **log_fields)

@@ -53,6 +53,8 @@ class ClaimedJob(msgspec.Struct, eq=False):
     confirmed_at: float
     lease_s: float
     clock: Clock = time.monotonic
+    claimed_at: float = 0.0
+    """The local time just before the claim was sent."""
     waiting_since: float = 0.0
     started_at: float = 0.0
     ended_at: float = 0.0
@@ -115,6 +117,12 @@ class ClaimedJob(msgspec.Struct, eq=False):
     def lease_at_risk(self) -> bool:
         """True if the lease may have expired."""
         return self.clock() - self.confirmed_at >= self.lease_s
+
+    @property
+    def may_have_expired(self) -> bool:
+        """True if the time of the job's option `expires` may have passed since the claim."""
+        expires_in_ms = self.claim.expires_in_ms
+        return expires_in_ms is not None and self.clock() - self.claimed_at >= expires_in_ms / 1000
 
     @property
     def needs_renewal_first(self) -> bool:

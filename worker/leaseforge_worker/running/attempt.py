@@ -142,11 +142,15 @@ class Attempts:
         claim, traces = job.claim, self._traces
         task = self._tasks.get(claim.type)
         policy = self._policies.get(claim.type, self._defaults)
+        is_late = claim.expires_in_ms is not None and job.may_have_expired
         try:
             job.policy = policy = policy if claim.options is NO_OPTIONS else _with_options(policy, claim.options)
-            if task is not None and traces is not None:
+            if task is not None and traces is not None and not is_late:
                 traces.started(job)
-            if task is None:
+            if is_late:
+                # The next claim cancels it, by the clock of Redis.
+                job.stop, job.end = Stop.RELEASED, outcomes.STOPPED
+            elif task is None:
                 job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
             elif task.isolation is not None:
                 self._children.submit(job, task.isolation)

@@ -418,21 +418,21 @@ class AsyncClient:
         return await self.run(list_queues())
 
     async def composition(self, queue: str, state: JobState | str = JobState.READY, /) -> Composition:
-        """Returns the most frequent types, tags, creators and priorities of a queue's jobs in one state."""
+        """Returns the most frequent types, tags, keys, creators and priorities of a queue's jobs in one state."""
         return await self.run(plans.read_composition(queue, state))
 
     async def held_keys(self, queue: str, /, *, offset: int = 0, limit: int = 50) -> list[HeldKey]:
-        """Returns the keys whose jobs wait for a slot, the key with the most jobs first."""
+        """Returns the keys whose jobs are held by a pause or a limit, the key with the most jobs first."""
         page = await self.run(list_held_keys(queue, offset=offset, limit=limit))
         return list(page.items)
 
-    async def pause(self, queue: str, /, *, until: datetime | None = None) -> None:
-        """Stops workers from claiming jobs of a queue, until a time if given. Running jobs continue."""
-        await self.run(pause_queue(queue, until=until))
+    async def pause(self, queue: str, /, *, key: str | None = None, until: datetime | None = None) -> None:
+        """Pauses a queue, or its present and future jobs with `key`, until a time if given. Running jobs continue."""
+        await self.run(pause_queue(queue, key=key, until=until))
 
-    async def resume(self, queue: str, /) -> None:
-        """Lets workers claim jobs of a paused queue again."""
-        await self.run(resume_queue(queue))
+    async def resume(self, queue: str, /, *, key: str | None = None) -> None:
+        """Ends the pause of a queue, or of one `key`. Resuming the queue leaves its keys paused."""
+        await self.run(resume_queue(queue, key=key))
 
     async def set_limits(self, queue: str, /, **limits: Unpack[LimitChanges]) -> None:
         """Changes the given limits of a queue, for all workers together. None resets a limit."""

@@ -56,6 +56,7 @@ class LimitChanges(TypedDict, total=False):
 
     max_running: int | None
     key_limit: int | None
+    key_rate: float | None
     rate: float | None
     burst: int | None
     keep: int | None

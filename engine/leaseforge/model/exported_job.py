@@ -49,6 +49,7 @@ class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
     unique_ttl_seconds: _Seconds | None = None
     key: str | None = None
     key_limit: int | None = None
+    expires_at: Annotated[datetime, Meta(tz=True)] | None = None
 
 
 def export_options(job: Job) -> dict[str, Any]:
@@ -63,6 +64,7 @@ def export_options(job: Job) -> dict[str, Any]:
         "unique_ttl_seconds": job.unique_for,
         "key": job.key,
         "key_limit": job.key_limit,
+        "expires_at": job.expires_at,
     }
 
 
@@ -96,6 +98,7 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
             unique_ttl_ms=round((job.unique_ttl_seconds or _DAY_S) * 1000),
             key=job.key,
             key_limit=job.key_limit,
+            expires_at=job.expires_at,
             created_by=created_by,
         )
     except BadInput as error:

@@ -42,6 +42,7 @@ def task(
     queue: str = "default",
     priority: int = 0,
     key: str | Callable[..., object] | None = None,
+    unique: str | Callable[..., object] | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     search: Sequence[str] = (),
     schedule: Schedule | None = None,
@@ -67,6 +68,9 @@ def task(
     `key` is a string, or a function of the payload or of the arguments that it names: `lambda order: order.customer`.
     Jobs with different keys take turns, and at most `key_limit` jobs of one key run at once. Both apply to jobs
     enqueued with the task object.
+
+    `unique` is a string or such a function too. The task's name, a colon and its value become the job's unique key.
+    It applies to jobs enqueued with the task object, as do `debounce`, `debounce_for` and `expires`.
 
     With `schedule`, the workers of `queue` enqueue the task at these times. All its arguments need defaults.
 
@@ -94,8 +98,11 @@ def task(
             raise TaskError(f"task name {task_name!r} must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")
         _check_not_redefined(task_name, function)
         example_key = task_name if key is None or callable(key) else key  # only a string can be checked now
+        example_unique = task_name if unique is None or callable(unique) else unique
         try:
-            example = named_job(task_name, queue=queue, priority=priority, key=example_key, **shared)
+            example = named_job(
+                task_name, queue=queue, priority=priority, key=example_key, unique=example_unique, **shared
+            )
             cpu_s = None if cpu_time is None else math.ceil(to_ms(cpu_time, "cpu_time") / 1000)
         except BadInput as error:
             problems = "; ".join(f"{problem.field} {problem.message}" for problem in error.problems)
@@ -108,6 +115,7 @@ def task(
             queue=queue,
             priority=priority,
             key=key,
+            unique=unique,
             key_limit=example.key_limit,
             job_options={option: value for option, value in shared.items() if option not in _HELD_BY_TASK},
             search=search,

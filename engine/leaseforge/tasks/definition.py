@@ -16,9 +16,10 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_options import job_from_options
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
+from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.schedule import Schedule
-from leaseforge.model.validation import check_job
+from leaseforge.model.validation import check_job, name_problems
 from leaseforge.tasks.arguments import ArgumentsCodec
 from leaseforge.tasks.codec import Codec, PayloadCodec
 from leaseforge.tasks.enqueuer import JobHandle, aenqueue_job, enqueue_job
@@ -59,6 +60,7 @@ class Task(Generic[In, Out]):
         schedule: Schedule | None = None,
         interrupt: bool = True,
         job_options: Mapping[str, Any] | None = None,
+        unique: str | Callable[..., object] | None = None,
     ) -> None:
         self.function: Final = function
         self.name: Final[str] = to_plain(name)
@@ -67,6 +69,7 @@ class Task(Generic[In, Out]):
         self.priority: Final[int] = to_plain(priority)
         self.key: Final = key
         self.key_limit: Final = key_limit
+        self.unique: Final = unique
         self.retry_on: Final = retry_on
         self.middleware: Final = tuple(middleware)
         self.isolation: Final = isolation
@@ -84,7 +87,10 @@ class Task(Generic[In, Out]):
                 raise TypeError("has search fields but takes no payload")
             if callable(key) and not self.takes_payload:
                 raise TypeError("has a key function but takes no payload: use a string as its key")
+            if callable(unique) and not self.takes_payload:
+                raise TypeError("has a function for unique but takes no payload: use a string")
             self._key_function = self.codec.key_function(key) if callable(key) else None
+            self._unique_function = self.codec.key_function(unique) if callable(unique) else None
         except (TypeError, ValueError) as error:
             raise TaskError(f"task '{name}' {error}") from None
         self.schedule: Final = schedule
@@ -104,6 +110,8 @@ class Task(Generic[In, Out]):
             )
         if schedule.overlap == "queue" and self.key is not None:
             raise TaskError(f"task '{self.name}': leave out key, because overlap='queue' sets it")
+        if self.unique is not None or "debounce" in self.job_options:
+            raise TaskError(f"task '{self.name}' has a schedule: leave out unique and debounce, and use its overlap")
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Calls the function directly, without middleware."""
@@ -171,6 +179,9 @@ class Task(Generic[In, Out]):
             raise BadInput([FieldProblem("payload", f"must be left out: task '{self.name}' takes none")])
         merged = {**self.job_options, **options}
         key, key_limit = merged.pop("key", None), merged.pop("key_limit", None)
+        has_task_unique = self.unique is not None and merged.get("unique") is None
+        if has_task_unique:
+            merged["unique"] = self.name  # completed below, from the decoded payload
         job = job_from_options(self.name, payload, merged, self.queue, self.priority)
         self.codec.prepare()
         whole = job.payload
@@ -182,6 +193,8 @@ class Task(Generic[In, Out]):
             decoded = self.codec.decode(job.payload)
         except BadPayload as error:
             raise self.codec.mismatch(error) from None
+        if has_task_unique:
+            job.unique_key = self._unique_key(decoded)
         if key is None:
             key = self.key if self._key_function is None else _key_text(self._key_function(decoded))
         if key_limit is None:
@@ -191,6 +204,15 @@ class Task(Generic[In, Out]):
             check_job(job)
         job.task, job.search = self.original, search_tags(whole, self.search)
         return job
+
+    def _unique_key(self, payload: object) -> str:
+        """Starts with the task's name, because the tasks of a queue share its unique keys."""
+        value = self.unique if self._unique_function is None else self._unique_function(payload)
+        text = _key_text(value)
+        name = f"{self.name}:{text}" if text and isinstance(text, str) else text
+        if problems := name_problems("unique", name, MAX_KEY_BYTES):
+            raise BadInput(problems)
+        return str(name)
 
     def prepare(self) -> None:
         """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.

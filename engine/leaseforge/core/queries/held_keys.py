@@ -19,6 +19,11 @@ class HeldKey:
     limit: int | None
     paused: bool = False
 
+    @property
+    def is_full(self) -> bool:
+        """True if the key runs as many jobs as its limit allows."""
+        return self.limit is not None and self.running >= self.limit
+
 
 def list_held_keys(queue: str, *, offset: int = 0, limit: int = 50) -> Plan[Page[HeldKey]]:
     """One page of the keys with held jobs, the key with the most first. Raises BadInput, QueueNotFound."""

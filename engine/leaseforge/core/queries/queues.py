@@ -97,6 +97,10 @@ class QueueInfo:
     paused_keys: tuple[PausedKey, ...] = ()
     """The key with the most held jobs comes first."""
 
+    def find_pause(self, key: str | None) -> PausedKey | None:
+        """Returns the pause of a key, or None if it is not paused."""
+        return next((paused for paused in self.paused_keys if paused.key == key), None)
+
     @property
     def held_by_pause(self) -> int:
         """Number of the held jobs whose key is paused."""

@@ -1,4 +1,4 @@
-"""Reads the composition of a queue: exact counts by type; tags, creators and priorities from a random sample."""
+"""Reads the composition of a queue: exact counts by type; tags, keys, creators and priorities from a random sample."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -40,6 +40,7 @@ class Composition:
     tags: tuple[Share, ...]
     creators: tuple[Share, ...]
     priorities: tuple[Share, ...]
+    keys: tuple[Share, ...] = ()
 
 
 def get_composition(queue: str, state: JobState = JobState.READY) -> Plan[Composition]:
@@ -54,9 +55,10 @@ def composition_call(queue: str, state: JobState) -> Call[Composition]:
     def read(raw: Sequence[Any]) -> Composition:
         total, type_counts, sample = raw
         types = {name.decode(errors="replace"): count for name, count in type_counts}
-        tags = Counter(tag for given, derived, _, _ in sample for tag in {*read_tags(given), *read_tags(derived)})
-        creators = Counter(creator.decode(errors="replace") for _, _, creator, _ in sample if creator)
-        priorities = Counter(str(int_or_zero(priority)) for _, _, _, priority in sample)
+        tags = Counter(tag for given, derived, *_ in sample for tag in {*read_tags(given), *read_tags(derived)})
+        creators = Counter(creator.decode(errors="replace") for _, _, creator, *_ in sample if creator)
+        priorities = Counter(str(int_or_zero(priority)) for _, _, _, priority, _ in sample)
+        keys = Counter(key.decode(errors="replace") for *_, key in sample if key)
         return Composition(
             queue=queue,
             state=state,
@@ -66,6 +68,7 @@ def composition_call(queue: str, state: JobState) -> Call[Composition]:
             tags=_shares(tags, len(sample), total),
             creators=_shares(creators, len(sample), total),
             priorities=_shares(priorities, len(sample), total),
+            keys=_shares(keys, len(sample), total),
         )
 
     return script_call(

@@ -3,7 +3,7 @@
 -- keys guard, type_counts, set
 -- ARGV[1] state text the state
 -- ARGV[2] limit int  size of the sample
--- returns number of jobs; per type: name, count; per sampled job: tags, search, created_by, priority
+-- returns number of jobs; per type: name, count; per sampled job: tags, search, created_by, priority, key
 -- flags no-writes
 -- uses queue
 local function read_composition(K, A)
@@ -17,8 +17,8 @@ local function read_composition(K, A)
   end
   for i, member in ipairs(redis.call('ZRANDMEMBER', K.set, A[2])) do
     local id = A[1] == 'ready' and entry_id(member) or member
-    local values = read_record(id, 'tags', 'search', 'created_by', 'priority') or {}
-    sample[i] = { values[2] or '', values[3] or '', values[4] or '', values[5] or '' }
+    local values = read_record(id, 'tags', 'search', 'created_by', 'priority', 'key') or {}
+    sample[i] = { values[2] or '', values[3] or '', values[4] or '', values[5] or '', values[6] or '' }
   end
   return { redis.call('ZCARD', K.set), types, sample }
 end

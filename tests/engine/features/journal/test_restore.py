@@ -165,3 +165,17 @@ def test_a_payload_is_copied_apart_from_the_record_and_restored(live_queue: Live
 
     assert "payload" not in record.fields
     assert live_queue.claim_one().payload == record.payload == payload
+
+
+def test_a_restored_job_keeps_its_time_to_expire_and_its_last_debounced_payload(live_queue: LiveQueue) -> None:
+    options = {"unique_key": "u", "debounce_ms": 60_000, "expires_ms": 60_000}
+    live_queue.add(payload=b"1", **options)
+    before = live_queue.job(live_queue.add(payload=b"2", **options))
+    copies = copy(live_queue, before.id)
+    lose_everything(live_queue, restored=1)
+
+    restore(live_queue, copies)
+
+    after = live_queue.job(before.id)
+    assert (after.payload, after.expires_at) == (b"2", before.expires_at)
+    assert live_queue.add(**options) == before.id

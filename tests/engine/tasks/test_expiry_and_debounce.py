@@ -1,0 +1,35 @@
+"""A task sets expiry, a unique key and debounce for its jobs."""
+
+import pytest
+
+from leaseforge import BadInput, Schedule, TaskError, task
+
+
+@task(unique=lambda shop: shop, debounce=30, expires=300)
+def reindex(shop: int | str | None, version: int = 0) -> None: ...
+
+
+def test_jobs_get_the_options_and_a_unique_key_under_the_name_of_the_task():
+    job = reindex.job(7, version=2)
+
+    assert (job.unique_key, job.debounce_ms, job.expires_ms) == ("reindex:7", 30_000, 300_000)
+
+
+def test_job_overrides_them():
+    job = reindex.using(unique="all", debounce=None, expires=5).job(7)
+
+    assert (job.unique_key, job.debounce_ms, job.expires_ms) == ("all", None, 5000)
+
+
+@pytest.mark.parametrize("shop", [None, "", "x" * 256])
+def test_invalid_result_of_the_function_is_refused(shop):
+    with pytest.raises(BadInput, match="unique"):
+        reindex.job(shop)
+
+
+@pytest.mark.parametrize(
+    "options", [{"expires": 0}, {"unique": ""}, {"debounce_for": 5}, {"debounce": 5, "schedule": Schedule("@daily")}]
+)
+def test_invalid_options_are_refused_at_import(options):
+    with pytest.raises(TaskError, match=next(iter(options))):
+        task(name="work", **options)(lambda: None)

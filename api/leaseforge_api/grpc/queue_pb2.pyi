@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EnqueueTaskRequest(_message.Message):
-    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit")
+    __slots__ = ("task_type", "payload", "max_retries", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_RETRIES_FIELD_NUMBER: _ClassVar[int]
@@ -21,6 +21,9 @@ class EnqueueTaskRequest(_message.Message):
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     KEY_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_retries: int
@@ -33,7 +36,10 @@ class EnqueueTaskRequest(_message.Message):
     traceparent: str
     key: str
     key_limit: int
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ...) -> None: ...
+    expires_seconds: float
+    debounce_seconds: float
+    debounce_for_seconds: float
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_retries: _Optional[int] = ..., delay_seconds: _Optional[int] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ...) -> None: ...
 
 class EnqueueTaskResponse(_message.Message):
     __slots__ = ("task_id", "status", "timestamp")
@@ -46,7 +52,7 @@ class EnqueueTaskResponse(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., status: _Optional[str] = ..., timestamp: _Optional[int] = ...) -> None: ...
 
 class NewTask(_message.Message):
-    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit")
+    __slots__ = ("task_type", "payload", "max_attempts", "delay_seconds", "queue", "priority", "idempotency_key", "unique_key", "tags", "traceparent", "timeout_seconds", "key", "key_limit", "expires_seconds", "debounce_seconds", "debounce_for_seconds")
     TASK_TYPE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +66,9 @@ class NewTask(_message.Message):
     TIMEOUT_SECONDS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     KEY_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    DEBOUNCE_FOR_SECONDS_FIELD_NUMBER: _ClassVar[int]
     task_type: str
     payload: bytes
     max_attempts: int
@@ -73,7 +82,10 @@ class NewTask(_message.Message):
     timeout_seconds: float
     key: str
     key_limit: int
-    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ...) -> None: ...
+    expires_seconds: float
+    debounce_seconds: float
+    debounce_for_seconds: float
+    def __init__(self, task_type: _Optional[str] = ..., payload: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., delay_seconds: _Optional[float] = ..., queue: _Optional[str] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique_key: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., traceparent: _Optional[str] = ..., timeout_seconds: _Optional[float] = ..., key: _Optional[str] = ..., key_limit: _Optional[int] = ..., expires_seconds: _Optional[float] = ..., debounce_seconds: _Optional[float] = ..., debounce_for_seconds: _Optional[float] = ...) -> None: ...
 
 class EnqueueTasksRequest(_message.Message):
     __slots__ = ("tasks",)

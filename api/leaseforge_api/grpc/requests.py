@@ -16,7 +16,13 @@ from leaseforge_api.grpc.queue_pb2 import EnqueueTaskRequest, NewTask
 from leaseforge_api.jobs.requests import NO_PAYLOAD
 
 # Names of fields in the engine, and in queue.proto.
-_FIELDS: Mapping[str, str] = {"type": "task_type", "delay_ms": "delay_seconds", "timeout_ms": "timeout_seconds"}
+_FIELDS: Mapping[str, str] = {
+    "type": "task_type",
+    "delay_ms": "delay_seconds",
+    "timeout_ms": "timeout_seconds",
+    "debounce_ms": "debounce_seconds",
+    "debounce_for_ms": "debounce_for_seconds",
+}
 
 
 def job_from(task: EnqueueTaskRequest | NewTask, caller: Caller, *, prefix: str = "") -> NewJob:
@@ -32,6 +38,9 @@ def job_from(task: EnqueueTaskRequest | NewTask, caller: Caller, *, prefix: str 
     problems = [
         *_seconds_problems("delay_seconds", task.delay_seconds, limits.MAX_DELAY_MS),
         *_seconds_problems("timeout_seconds", timeout_s, limits.MAX_TIMEOUT_MS),
+        *_seconds_problems("expires_seconds", task.expires_seconds, limits.MAX_DELAY_MS),
+        *_seconds_problems("debounce_seconds", task.debounce_seconds, limits.MAX_DEBOUNCE_MS),
+        *_seconds_problems("debounce_for_seconds", task.debounce_for_seconds, limits.MAX_DEBOUNCE_FOR_MS),
     ]
     if problems:
         raise BadInput([FieldProblem(prefix + problem.field, problem.message) for problem in problems])
@@ -45,10 +54,13 @@ def job_from(task: EnqueueTaskRequest | NewTask, caller: Caller, *, prefix: str 
             delay_ms=round(task.delay_seconds * 1000),
             idempotency_key=task.idempotency_key or None,
             max_attempts=max_attempts,
-            timeout_ms=round(timeout_s * 1000) or None,
+            timeout_ms=_ms_or_none(timeout_s),
             unique_key=task.unique_key or None,
             key=task.key or None,
             key_limit=task.key_limit or None,
+            debounce_ms=_ms_or_none(task.debounce_seconds),
+            debounce_for_ms=_ms_or_none(task.debounce_for_seconds),
+            expires_ms=_ms_or_none(task.expires_seconds),
             tags=list(task.tags),
             traceparent=trace.traceparent if trace else None,
             tracestate=(trace.tracestate or None) if trace else None,
@@ -77,6 +89,11 @@ def _payload(content: bytes) -> msgspec.Raw | bytes:
         return content
     check_json_depth(content, "payload")
     return msgspec.Raw(content)
+
+
+def _ms_or_none(seconds: float) -> int | None:
+    """Only 0 means that the field is not set."""
+    return max(1, round(seconds * 1000)) if seconds else None
 
 
 def _seconds_problems(field: str, value: float, max_ms: int) -> Iterator[FieldProblem]:

@@ -25,6 +25,8 @@ TOTALS = {
     "retried": ("leaseforge_tasks_retried", "Failed attempts that are tried again"),
     "dead": ("leaseforge_tasks_dead_lettered", "Jobs that went to the dead letters"),
     "cancelled": ("leaseforge_tasks_cancelled", "Jobs that were cancelled"),
+    "expired": ("leaseforge_tasks_expired", "Jobs that were cancelled because they expired"),
+    "debounced": ("leaseforge_tasks_debounced", "Requests that replaced the payload of a debounced job"),
     "replayed": ("leaseforge_tasks_replayed", "Dead jobs that were put back"),
     "recovered": ("leaseforge_lease_losses", "Leases that ran out: their jobs were taken back"),
     "fenced": ("leaseforge_fenced_writes", "Writes refused because another claim has the job"),
@@ -71,7 +73,7 @@ def queue_families(infos: Iterable[QueueInfo]) -> Iterator[Metric]:
     limited = GaugeMetricFamily(
         "leaseforge_queue_limited", "1 while a queue has a rate limit or a limit of running jobs", labels=["queue"]
     )
-    held = GaugeMetricFamily("leaseforge_queue_held", "Jobs that wait for a slot of their key", labels=["queue"])
+    held = GaugeMetricFamily("leaseforge_queue_held", "Jobs whose key is paused or at a limit", labels=["queue"])
     oldest = GaugeMetricFamily(
         "leaseforge_queue_oldest_ready_seconds",
         "How long the oldest ready job has waited; absent when none waits",

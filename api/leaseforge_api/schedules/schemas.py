@@ -24,6 +24,8 @@ _FIELDS = {
     "delay": "job.delay_seconds",
     "at": "job.scheduled_at",
     "unique": "job.unique_key",
+    "debounce": "job.debounce_seconds",
+    "expires": "job.expires_at",
     "durability": "job.durability",
     "key": "job.key",
     "payload": "job.payload",
@@ -108,6 +110,7 @@ class JobTemplate(Struct, frozen=True):
     keep_result_seconds: float | None
     key: str | None
     key_limit: int | None
+    expires_seconds: float | None
     tags: list[str]
     created_by: str | None
     payload_masked: bool
@@ -193,6 +196,7 @@ def _template(job: NewJob, *, with_payload: bool) -> JobTemplate:
         keep_result_seconds=job.options.keep_result,
         key=job.key,
         key_limit=job.key_limit,
+        expires_seconds=seconds(job.expires_ms),
         tags=list(job.tags),
         created_by=job.created_by,
         payload_masked=payload.is_masked,

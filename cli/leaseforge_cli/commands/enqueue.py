@@ -12,10 +12,13 @@ from leaseforge.model import limits
 from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_json, read_payload
-from leaseforge_cli.api_client.output import SettingType, cell, json_option
+from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time
 
 DELAY = SettingType(seconds(0, limits.MAX_DELAY_MS / 1000))
 TIMEOUT = SettingType(seconds(0.001, limits.MAX_TIMEOUT_MS / 1000))
+EXPIRES = SettingType(seconds(0.001, limits.MAX_DELAY_MS / 1000))
+DEBOUNCE = SettingType(seconds(0.001, limits.MAX_DEBOUNCE_MS / 1000))
+DEBOUNCE_FOR = SettingType(seconds(0.001, limits.MAX_DEBOUNCE_FOR_MS / 1000))
 UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
 
 
@@ -43,6 +46,24 @@ UNIQUE_TTL = SettingType(seconds(1, limits.MAX_UNIQUE_TTL_MS / 1000))
     metavar="DURATION",
     help="release the unique key after this time at the latest",
 )
+@click.option(
+    "--debounce",
+    "debounce_seconds",
+    type=DEBOUNCE,
+    metavar="DURATION",
+    help="with --unique-key: wait this long, and run once with the last payload",
+)
+@click.option(
+    "--debounce-for",
+    "debounce_for_seconds",
+    type=DEBOUNCE_FOR,
+    metavar="DURATION",
+    help="longest wait from the first request  [default: ten times --debounce]",
+)
+@click.option(
+    "--expires", "expires_seconds", type=EXPIRES, metavar="DURATION", help="start no attempt this long after it is due"
+)
+@click.option("--expires-at", type=SettingType(parse_time), metavar="TIME", help="start no attempt after this time")
 @click.option("--key", help="a customer, for example; jobs with different keys take turns")
 @click.option("--key-limit", type=int, help="jobs of this key that run at once  [default: no limit]")
 @click.option("--tag", "tags", multiple=True, help="tag; repeat for several")
@@ -65,7 +86,10 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
         return
     click.echo(job["id"])
     if response.status == http.HTTPStatus.OK:
-        click.echo(f"already enqueued by an earlier request; the job is {cell(job['status'])}", err=True)
+        note = (
+            "debounced into an earlier job" if options["debounce_seconds"] else "already enqueued by an earlier request"
+        )
+        click.echo(f"{note}; the job is {cell(job['status'])}", err=True)
 
 
 @click.command()

@@ -84,3 +84,14 @@ async def test_a_key_and_its_limit_are_checked_and_stored(stub: Any, store: Stor
     assert outcomes == [EnqueueResult.CREATED] * 2 + [EnqueueResult.REFUSED] * 2
     page = await store.run(list_jobs("default", JobState.READY))
     assert [(job.key, job.key_limit) for job in page.items] == [("acme", 2), ("acme", None)]
+
+
+async def test_debounce_and_expiry_are_checked_and_stored(stub: Any, store: Store, producer: Metadata) -> None:
+    burst = {"task_type": "a", "unique_key": "u", "debounce_seconds": 60, "debounce_for_seconds": 90}
+    tasks = (NewTask(**burst, expires_seconds=seconds) for seconds in (1, 30, -1))
+
+    outcomes = [result.outcome async for result in stub.EnqueueStream(tasks, metadata=producer)]
+
+    assert outcomes == [EnqueueResult.CREATED, EnqueueResult.DUPLICATE, EnqueueResult.REFUSED]
+    [job] = (await store.run(list_jobs("default", JobState.SCHEDULED))).items
+    assert ((job.expires_at - job.due_at).seconds, (job.debounce_until - job.created_at).seconds) == (30, 90)

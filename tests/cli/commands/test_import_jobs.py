@@ -30,6 +30,7 @@ KEPT = [
     "unique_for",
     "key",
     "key_limit",
+    "expires_at",
 ]
 
 
@@ -49,7 +50,7 @@ def line(**fields):
 
 async def test_an_export_comes_back_once_with_its_options(run, api, api_store, tmp_path):
     options = {"max_attempts": 0, "timeout_ms": 1500, "backoff_base_ms": 1, "backoff_cap_ms": 9, "keep_result_ms": 9000}
-    keys = {"unique_key": "u", "unique_ttl_ms": 5000, "key": "acme", "key_limit": 2}
+    keys = {"unique_key": "u", "unique_ttl_ms": 5000, "key": "acme", "key_limit": 2, "expires_ms": 60_000}
     later = datetime(2035, 1, 1, tzinfo=UTC)
     jobs = [
         new_job(

@@ -153,12 +153,15 @@ def _last_run(job: Job, now: datetime) -> Event | None:
 def _status(job: Job, now: datetime) -> Event | None:
     if job.deletion:
         return Event(job.deletion.at, "cancelled", f"Deleted by {job.deletion.by}" if job.deletion.by else "Deleted")
+    if job.state is JobState.CANCELLED and job.reason == "expired":
+        note = "Its next attempt would have started too late." if job.failures else "It could not start in time."
+        return Event(job.finished_at, "cancelled", "Expired", note)
     if job.state is JobState.CANCELLED:
         return Event(job.finished_at, "cancelled", "Cancelled", job.reason or "")
     if job.waits_for == "batch" and job.members:
         return Event(None, "scheduled", f"Waits for {plural(job.members.open, 'job')}")
     if job.waits_for == "key":
-        return Event(None, "scheduled", f"Waits for other jobs with the key {job.key}")
+        return Event(None, "scheduled", f"Waits for its key {job.key}")
     if job.state is JobState.READY:
         return Event(job.ready_at, "waiting", "Waiting for a worker")
     if job.due_at and job.state in (JobState.SCHEDULED, JobState.RETRYING):

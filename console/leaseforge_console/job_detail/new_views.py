@@ -26,11 +26,19 @@ TEXTS = (
     "at",
     "max_attempts",
     "timeout",
+    "expires",
     "unique_key",
+    "debounce",
     "tags",
 )
 # The engine's names and what the form calls them.
-_FIELDS = {"delay_ms": "delay", "timeout_ms": "timeout", "idempotency_key": "key"}
+_FIELDS = {
+    "delay_ms": "delay",
+    "timeout_ms": "timeout",
+    "expires_ms": "expires",
+    "debounce_ms": "debounce",
+    "idempotency_key": "key",
+}
 _INTEGER = re.compile(r"-?\d{1,12}")
 
 
@@ -114,7 +122,7 @@ def build_form(
     """The page; `snapshot` is None for roles that may not see queues and workers."""
     found = problems or {}
     workers = snapshot.workers if snapshot else ()
-    more = ("priority", "max_attempts", "timeout", "unique_key", "tags")
+    more = ("priority", "max_attempts", "timeout", "expires", "unique_key", "debounce", "tags")
     return NewJobForm(
         draft=draft,
         queues=tuple(queue.name for queue in snapshot.queues) if snapshot else (),
@@ -135,6 +143,7 @@ def parse_job(draft: Draft, *, created_by: str) -> NewJob:
     priority = _integer(draft, "priority", problems)
     max_attempts = _integer(draft, "max_attempts", problems)
     delay_ms, timeout_ms = _ms(draft, "delay", problems), _ms(draft, "timeout", problems)
+    expires_ms, debounce_ms = _ms(draft, "expires", problems), _ms(draft, "debounce", problems)
     at = _moment(draft["at"], problems)
     if at is not None and draft["delay"]:
         problems.append(FieldProblem("at", "cannot be combined with a delay"))
@@ -156,6 +165,8 @@ def parse_job(draft: Draft, *, created_by: str) -> NewJob:
             tags=list(_tags(draft["tags"])),
             created_by=created_by,
             unique_key=draft["unique_key"] or None,
+            debounce_ms=debounce_ms,
+            expires_ms=expires_ms,
         )
     except BadInput as error:
         named = {problem.field for problem in problems}

@@ -13,7 +13,7 @@ from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.trace_context import TraceContext, is_traceparent
 from leaseforge.model.validation import JSON
 from leaseforge_console import payloads
-from leaseforge_console.filters import clock, day, duration, exact, plural, relative, state_label
+from leaseforge_console.filters import clock, day, duration, exact, plural, relative, state_label, when
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
 from leaseforge_console.workers.views import Worker
@@ -103,7 +103,9 @@ def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
         traceback=traceback,
         frame=find_own_frame(traceback, data.group.frame if data.group else ""),
         release_note=describe_releases(data.group.releases, releases) if data.group else "",
-        warning=find_blocker(snapshot, job.queue, job.type) if job.state is JobState.READY else "",
+        warning=find_blocker(snapshot, job.queue, job.type)
+        if job.state is JobState.READY
+        else explain_hold(snapshot, job),
         events=list_events(job, data.log, now, data.defaults, find_stop_states(job, snapshot)),
         related=place_related(job, data.family, now) if data.family else None,
         details=list_details(job, now, data.defaults),
@@ -123,6 +125,19 @@ def find_blocker(snapshot: Snapshot, queue: str, job_type: str) -> str:
     if not workers:
         return f"No worker runs {queue}."
     return "" if any(job_type in worker.types for worker in workers) else f"No worker of {queue} knows {job_type}."
+
+
+def explain_hold(snapshot: Snapshot, job: Job) -> str:
+    """Says why the key of a job holds it back, or returns ''."""
+    queue = next((each for each in snapshot.queues if each.name == job.queue), None)
+    if job.waits_for != "key" or queue is None:
+        return ""
+    if pause := queue.find_pause(job.key):
+        end = f" until {when(pause.until, snapshot.now)}" if pause.until else ""
+        return f"The key {job.key} is paused{f' by {pause.by}' if pause.by else ''}{end}."
+    limit, rate = 1 if job.key_limit == 1 else queue.limits.key_limit or job.key_limit, queue.limits.key_rate
+    limits = [f"run {plural(limit, 'job')} at a time" if limit else "", f"start {rate:,.10g}/s" if rate else ""]
+    return f"The key {job.key} may {' and '.join(filter(None, limits))}." if limit or rate else ""
 
 
 def find_own_frame(traceback: str, group_frame: str) -> tuple[str, str] | None:
@@ -233,6 +248,10 @@ def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[
         "Failed on release": ", ".join(dict.fromkeys(a.release for a in job.history if a.release and a.error)),
         "Key": f"{job.key}, {job.key_limit:,} at a time" if job.key_limit else job.key,
         "Unique key": job.unique_key,
+        "Debounced until": f"{moment(job.debounce_until)} at the latest"
+        if job.debounce_until and not job.attempts
+        else "",
+        "Expires": moment(job.expires_at),
         "Lease expiry": relative(job.lease.expires_at, now) if job.lease else "",
         "Content type": job.content_type if job.content_type != JSON else "",
     }

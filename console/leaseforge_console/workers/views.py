@@ -135,6 +135,10 @@ def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Relea
     starts = sorted([*releases, *(Release(worker.started_at, worker.release) for worker in alive)], reverse=True)
     first_start = {name: at for at, name in starts}
     release = max({worker.release for worker in alive} - {""}, key=first_start.__getitem__, default="")
-    unserved = [queue for queue in snapshot.queues if queue.waiting and not snapshot.workers_of(queue.name)]
+    unserved = [
+        queue
+        for queue in snapshot.queues
+        if queue.waiting > queue.held_by_pause and not snapshot.workers_of(queue.name)
+    ]
     unserved.sort(key=lambda queue: -queue.waiting)
     return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved)

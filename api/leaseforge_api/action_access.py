@@ -6,9 +6,16 @@ from litestar import Request
 from litestar.di import NamedDependency
 
 from leaseforge.store.async_store import Store
-from leaseforge_auth.access.route_access import AUDIT, Declaration, any_identity, permission
+from leaseforge_auth.access.route_access import (
+    AUDIT,
+    CHECKS_QUEUES,
+    REFUSAL_AUDIT,
+    Declaration,
+    any_identity,
+    permission,
+)
 from leaseforge_auth.audit.action import SCOPE_KEY
-from leaseforge_control.actions.catalog import ActionRule
+from leaseforge_control.actions.catalog import ActionRule, QueueFrom
 from leaseforge_control.actions.context import ActionContext
 
 RULE = "rule"
@@ -22,6 +29,7 @@ def performs(rule: ActionRule, **opt: Any) -> Declaration:
 
 def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
     """Declares the form or dialog of an action. It needs the same permission."""
+    opt |= {CHECKS_QUEUES: rule.queue is not QueueFrom.NONE, REFUSAL_AUDIT: rule.audit}
     return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
 
 

@@ -82,6 +82,7 @@ def create_app(
         ],
         middleware=middleware,
         exception_handlers={Exception: answer_error},
+        after_exception=[runtime.services.authenticate.audit_refusal],
         dependencies=_dependencies(runtime),
         lifespan=[lambda _: runtime.running()],
         state=State(

@@ -4,6 +4,7 @@ AuthError
 ├── NotAuthenticated     no credential, or an invalid one
 ├── HttpsRequired        a password was sent over plain http
 ├── NotPermitted         the caller lacks a permission
+│   └── QueueNotPermitted  the caller is limited to other queues
 ├── CrossSiteRequest     another site sent the request, or the form token is missing or expired
 ├── UserNotFound
 ├── UsernameTaken
@@ -21,6 +22,8 @@ AuthError
 │   └── TooBusy          too many password checks are queued
 └── SsoError             single sign-on failed, see `oidc.errors`
 """
+
+from collections.abc import Sequence
 
 from leaseforge.model.errors import LeaseforgeError
 
@@ -53,6 +56,15 @@ class NotPermitted(AuthError):
     def __init__(self, needed: str) -> None:
         super().__init__(f"permission denied: this requires {needed}")
         self.needed = needed
+
+
+class QueueNotPermitted(NotPermitted):
+    """The caller is limited to other queues. `queue` is `*` if the request needs all of them."""
+
+    def __init__(self, queue: str, allowed: Sequence[str]) -> None:
+        subject = "all queues" if queue == "*" else f"the queue {queue}"
+        super().__init__(f"access to {subject}, and yours is limited to {', '.join(allowed) or 'no queue'}")
+        self.queue = queue
 
 
 class CrossSiteRequest(AuthError):

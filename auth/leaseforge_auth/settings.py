@@ -9,10 +9,11 @@ import msgspec
 from msgspec import Meta, Struct
 
 from leaseforge.model.config import boolean, seconds, setting, whole_number
-from leaseforge.model.errors import FieldProblem, SettingsError
+from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.model.typed_text import lower_scheme, split_list, unquote
 from leaseforge_auth.access.addresses import Network, is_loopback
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.queues import check_queues
 from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE, DeclaredAccount
 from leaseforge_auth.accounts.passwords import is_encoded_hash, password_problem
 
@@ -26,6 +27,7 @@ class _UserEntry(Struct, forbid_unknown_fields=True):
     roles: Annotated[list[str], Meta(min_length=1)]
     password: str = ""
     password_hash: str = ""
+    queues: list[str] | None = None
 
 
 def auth_secrets(text: str) -> tuple[str, ...]:
@@ -44,7 +46,7 @@ def auth_secrets(text: str) -> tuple[str, ...]:
 
 
 def users(text: str) -> tuple[DeclaredAccount, ...]:
-    """Parses a JSON list of {"username", "roles", "password" or "password_hash"}."""
+    """Parses a JSON list of {"username", "roles", "password" or "password_hash"}, each with optional "queues"."""
     try:
         entries = msgspec.json.decode(text, type=list[_UserEntry])
     except msgspec.MsgspecError as error:
@@ -224,6 +226,9 @@ def _declared_account(number: int, entry: _UserEntry) -> DeclaredAccount:
             password(entry.password, name)
         elif not is_encoded_hash(entry.password_hash):
             raise ValueError("password_hash must be an argon2id hash ($argon2id$...)")
+        queues = check_queues(entry.queues, map(Role, roles))
+    except BadInput as error:
+        raise ValueError(f"user {number}: queues {error.problems[0].message}") from None
     except ValueError as error:
         raise ValueError(f"user {number}: {error}") from None
-    return DeclaredAccount(name, tuple(map(Role, roles)), entry.password, entry.password_hash)
+    return DeclaredAccount(name, tuple(map(Role, roles)), entry.password, entry.password_hash, queues)

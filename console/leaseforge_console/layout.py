@@ -81,9 +81,9 @@ class Layout:
     abandoned_jobs: frozenset[str] = frozenset()
     """Ids of the jobs with an attempt that has ended, while its code still runs."""
 
-    def can(self, *permissions: str) -> bool:
-        """Whether the user has all these permissions."""
-        return all(self.identity.can(permission) for permission in permissions)
+    def can(self, *permissions: str, queue: str | None = None) -> bool:
+        """Whether the user has all these permissions, in `queue` if one is given. `*` stands for all queues."""
+        return all(self.identity.can(permission, queue) for permission in permissions)
 
 
 def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tuple[SidebarItem, ...]:

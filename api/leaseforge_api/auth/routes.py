@@ -84,7 +84,8 @@ def me(request: Request[Identity, Claims | VerifiedToken, Any], identity: NamedD
     """The account of the token and its current permissions."""
     shown = user(identity)
     ends_ms = request.auth.expires_at_ms
-    return Me(shown.username, shown.roles, shown.permissions, None if ends_ms is None else instant_of(ends_ms / 1000))
+    expires_at = None if ends_ms is None else instant_of(ends_ms / 1000)
+    return Me(shown.username, shown.roles, shown.permissions, expires_at, shown.queues)
 
 
 @post(
@@ -146,7 +147,7 @@ async def logout(
 
 def issue_token(account: Account, tokens: AccessTokens) -> LoginResponse:
     """Issues an access token for an account after its login."""
-    identity = Identity(account.username, account.roles, permissions_of(account.roles), "token")
+    identity = Identity(account.username, account.roles, permissions_of(account.roles), "token", queues=account.queues)
     return login_response(tokens.issue(account), identity)
 
 

@@ -2,9 +2,10 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from leaseforge_api.field_types import Instant
+from leaseforge_api.tokens.schemas import show_queues
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.accounts.passwords import MAX_PASSWORD_BYTES
 from leaseforge_auth.tokens.access_tokens import IssuedToken
@@ -25,11 +26,12 @@ class PasswordRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class User(Struct, frozen=True):
-    """An account and its current permissions."""
+    """An account and its current permissions. Only a limited account has `queues`."""
 
     username: str
     roles: list[str]
     permissions: list[str]
+    queues: list[str] | UnsetType = UNSET
 
 
 class LogoutRequest(Struct, frozen=True):
@@ -54,6 +56,7 @@ class Me(Struct, frozen=True):
     roles: list[str]
     permissions: list[str]
     expires_at: Instant | None
+    queues: list[str] | UnsetType = UNSET
 
 
 class SsoMethod(Struct, frozen=True):
@@ -80,7 +83,7 @@ class ExchangeRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 def user(identity: Identity) -> User:
     """Builds the response for an identity."""
-    return User(identity.username, [*identity.roles], sorted(identity.permissions))
+    return User(identity.username, [*identity.roles], sorted(identity.permissions), show_queues(identity.queues))
 
 
 def login_response(issued: IssuedToken, identity: Identity) -> LoginResponse:

@@ -22,6 +22,7 @@ from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
 from leaseforge_api.queues.schemas import PurgeResponse
 from leaseforge_api.server.bodies import JsonBody
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
@@ -39,10 +40,13 @@ SeenWithin = Annotated[
 
 @get("/", summary="List dead jobs", dependencies=JOB_QUERY, **permission(Permission.DLQ_READ))
 async def index(
-    store: NamedDependency[Store], job_query: NamedDependency[JobQuery], page: NamedDependency[PageRequest]
+    store: NamedDependency[Store],
+    identity: NamedDependency[Identity],
+    job_query: NamedDependency[JobQuery],
+    page: NamedDependency[PageRequest],
 ) -> DeadPage:
     """Dead jobs of all queues, or of one, newest first, without payloads."""
-    return await read_dead_page(store, job_query, page)
+    return await read_dead_page(store, identity, job_query, page)
 
 
 @get("/groups", summary="Group dead jobs by error", **permission(Permission.DLQ_READ))

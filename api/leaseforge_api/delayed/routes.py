@@ -14,6 +14,7 @@ from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_api.paging import PageRequest
 from leaseforge_api.server.bodies import JsonBody
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
@@ -29,10 +30,13 @@ DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
     **permission(Permission.DELAYED_READ),
 )
 async def index(
-    store: NamedDependency[Store], job_query: NamedDependency[JobQuery], page: NamedDependency[PageRequest]
+    store: NamedDependency[Store],
+    identity: NamedDependency[Identity],
+    job_query: NamedDependency[JobQuery],
+    page: NamedDependency[PageRequest],
 ) -> JobPage:
     """Scheduled and retrying jobs by due time."""
-    return await read_job_page(store, job_query.narrow(state=DELAYED), page)
+    return await read_job_page(store, identity, job_query.narrow(state=DELAYED), page)
 
 
 @post(

@@ -22,7 +22,7 @@ from leaseforge_api.grpc.errors import code_of, status_of
 from leaseforge_api.grpc.field_limits import check_field_limits
 from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.errors import NotAuthenticated
+from leaseforge_auth.errors import NotAuthenticated, QueueNotPermitted
 
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
 MAX_REFLECTIONS = 8
@@ -141,6 +141,7 @@ class CallInterceptor(grpc.aio.ServerInterceptor):
                 raise asyncio.CancelledError from None
             except Exception as error:
                 code = code_of(error)
+                log_queue_refusal(error, identity)
                 if code is grpc.StatusCode.INTERNAL:
                     log.error(log_events.REQUEST_FAILED, request_id=request_id, exc_info=error)
                 await context.abort_with_status(status_of(error, request_id))
@@ -155,6 +156,12 @@ class CallInterceptor(grpc.aio.ServerInterceptor):
                     duration_ms=round(duration_s * 1000, 1),
                     user=identity.username if identity else None,
                 )
+
+
+def log_queue_refusal(error: Exception, identity: Identity | None) -> None:
+    """Logs a refusal that the server would audit. The gateway's Redis user may not write the audit trail."""
+    if isinstance(error, QueueNotPermitted) and identity:
+        log.warning(log_events.QUEUE_REFUSED, queue=error.queue, user=identity.username, token=identity.token_id)
 
 
 async def _fail(error: Exception) -> None:

@@ -5,6 +5,7 @@ import base64
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -17,7 +18,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.errors import error_message
 from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.access import Access
-from leaseforge_api.grpc.calls import CALLER, Caller
+from leaseforge_api.grpc.calls import CALLER, Caller, log_queue_refusal
 from leaseforge_api.grpc.metrics import GatewayMeters
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer
 from leaseforge_api.grpc.requests import job_from
@@ -26,6 +27,7 @@ from leaseforge_api.jobs.requests import convert_jobs
 from leaseforge_api.jobs.routes import check_readable, readable
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import may_read_payload
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_job, store_jobs
@@ -90,7 +92,9 @@ class QueueService(QueueServiceServicer):
             reading = asyncio.create_task(buffer.fill(requests))
             try:
                 while tasks := await buffer.take():
-                    await self._access.identify("EnqueueStream", caller.authorization)
+                    current = await self._access.identify("EnqueueStream", caller.authorization)
+                    caller = replace(caller, identity=replace(caller.identity, queues=current.queues))
+                    CALLER.set(caller)
                     for result in await self._store_valid(tasks, caller):
                         await context.write(result)
                 if self._stopping.is_set():
@@ -136,8 +140,10 @@ class QueueService(QueueServiceServicer):
             self._streams -= 1
 
     async def _store_valid(self, tasks: Sequence[messages.NewTask], caller: Caller) -> list[messages.EnqueueResult]:
-        """Stores the valid jobs, and returns the results of all in order."""
-        converted = await run_sized(sum(len(task.payload) for task in tasks), _convert_each, tasks, caller)
+        """Stores the valid and permitted jobs, and returns the results of all in order."""
+        converted = await run_sized(
+            sum(len(task.payload) for task in tasks), _convert_each, tasks, caller, self._context()
+        )
         stored = iter(await self._store_jobs([job for job in converted if isinstance(job, NewJob)]))
         results = []
         for job in converted:
@@ -165,12 +171,17 @@ def _convert_all(tasks: Sequence[messages.NewTask], caller: Caller) -> list[NewJ
     return convert_jobs(tasks, lambda index, task: job_from(task, caller, prefix=f"tasks[{index}]."))
 
 
-def _convert_each(tasks: Sequence[messages.NewTask], caller: Caller) -> list[NewJob | BadInput]:
-    converted: list[NewJob | BadInput] = []
+def _convert_each(
+    tasks: Sequence[messages.NewTask], caller: Caller, context: ActionContext
+) -> list[NewJob | Exception]:
+    converted: list[NewJob | Exception] = []
     for task in tasks:
         try:
-            converted.append(job_from(task, caller))
-        except BadInput as error:
+            job = job_from(task, caller)
+            context.authorize(job.queue)
+            converted.append(job)
+        except (BadInput, QueueNotPermitted) as error:
+            log_queue_refusal(error, caller.identity)
             converted.append(error)
     return converted
 

@@ -9,8 +9,9 @@ from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
 from leaseforge.store.async_store import Store
 from leaseforge_api.field_types import Instant, instant
-from leaseforge_api.jobs.schemas import JobResponse, job_response
+from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.jobs.reader import JobReader
@@ -51,7 +52,10 @@ class SearchFieldResponse(Struct, frozen=True):
 
 @get("/{job_id:str}/family", summary="Show a job's family", **permission(Permission.JOBS_READ))
 async def show_family(
-    job_id: FromPath[str], store: NamedDependency[Store], job_reader: NamedDependency[JobReader]
+    job_id: FromPath[str],
+    store: NamedDependency[Store],
+    job_reader: NamedDependency[JobReader],
+    identity: NamedDependency[Identity],
 ) -> FamilyResponse:
     """The job's ancestors, up to 200 of their follow-ups and up to 200 members of its batch, without payloads."""
     family = await store.run(get_family(await job_reader.get_job(job_id, with_deleted=True)))
@@ -61,7 +65,7 @@ async def show_family(
             queue=member.queue,
             type=member.type,
             depth=member.depth,
-            job=job_response(member.job, with_payload=False, in_list=True) if member.job else None,
+            job=listed_job_response(identity, member.job) if member.job else None,
             missing_follow_ups=member.missing_follow_ups,
         )
         for member in family.members

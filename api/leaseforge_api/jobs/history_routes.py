@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from leaseforge.model.jobs import JobState
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
-from leaseforge_api.jobs.schemas import JobResponse, job_response
+from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -63,7 +63,7 @@ async def search_history(
         place=page.position,
         limit=page.limit,
     )
-    items = [job_response(job, with_payload=False, in_list=True) for job in found.items]
+    items = [listed_job_response(identity, job) for job in found.items]
     return HistoryPage(items, None if found.next is None else page.cursor_for(found.next))
 
 

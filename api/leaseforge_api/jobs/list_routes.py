@@ -25,8 +25,8 @@ async def index(
     A request checks up to about 5,000 jobs. Follow `next` until it is null, even after an empty page.
     """
     if identity.can(Permission.JOBS_READ):
-        return await read_job_page(store, job_query, page)
-    own = await read_job_page(store, job_query.narrow(creator=identity.username), page)
+        return await read_job_page(store, identity, job_query, page)
+    own = await read_job_page(store, identity, job_query.narrow(creator=identity.username), page)
     # These numbers include the jobs of others: they would reveal whether `order:4711` exists.
     return structs.replace(own, searched=UNSET, of=UNSET if own.of is UNSET else None)
 

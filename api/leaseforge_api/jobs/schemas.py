@@ -12,7 +12,7 @@ from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import can_view, may_read_payload
+from leaseforge_auth.access.jobs import can_view, limit_job, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.jobs.offload import content_size, run_sized
 
@@ -195,7 +195,12 @@ def _deletion(deletion: Deletion) -> DeletionResponse:
 async def job_response_for(identity: Identity, job: Job) -> JobResponse:
     """Builds the response with the fields that this caller may read."""
     with_payload = may_read_payload(identity, job)
-    return await run_sized(content_size(job), job_response, job, with_payload=with_payload)
+    return await run_sized(content_size(job), job_response, limit_job(identity, job), with_payload=with_payload)
+
+
+def listed_job_response(identity: Identity, job: Job) -> JobResponse:
+    """Builds an item of a list for this caller."""
+    return job_response(limit_job(identity, job), with_payload=False, in_list=True)
 
 
 async def changed_job_response(identity: Identity, job: Job, *, before: Job) -> JobResponse:
@@ -203,7 +208,7 @@ async def changed_job_response(identity: Identity, job: Job, *, before: Job) -> 
     if can_view(identity, job):
         return await job_response_for(identity, job)
     if _LISTED_FOR.get(before.state) in identity.permissions:
-        return job_response(job, with_payload=False, in_list=True)
+        return listed_job_response(identity, job)
     return replace(_NEVER_RUN, id=job.id, status=job.state, queue="", type="", priority=0, tags=[])
 
 

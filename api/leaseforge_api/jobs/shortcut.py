@@ -22,11 +22,13 @@ _SMALL_LENGTH = re.compile(rb"[1-9]\d{0,4}")
 class EnqueueShortcut:
     """Calls the route's middleware, handler and error handler directly. All other requests go to the router.
 
-    Litestar's guards and hooks do not run here. The route has only `QueryCheck`, and queries go to the router.
+    Of Litestar's guards and hooks, only `after_exception` runs here. The route has only `QueryCheck`, and queries
+    go to the router.
     """
 
     def __init__(self, app: Litestar, middleware: Sequence[Callable[[ASGIApp], ASGIApp]]) -> None:
         self._router = app.asgi_handler
+        self._after_exception = app.after_exception
         self._route = app.route_handler_method_map[_PATH]["POST"]
         self._handler: ASGIApp = _enqueue
         for wrap in reversed(middleware):
@@ -45,6 +47,8 @@ class EnqueueShortcut:
         try:
             await self._handler(scope, receive, send)
         except Exception as error:
+            for hook in self._after_exception:
+                await hook(error, scope)
             request: Request[Any, Any, Any] = Request(scope)
             await answer_problem(request, error).to_asgi_response(None, request)(scope, receive, send)
 

@@ -16,7 +16,7 @@ from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
-from leaseforge_api.jobs.schemas import JobResponse, job_response
+from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, PageResponse
 from leaseforge_api.queues.schemas import (
     ConfigureRequest,
@@ -30,11 +30,13 @@ from leaseforge_api.queues.schemas import (
 )
 from leaseforge_api.redaction import redact
 from leaseforge_api.server.bodies import JsonBody
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
+from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.snapshot import Snapshot
 
 State = Annotated[JobState, QueryParameter(name="state", description="Jobs in this state.")]
@@ -61,6 +63,7 @@ async def jobs(
     name: FromPath[str],
     store: NamedDependency[Store],
     page: NamedDependency[PageRequest],
+    identity: NamedDependency[Identity],
     in_state: State = JobState.READY,
 ) -> PageResponse[JobResponse]:
     """The queue's jobs in one state, without payloads.
@@ -70,15 +73,18 @@ async def jobs(
     """
     await store.run(get_queue(name))
     found = await store.run(list_jobs(name, in_state, offset=page.offset, limit=page.limit))
-    return page.response([job_response(job, with_payload=False, in_list=True) for job in found.items], found.total)
+    return page.response([listed_job_response(identity, job) for job in found.items], found.total)
 
 
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
 async def composition(
-    name: FromPath[str], store: NamedDependency[Store], in_state: State = JobState.READY
+    name: FromPath[str],
+    store: NamedDependency[Store],
+    identity: NamedDependency[Identity],
+    in_state: State = JobState.READY,
 ) -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, creators and priorities from a sample of 400."""
-    return await store.run(get_composition(name, in_state))
+    return limit_composition(identity, await store.run(get_composition(name, in_state)))
 
 
 @get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))

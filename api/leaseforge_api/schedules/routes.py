@@ -198,7 +198,7 @@ def _action_id(context: ActionContext, key: str | None) -> str | None:
 
 
 async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleResponse:
-    with_payload = identity.can(Permission.PAYLOADS_READ)
+    with_payload = identity.can(Permission.PAYLOADS_READ, info.queue)
     response = await run_sized(len(info.job.payload), schedule_response, info, with_payload=with_payload)
     return redact(response, identity, Permission.SCHEDULES_READ, keep=("name", "queue", "paused", "paused_until"))
 

@@ -63,6 +63,7 @@ async def create(
         roles=[] if data.role is UNSET else [data.role],
         permissions=data.permissions,
         ttl_s=data.expires_in_seconds,
+        queues=data.queues,
     )
     return NewTokenResponse(
         created.id, created.text, instant_of(created.created_at_ms / 1000), instant_or_never(created.expires_at_ms)

@@ -6,11 +6,22 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from leaseforge_api.field_types import Instant, Reason, instant_of
 from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.access.queues import MAX_QUEUE_PATTERNS, Queues
 from leaseforge_auth.tokens.api_tokens import DEFAULT_TTL_S, MAX_TTL_S, ApiToken, TokenKind
+
+QueuePatterns = Annotated[
+    list[str],
+    Meta(
+        min_length=1,
+        max_length=MAX_QUEUE_PATTERNS,
+        description="Limits changes, payloads and results to the queues with these names or prefixes.",
+        examples=[["mail", "shop.*"]],
+    ),
+]
 
 
 class TokenRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """A new token. It has a role or a list of permissions, and never more permissions than its creator."""
+    """A new token. It has a role or a list of permissions, but never more permissions or queues than its creator."""
 
     name: Annotated[str, Meta(min_length=1, max_length=64)]
     kind: TokenKind = TokenKind.PERSONAL
@@ -18,6 +29,7 @@ class TokenRequest(Struct, frozen=True, forbid_unknown_fields=True):
     permissions: Annotated[list[Permission], Meta(max_length=len(Permission))] = []
     expires_in_seconds: Annotated[int, Meta(ge=60, le=MAX_TTL_S)] | None = DEFAULT_TTL_S
     reason: Reason | UnsetType = UNSET
+    queues: QueuePatterns | None = None
 
 
 class NewTokenResponse(Struct, frozen=True):
@@ -45,6 +57,7 @@ class Token(Struct, frozen=True):
     expires_at: Instant | None
     last_used_at: Instant | None
     login_due_at: Instant | None
+    queues: list[str] | UnsetType = UNSET
 
 
 def token(known: ApiToken) -> Token:
@@ -60,7 +73,13 @@ def token(known: ApiToken) -> Token:
         instant_or_never(known.expires_at_ms),
         instant_or_never(known.last_used_at_ms),
         instant_or_never(known.login_due_at_ms),
+        show_queues(known.queues),
     )
+
+
+def show_queues(queues: Queues) -> list[str] | UnsetType:
+    """The field `queues`. Only responses for limited accounts and tokens have it."""
+    return UNSET if queues is None else [*queues]
 
 
 def instant_or_never(ms: int | None) -> Instant | None:

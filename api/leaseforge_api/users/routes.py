@@ -36,7 +36,15 @@ async def create(
     users: NamedDependency[Users],
 ) -> Response[Account]:
     """Creates an account."""
-    await create_user(context, users, data.username, roles=data.roles, password=data.password, ends_at=data.ends_at)
+    await create_user(
+        context,
+        users,
+        data.username,
+        roles=data.roles,
+        password=data.password,
+        ends_at=data.ends_at,
+        queues=data.queues,
+    )
     location = f"{request.app.state.root_path}/api/users/{data.username}"
     return Response(account(await users.show(data.username)), status_code=201, headers={"Location": location})
 
@@ -59,7 +67,7 @@ async def change(
     context: NamedDependency[ActionContext],
     users: NamedDependency[Users],
 ) -> Account:
-    """Changes roles, password or end date, or disables the account. Its sessions and access tokens end at once."""
+    """Changes roles, queues, password or end date, or disables the account. Its sessions and access tokens end."""
     await change_user(
         context,
         users,
@@ -68,6 +76,7 @@ async def change(
         disabled=None if data.disabled is UNSET else data.disabled,
         password=None if data.password is UNSET else data.password,
         ends_at=data.ends_at,
+        queues=data.queues,
     )
     response = account(await users.show(username))
     return redact(response, context.identity, Permission.USERS_READ, keep=("username", "disabled"))

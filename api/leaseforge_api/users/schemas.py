@@ -6,7 +6,7 @@ from typing import Annotated
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from leaseforge_api.field_types import Instant, Reason, instant_of
-from leaseforge_api.tokens.schemas import instant_or_never
+from leaseforge_api.tokens.schemas import QueuePatterns, instant_or_never, show_queues
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import MAX_PASSWORD_BYTES
 from leaseforge_auth.accounts.store import AccountInfo
@@ -25,16 +25,18 @@ class UserRequest(Struct, frozen=True, forbid_unknown_fields=True):
     password: Password
     reason: Reason | UnsetType = UNSET
     ends_at: EndDate | None = None
+    queues: QueuePatterns | None = None
 
 
 class UserChangeRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes to an account. Missing fields stay as they are. `ends_at` null removes the end date."""
+    """Changes to an account. Missing fields stay as they are. Null removes `ends_at` or the limit of `queues`."""
 
     roles: Roles | UnsetType = UNSET
     disabled: bool | UnsetType = UNSET
     password: Password | UnsetType = UNSET
     reason: Reason | UnsetType = UNSET
     ends_at: EndDate | UnsetType | None = UNSET
+    queues: QueuePatterns | UnsetType | None = UNSET
 
 
 class Account(Struct, frozen=True):
@@ -49,6 +51,7 @@ class Account(Struct, frozen=True):
     changed_at: Instant
     last_login_at: Instant | None
     ends_at: Instant | None
+    queues: list[str] | UnsetType = UNSET
 
 
 class Session(Struct, frozen=True):
@@ -73,6 +76,7 @@ def account(info: AccountInfo) -> Account:
         instant_of(info.changed_at_ms / 1000),
         instant_or_never(info.last_login_at_ms),
         instant_or_never(info.ends_at_ms),
+        show_queues(info.queues),
     )
 
 

@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.access.queues import Queues, covers
+from leaseforge_auth.errors import NotPermitted, QueueNotPermitted
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,7 +15,8 @@ class Identity:
     `kind` is the type of credential: a console session, an access token from a login, or an API token. It is
     "anonymous" for clients of a gRPC gateway that requires no token. For a service token, `username` is `service:`
     followed by the token's name. `csrf_token` is required in the forms of a session and empty for tokens. `token_id`
-    and `token_name` are set for API tokens only, `time_zone` for sessions of users who chose one.
+    and `token_name` are set for API tokens only, `time_zone` for sessions of users who chose one. `queues` limits
+    changes, payloads and results.
     """
 
     username: str
@@ -24,7 +27,25 @@ class Identity:
     token_id: str = ""
     token_name: str = ""
     time_zone: str = ""
+    queues: Queues = None
 
-    def can(self, permission: str) -> bool:
-        """Returns whether the caller has a permission. Templates pass its value: `can("queues:write")`."""
-        return permission in self.permissions
+    def can(self, permission: str, queue: str | None = None) -> bool:
+        """Returns whether the caller has a permission, in `queue` if one is given."""
+        return permission in self.permissions and (queue is None or self.has_queue(queue))
+
+    def has_queue(self, queue: str) -> bool:
+        """Returns whether the caller's permissions hold in this queue. `ALL_QUEUES` stands for all."""
+        return covers(self.queues, queue)
+
+    def require(self, permission: Permission, queue: str) -> None:
+        """Raises NotPermitted unless the caller has a permission in this queue."""
+        if not self.can(permission):
+            raise NotPermitted(permission)
+        self.require_queues(queue)
+
+    def require_queues(self, *queues: str) -> None:
+        """Raises QueueNotPermitted for the first queue outside the caller's limit."""
+        if self.queues is not None:
+            for queue in queues:
+                if not self.has_queue(queue):
+                    raise QueueNotPermitted(queue, self.queues)

@@ -1,6 +1,7 @@
 """Middleware that authenticates each request and checks the permission its route declares."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -10,15 +11,16 @@ from litestar.enums import ScopeType
 from litestar.exceptions import HTTPException, NotFoundException
 from litestar.types import ASGIApp, Receive, Scope, Send
 
-from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem, StoreError
 from leaseforge_auth.access import route_access
 from leaseforge_auth.access.addresses import Network, request_address
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, is_unprivileged
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.audit import action as audit
 from leaseforge_auth.audit.trail import AuditTrail
-from leaseforge_auth.errors import AuthError, NotAuthenticated, NotPermitted
+from leaseforge_auth.errors import AuthError, NotAuthenticated, NotPermitted, QueueNotPermitted
 from leaseforge_auth.sessions import csrf
 from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
@@ -60,6 +62,18 @@ class Authenticate:
         """Wraps a route."""
         return partial(self._handle, app)
 
+    async def audit_refusal(self, error: Exception, scope: Scope) -> None:
+        """Audits a request that was refused because of a queue, also on a route that is otherwise not audited."""
+        if not isinstance(error, QueueNotPermitted):
+            return
+        request: Request[Any, Any, Any] = Request(scope)
+        if audit.SCOPE_KEY not in scope:
+            self._prepare_audit(request, scope["route_handler"].opt.get(route_access.REFUSAL_AUDIT, "payload.read"))
+        action = audit.action_of(request)
+        action.note(refused_queue=error.queue)
+        with suppress(StoreError):  # the answer is a refusal either way
+            await action.begin(scope["user"], is_limited=True)
+
     async def _handle(self, next_app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
         """Authenticates the request and passes it on to its route, or raises."""
         opt: Mapping[str, Any] = scope["route_handler"].opt
@@ -77,7 +91,7 @@ class Authenticate:
             if is_audited:
                 await _authorize(Request(scope, receive, send), identity, opt)
             else:
-                _check_permission(identity, opt)
+                _check_permission(identity, opt, scope["method"])
         await next_app(scope, receive, send)
 
     async def _authenticate_token(self, scope: Scope) -> Identity:
@@ -149,7 +163,7 @@ async def _authorize(
             raise BadInput([FieldProblem("", f"the form must have at most {MAX_FORM_FIELDS:,} fields")])
         if checks_form:
             csrf.check_token(await _sent_form_token(request), identity.csrf_token)
-        _check_permission(identity, opt)
+        _check_permission(identity, opt, request.method)
         if is_audited:
             reason = await audit.read_reason(request)
     except (AuthError, BadInput, HTTPException):  # HTTPException: the body is too large or incomplete
@@ -162,7 +176,7 @@ async def _authorize(
         await audit.action_of(request).begin(identity, reason=reason, is_limited=is_limited)
 
 
-def _check_permission(identity: Identity, opt: Mapping[str, Any]) -> None:
+def _check_permission(identity: Identity, opt: Mapping[str, Any], method: str) -> None:
     """Refuses callers without the declared permission. A route without a declaration refuses everyone."""
     if opt.get(route_access.LOGGED_IN) and identity.kind == "api_token":
         raise NotPermitted("a login, not an API token")
@@ -171,6 +185,8 @@ def _check_permission(identity: Identity, opt: Mapping[str, Any]) -> None:
     accepted: tuple[Permission, ...] = opt.get(route_access.PERMISSION, ())
     if identity.permissions.isdisjoint(accepted):
         raise NotPermitted(" or ".join(accepted) or "a permission that no role has")
+    if identity.queues is not None and not opt.get(route_access.CHECKS_QUEUES, method in csrf.SAFE_METHODS):
+        identity.require_queues(ALL_QUEUES)
 
 
 def _is_form(request: Request[Any, Any, Any]) -> bool:

@@ -19,6 +19,13 @@ AUDIT = "audit"
 
 A public route begins its action itself, once it knows the caller.
 """
+REFUSAL_AUDIT = "refusal_audit"
+"""Action name for a route without AUDIT, if it refuses a caller because of a queue. The default is `payload.read`."""
+CHECKS_QUEUES = "checks_queues"
+"""Whether the route takes callers who are limited to some queues, because it checks their queues itself.
+
+By default, reads take them, and so do routes for the caller's own account. Changes refuse them.
+"""
 LOGGED_IN = "logged_in"
 """For routes that manage the caller's own credentials: they refuse API tokens."""
 

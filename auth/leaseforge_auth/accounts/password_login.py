@@ -12,12 +12,12 @@ from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role, is_unprivileged, permissions_of
+from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.store import (
     Account,
     count_accounts,
     declare_account,
-    encode_roles,
     find_username,
     note_login,
     read_account,
@@ -40,6 +40,7 @@ class DeclaredAccount:
     roles: tuple[Role, ...]
     password: str = field(default="", repr=False)
     password_hash: str = field(default="", repr=False)
+    queues: Queues = None
 
 
 class PasswordLogin:
@@ -155,15 +156,18 @@ class PasswordLogin:
                 declared.username,
                 password_hash=encoded,
                 roles=declared.roles,
+                queues=declared.queues,
                 replaces=known.password_hash if known else "",
             )
         )
         # A conflict means that another server with the same settings updated the account first.
         if answer is not ResultCode.CONFLICT:
-            log.info(log_events.ACCOUNT_DECLARED, username=declared.username, roles=encode_roles(declared.roles))
+            log.info(
+                log_events.ACCOUNT_DECLARED, username=declared.username, roles=",".join(dict.fromkeys(declared.roles))
+            )
 
     async def _is_current(self, declared: DeclaredAccount, known: Account) -> bool:
-        if known.roles != tuple(dict.fromkeys(declared.roles)):
+        if (known.roles, known.queues) != (tuple(dict.fromkeys(declared.roles)), declared.queues):
             return False
         if declared.password_hash:
             return known.password_hash == declared.password_hash

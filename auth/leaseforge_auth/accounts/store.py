@@ -2,13 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, Literal
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
+from leaseforge_auth.access.grants import decode_queues, decode_roles, encode_grants
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.scripts import script_call
 
 Origin = Literal["cli", "api", "oidc"]
@@ -28,6 +29,7 @@ class Account:
     epoch: int
     origin: str
     is_disabled: bool
+    queues: Queues = None
 
     @property
     def is_from_settings(self) -> bool:
@@ -50,15 +52,17 @@ class AccountInfo:
     epoch: int
     ends_at_ms: int | None = None
     has_ended: bool = False
+    queues: Queues = None
 
 
 @dataclass(frozen=True, slots=True)
 class AccountStatus:
-    """Current roles of the account behind a credential."""
+    """Current roles and queues of the account behind a credential."""
 
     username: str
     roles: tuple[Role, ...]
     epoch: int
+    queues: Queues = None
 
 
 def read_account(username: str) -> Call[Account | None]:
@@ -68,7 +72,9 @@ def read_account(username: str) -> Call[Account | None]:
         if not raw:
             return None
         password, roles, epoch, origin, disabled = (value.decode() for value in raw)
-        return Account(username, password, decode_roles(roles), int(epoch), origin, disabled == "1")
+        return Account(
+            username, password, decode_roles(roles), int(epoch), origin, disabled == "1", decode_queues(roles)
+        )
 
     return script_call("account_read", (), read, account=keys.account(username))
 
@@ -84,7 +90,7 @@ def count_accounts() -> Call[int]:
 
 
 def declare_account(
-    username: str, *, password_hash: str, roles: Sequence[Role], replaces: str = ""
+    username: str, *, password_hash: str, roles: Sequence[Role], queues: Queues = None, replaces: str = ""
 ) -> Call[ResultCode]:
     """Creates or updates an account from the settings.
 
@@ -95,19 +101,25 @@ def declare_account(
         ("username", username),
         ("expected", replaces),
         ("password", password_hash),
-        ("roles", encode_roles(roles)),
+        ("roles", encode_grants(roles, queues)),
     )
     return script_call("account_declare", args, read_result_code, account=keys.account(username))
 
 
 def create_account(
-    username: str, *, password_hash: str, roles: Sequence[Role], origin: Origin, ends_at_ms: int = 0
+    username: str,
+    *,
+    password_hash: str,
+    roles: Sequence[Role],
+    origin: Origin,
+    ends_at_ms: int = 0,
+    queues: Queues = None,
 ) -> Call[ResultCode]:
     """Creates an account. Returns created, or conflict if the name is taken."""
     args: tuple[tuple[str, Arg], ...] = (
         ("username", username),
         ("password", password_hash),
-        ("roles", encode_roles(roles)),
+        ("roles", encode_grants(roles, queues)),
         ("origin", origin),
         ("ends_at", ends_at_ms or ""),
     )
@@ -119,6 +131,7 @@ def change_account(
     *,
     expected_epoch: int | None = None,
     roles: Sequence[Role] | None = None,
+    queues: Queues = None,
     disabled: bool | None = None,
     password_hash: str | None = None,
     ends_at_ms: int | None = None,
@@ -126,12 +139,12 @@ def change_account(
 ) -> Call[ResultCode]:
     """Changes an account and ends its sessions and access tokens. `everywhere` also ends its API tokens.
 
-    `ends_at_ms=0` removes the end date.
+    `roles` and `queues` are replaced together. `ends_at_ms=0` removes the end date.
     Returns ok, not_found, conflict (the epoch is not the expected one) or refused (the last administrator).
     """
     rest: list[Arg] = []
     if roles is not None:
-        rest += ("roles", encode_roles(roles))
+        rest += ("roles", encode_grants(roles, queues))
     if disabled is not None:
         rest += ("disabled", "1" if disabled else "")
     if ends_at_ms is not None:
@@ -191,7 +204,10 @@ def read_token(username: str, jti: str) -> Call[AccountStatus | None]:
     """Reads the account of an access token. None if the account is missing or disabled, or the token revoked."""
 
     def read(raw: Sequence[bytes]) -> AccountStatus | None:
-        return AccountStatus(username, decode_roles(raw[0].decode()), int(raw[1])) if raw else None
+        if not raw:
+            return None
+        roles = raw[0].decode()
+        return AccountStatus(username, decode_roles(roles), int(raw[1]), decode_queues(roles))
 
     return script_call("token_read", (), read, account=keys.account(username), spent=keys.spent_token(jti))
 
@@ -199,17 +215,6 @@ def read_token(username: str, jti: str) -> Call[AccountStatus | None]:
 def revoke_token(jti: str, *, ttl_ms: int) -> Call[ResultCode]:
     """Revokes an access token. Returns ok, or already_done if it was revoked before."""
     return script_call("token_spend", (("ttl_ms", ttl_ms),), read_result_code, spent=keys.spent_token(jti))
-
-
-@lru_cache(256)
-def decode_roles(text: str) -> tuple[Role, ...]:
-    """Parses stored roles. Unknown names are ignored."""
-    return tuple(Role(name) for name in text.split(",") if name in Role.__members__.values())
-
-
-def encode_roles(roles: Sequence[Role]) -> str:
-    """Formats roles for storage, without duplicates."""
-    return ",".join(dict.fromkeys(roles))
 
 
 def _account_info(
@@ -237,6 +242,7 @@ def _account_info(
         int(epoch or 0),
         int(ends_at) if ends_at else None,
         has_ended == "1",
+        decode_queues(roles),
     )
 
 

@@ -8,12 +8,15 @@ import secrets
 from collections.abc import Sequence
 from datetime import datetime
 
+from msgspec import UNSET, UnsetType
+
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
+from leaseforge_auth.access.queues import Queues, check_queues
 from leaseforge_auth.accounts.password_login import USERNAME, USERNAME_RULE, resolve_username
 from leaseforge_auth.accounts.passwords import Passwords, password_problem
 from leaseforge_auth.accounts.store import (
@@ -69,14 +72,18 @@ class Users:
         password: str = "",
         origin: Origin,
         ends_at_ms: int = 0,
+        queues: Sequence[str] | None = None,
         by: Identity | None,
     ) -> None:
         """Creates an account. Raises NotPermitted, BadInput, UsernameTaken, TooBusy."""
         _check_roles(by, roles)
         if not USERNAME.fullmatch(username):
             raise BadInput([FieldProblem("username", USERNAME_RULE)])
+        queues = check_queues(queues, roles)
         encoded = await self._hash(username, password) if password or origin != "oidc" else ""
-        call = create_account(username, password_hash=encoded, roles=roles, origin=origin, ends_at_ms=ends_at_ms)
+        call = create_account(
+            username, password_hash=encoded, roles=roles, origin=origin, ends_at_ms=ends_at_ms, queues=queues
+        )
         if await self._store.run(call) is not ResultCode.CREATED:
             raise UsernameTaken(username)
 
@@ -85,13 +92,14 @@ class Users:
         username: str,
         *,
         roles: Sequence[Role] | None = None,
+        queues: Sequence[str] | UnsetType | None = UNSET,
         disabled: bool | None = None,
         password: str | None = None,
         ends_at_ms: int | None = None,
         expected_epoch: int | None = None,
         by: Identity | None,
     ) -> None:
-        """Changes roles, status, password or end date (0 for none).
+        """Changes roles, queues (None for all), status, password or end date (0 for none).
 
         `expected_epoch` makes sure that the account has not changed since.
         Raises NotPermitted, BadInput, UserNotFound, UserFromSettings, UserChanged, LastAdministrator, TooBusy.
@@ -101,8 +109,11 @@ class Users:
         _check_roles(by, roles or ())
         if expected_epoch not in (None, current.epoch):
             raise UserChanged(username)
-        if current.origin == "settings" and (roles is not None or password is not None):
+        if current.origin == "settings" and (roles is not None or queues is not UNSET or password is not None):
             raise UserFromSettings(username)
+        if roles is None and queues is not UNSET:
+            roles = current.roles
+        new_queues = _changed_queues(current, roles or (), queues)
         encoded = None if password is None else await self._hash(username, password)
         await self._change(
             username,
@@ -110,6 +121,7 @@ class Users:
                 username,
                 expected_epoch=current.epoch,
                 roles=roles,
+                queues=new_queues,
                 disabled=disabled,
                 password_hash=encoded,
                 ends_at_ms=ends_at_ms,
@@ -178,6 +190,17 @@ class Users:
         if problem := password_problem(password, username):
             raise BadInput([FieldProblem("password", problem)])
         return await self._passwords.hash(password)
+
+
+def _changed_queues(account: AccountInfo, roles: Sequence[Role], queues: Sequence[str] | UnsetType | None) -> Queues:
+    """Returns the queues of an account after a change. Raises BadInput."""
+    if queues is UNSET and Role.ADMIN not in roles:
+        return account.queues
+    checked = check_queues(account.queues if queues is UNSET else queues, roles)
+    if account.origin == "oidc" and checked not in (None, account.queues):
+        # The next login would silently remove the limit.
+        raise BadInput([FieldProblem("queues", "come from single sign-on: use LEASEFORGE_OIDC_QUEUE_GROUPS")])
+    return checked
 
 
 def _check_roles(by: Identity | None, roles: Sequence[Role]) -> None:

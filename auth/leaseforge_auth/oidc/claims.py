@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.oidc.errors import SsoDenied
 from leaseforge_auth.oidc.settings import OidcSettings, normalise_email
 
@@ -88,15 +89,28 @@ def read_person(claims: Mapping[str, Any], settings: OidcSettings) -> Person:
 
 def roles_for(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
     """Returns the roles from the lists of e-mail addresses and groups, or else the default role."""
+    if listed := _listed_roles(person, settings):
+        return listed
+    if queues_for(person, settings):
+        return (Role.OPERATOR,)
+    # Else users could avoid the check of their address by removing it.
+    return settings.default_roles if person.email or settings.trust_email else ()
+
+
+def queues_for(person: Person, settings: OidcSettings) -> Queues:
+    """Returns the queues of all queue groups of a user. Administrators and listed operators have no limit."""
+    queues = [queue for group, queues in settings.queue_groups if group in person.groups for queue in queues]
+    return tuple(dict.fromkeys(queues)) if queues and not _listed_roles(person, settings) else None
+
+
+def _listed_roles(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
     email = normalise_email(person.email)
     found = []
     if email in settings.admin_emails or person.groups & set(settings.admin_groups):
         found.append(Role.ADMIN)
     if email in settings.operator_emails or person.groups & set(settings.operator_groups):
         found.append(Role.OPERATOR)
-    # Else users could avoid the check of their address by removing it.
-    gets_default = bool(email) or settings.trust_email
-    return tuple(found) or (settings.default_roles if gets_default else ())
+    return tuple(found)
 
 
 def groups_at(claims: Mapping[str, Any], path: str) -> frozenset[str]:

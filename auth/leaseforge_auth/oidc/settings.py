@@ -7,10 +7,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from leaseforge.model.config import boolean, seconds, setting
-from leaseforge.model.errors import FieldProblem, SettingsError
+from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.model.typed_text import lower_scheme, split_list
 from leaseforge_auth.access.addresses import is_loopback
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.queues import check_queues, split_queues
 from leaseforge_auth.oidc.return_url import normalized_return_url
 from leaseforge_auth.tokens.api_tokens import DEFAULT_LOGIN_INTERVAL_S, MAX_TTL_S
 
@@ -78,6 +79,20 @@ def entries(text: str) -> tuple[str, ...]:
     else:
         found = split_list(text)
     return tuple(dict.fromkeys(entry.strip() for entry in found if entry.strip()))
+
+
+def queue_groups(text: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Parses entries such as `shop-team=mail shop.*`. A group's name may contain `=`."""
+    found = []
+    for entry in entries(text):
+        group, _, patterns = entry.rpartition("=")
+        if not group.strip():
+            raise ValueError(f"must be entries such as `shop-team=mail shop.*`, with spaces between queues: {entry!r}")
+        try:
+            found.append((group.strip(), check_queues(split_queues(patterns) or ()) or ()))
+        except BadInput as error:
+            raise ValueError(f"group {group.strip()}: {error.problems[0].message}") from None
+    return tuple(found)
 
 
 def scopes(text: str) -> str:
@@ -180,6 +195,12 @@ class OidcSettings:
     )
     operator_groups: tuple[str, ...] = setting(
         "LEASEFORGE_OIDC_OPERATOR_GROUPS", default=(), parse=entries, help="groups whose members become operators"
+    )
+    queue_groups: tuple[tuple[str, tuple[str, ...]], ...] = setting(
+        "LEASEFORGE_OIDC_QUEUE_GROUPS",
+        default=(),
+        parse=queue_groups,
+        help="groups whose members become operators of some queues, such as shop-team=mail shop.*, finance=billing",
     )
     groups_claim: str = setting(
         "LEASEFORGE_OIDC_GROUPS_CLAIM",

@@ -20,7 +20,15 @@ from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.accounts.throttle import LoginThrottle
 from leaseforge_auth.audit.action import Action
 from leaseforge_auth.errors import NotAuthenticated
-from leaseforge_auth.oidc.claims import Person, digest_of, merge_userinfo, needs_userinfo, read_person, roles_for
+from leaseforge_auth.oidc.claims import (
+    Person,
+    digest_of,
+    merge_userinfo,
+    needs_userinfo,
+    queues_for,
+    read_person,
+    roles_for,
+)
 from leaseforge_auth.oidc.errors import (
     SsoDenied,
     SsoError,
@@ -253,9 +261,9 @@ class SingleSignOn:
         return claims
 
     async def _sign_in(self, person: Person, action: Action) -> Account:
-        roles = roles_for(person, self.settings)
+        roles, queues = roles_for(person, self.settings), queues_for(person, self.settings)
         await begin_login_audit(action, person.digest, roles)
-        signed = await self._store.run(sign_in(person, roles))
+        signed = await self._store.run(sign_in(person, roles, queues))
         action.set_caller(signed.username, roles)
         action.note(person=person.digest[:16], email=person.email)
         match signed.answer:
@@ -263,7 +271,8 @@ class SingleSignOn:
                 raise SsoDenied("account_disabled", f"the account {signed.username} is disabled or has ended")
             case ResultCode.EMPTY:
                 message = f"no role is assigned to {person.email or person.name}"
-                if not person.groups and (self.settings.admin_groups or self.settings.operator_groups):
+                settings = self.settings
+                if not person.groups and (settings.admin_groups or settings.operator_groups or settings.queue_groups):
                     message += (
                         f". The provider sent no groups in the claim {self.settings.groups_claim}: "
                         "check LEASEFORGE_OIDC_GROUPS_CLAIM and LEASEFORGE_OIDC_SCOPES"
@@ -273,7 +282,7 @@ class SingleSignOn:
                 raise SsoDenied(
                     "no_name", f"another account already uses the username for {person.email or person.name}"
                 )
-        return Account(signed.username, "", roles, signed.epoch, origin="oidc", is_disabled=False)
+        return Account(signed.username, "", roles, signed.epoch, origin="oidc", is_disabled=False, queues=queues)
 
     async def _complete(self, account: Account, pending: PendingLogin, session: ProviderSession) -> Finished:
         target = pending.target

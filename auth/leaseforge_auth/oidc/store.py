@@ -6,8 +6,10 @@ from dataclasses import dataclass, field
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
+from leaseforge_auth.access.grants import decode_queues, decode_roles, encode_grants
 from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import Account, decode_roles, encode_roles
+from leaseforge_auth.access.queues import Queues
+from leaseforge_auth.accounts.store import Account
 from leaseforge_auth.oidc.claims import Person, digest_of
 from leaseforge_auth.oidc.logout_tokens import MAX_AGE_S, LogoutToken
 from leaseforge_auth.oidc.return_url import ReturnUrl
@@ -85,8 +87,8 @@ def take_login(state: str, browser: str) -> Call[TakenLogin | None]:
     )
 
 
-def sign_in(person: Person, roles: Sequence[Role]) -> Call[SignedIn]:
-    """Creates the account of a user, or updates its roles."""
+def sign_in(person: Person, roles: Sequence[Role], queues: Queues = None) -> Call[SignedIn]:
+    """Creates the account of a user, or updates its roles and queues."""
 
     def read(raw: Sequence[bytes]) -> SignedIn:
         answer, username, epoch = (value.decode() for value in raw)
@@ -95,7 +97,7 @@ def sign_in(person: Person, roles: Sequence[Role]) -> Call[SignedIn]:
     name, second_name = person.usernames
     args: tuple[tuple[str, Arg], ...] = (
         ("digest", person.digest),
-        ("roles", encode_roles(roles)),
+        ("roles", encode_grants(roles, queues)),
         ("name", name),
         ("second_name", second_name),
     )
@@ -138,6 +140,8 @@ def spend_code(code: str, code_challenge: str = "") -> Call[Account | None]:
         if not raw:
             return None
         username, roles, epoch = (value.decode() for value in raw)
-        return Account(username, "", decode_roles(roles), int(epoch), origin="oidc", is_disabled=False)
+        return Account(
+            username, "", decode_roles(roles), int(epoch), origin="oidc", is_disabled=False, queues=decode_queues(roles)
+        )
 
     return script_call("oidc_code_spend", (("challenge", code_challenge),), read, code=keys.oidc_code(code))

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.text import truncate
 from leaseforge.store.async_store import Store
+from leaseforge_auth.access.grants import decode_queues, decode_roles
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import permissions_of
 from leaseforge_auth.accounts.store import Account
@@ -80,9 +81,10 @@ class Sessions:
         )
         if found is None:
             return None
-        username, roles, time_zone = found
+        username, grants, time_zone = found
+        roles, token = decode_roles(grants), csrf.token_for(session_id)
         return Identity(
-            username, roles, permissions_of(roles), "session", csrf.token_for(session_id), time_zone=time_zone
+            username, roles, permissions_of(roles), "session", token, time_zone=time_zone, queues=decode_queues(grants)
         )
 
     async def ended(self, session_ids: Sequence[str]) -> frozenset[str]:

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 from leaseforge.model.jobs import ResultCode
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
-from leaseforge_auth.access.permissions import Role
-from leaseforge_auth.accounts.store import decode_roles
 from leaseforge_auth.scripts import script_call
 
 MAX_SESSIONS_PER_ACCOUNT = 50
@@ -70,13 +68,11 @@ def open_session(
     )
 
 
-def read_session(
-    session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool
-) -> Call[tuple[str, tuple[Role, ...], str] | None]:
-    """Returns username, current roles and time zone of the session's account, or None if the session has ended."""
+def read_session(session_id: str, *, idle_ms: int, absolute_ms: int, extend: bool) -> Call[tuple[str, str, str] | None]:
+    """Returns username, stored roles and time zone of the session's account, or None if the session has ended."""
 
-    def read(raw: Sequence[bytes]) -> tuple[str, tuple[Role, ...], str] | None:
-        return (raw[0].decode(), decode_roles(raw[1].decode()), raw[2].decode()) if raw else None
+    def read(raw: Sequence[bytes]) -> tuple[str, str, str] | None:
+        return (raw[0].decode(), raw[1].decode(), raw[2].decode()) if raw else None
 
     args: tuple[tuple[str, Arg], ...] = (("idle_ms", idle_ms), ("absolute_ms", absolute_ms), ("extend", int(extend)))
     return script_call("session_read", args, read, session=keys.session(session_id))

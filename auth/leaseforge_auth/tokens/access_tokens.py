@@ -9,6 +9,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Role, permissions_of
+from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.accounts.store import Account, AccountStatus, read_token, revoke_token
 from leaseforge_auth.errors import NotAuthenticated
 from leaseforge_auth.tokens.jwt import LEEWAY_S, Claims, TokenKeys
@@ -68,7 +69,7 @@ class AccessTokens:
         account = await self._accounts.get((claims.username, claims.jti))
         if account is None or account.epoch != claims.epoch:
             raise NotAuthenticated("the token is no longer valid: log in again", had_credential=True)
-        return _identity(claims.username, account.roles), claims
+        return _identity(claims.username, account.roles, account.queues), claims
 
     async def revoke(self, claims: Claims, *, now_s: float) -> ResultCode:
         """Revokes a token. Returns ok, or already_done if it was revoked before."""
@@ -78,5 +79,5 @@ class AccessTokens:
 
 
 @lru_cache(1024)
-def _identity(username: str, roles: tuple[Role, ...]) -> Identity:
-    return Identity(username, roles, permissions_of(roles), "token")
+def _identity(username: str, roles: tuple[Role, ...], queues: Queues) -> Identity:
+    return Identity(username, roles, permissions_of(roles), "token", queues=queues)

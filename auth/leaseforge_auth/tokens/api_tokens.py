@@ -1,7 +1,7 @@
 """API tokens for programs. A token is shown once, when it is created, and works until it expires or is revoked.
 
-A *personal* token acts for the account that created it. It has those of its permissions that the account currently has.
-A *service* token has an identity of its own and stays valid when its creator is deleted.
+A *personal* token acts for the account that created it. It has those of its permissions and queues that the account
+currently has. A *service* token has an identity of its own and stays valid when its creator is deleted.
 """
 
 import hashlib
@@ -19,9 +19,10 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge.store.shared_reads import SharedReads
 from leaseforge_auth import keys
+from leaseforge_auth.access.grants import decode_permissions, decode_queues, decode_roles, encode_grants
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission, Role, permissions_of
-from leaseforge_auth.accounts.store import decode_roles, encode_roles
+from leaseforge_auth.access.queues import Queues, check_queues, common_queues
 from leaseforge_auth.errors import NotAuthenticated, NotPermitted, TokenNameTaken, TokenNotFound, TooManyTokens
 from leaseforge_auth.scripts import script_call
 from leaseforge_auth.tokens.access_tokens import AccessTokens
@@ -63,6 +64,7 @@ class ApiToken:
     expires_at_ms: int | None
     last_used_at_ms: int | None
     login_due_at_ms: int | None = None
+    queues: Queues = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,7 @@ class NewToken:
     text: str = field(repr=False)
     created_at_ms: int
     expires_at_ms: int | None
+    queues: Queues = None
 
 
 class ApiTokens:
@@ -112,7 +115,7 @@ class ApiTokens:
         if stored == "login_due":
             message = "the API token is paused: its owner must log in with single sign-on again"
             raise NotAuthenticated(message, had_credential=True)
-        name, kind, owner, granted, expires_at_ms, account_roles = stored
+        name, kind, owner, granted, expires_at_ms, account_roles, queues = stored
         is_service = kind is TokenKind.SERVICE
         identity = Identity(
             username=f"{SERVICE_PREFIX}{name}" if is_service else owner,
@@ -121,6 +124,7 @@ class ApiTokens:
             kind="api_token",
             token_id=match[1],
             token_name=name,
+            queues=queues,
         )
         return identity, VerifiedToken(match[1], expires_at_ms)
 
@@ -133,12 +137,16 @@ class ApiTokens:
         roles: Sequence[Role] = (),
         permissions: Sequence[Permission] = (),
         ttl_s: int | None = DEFAULT_TTL_S,
+        queues: Sequence[str] | None = None,
     ) -> NewToken:
-        """Creates a token with `roles` and `permissions`. The creator must have all of these permissions.
+        """Creates a token with `roles` and `permissions`. The creator must have all of these, and all `queues`.
 
+        Without `queues` the token gets those of its creator.
         Raises BadInput, NotPermitted, TokenNameTaken (service tokens), TooManyTokens.
         """
         _check(maker, name, kind, roles, permissions, ttl_s)
+        queues = check_queues(queues, roles) or maker.queues
+        maker.require_queues(*queues or ())
         token_id, secret = secrets.token_hex(8), secrets.token_urlsafe(32)
         result, now_ms = await self._store.run(
             _create(
@@ -149,6 +157,7 @@ class ApiTokens:
                 owner=maker.username,
                 roles=roles,
                 permissions=permissions,
+                queues=queues,
                 ttl_ms=(ttl_s or 0) * 1000,
                 login_within_ms=self._login_interval_ms,
             )
@@ -158,7 +167,7 @@ class ApiTokens:
         if result is ResultCode.REFUSED:
             raise TooManyTokens(MAX_TOKENS_PER_ACCOUNT)
         expires_at_ms = None if ttl_s is None else now_ms + ttl_s * 1000
-        return NewToken(token_id, f"{PREFIX}{token_id}_{secret}", now_ms, expires_at_ms)
+        return NewToken(token_id, f"{PREFIX}{token_id}_{secret}", now_ms, expires_at_ms, queues)
 
     async def listed(
         self, owner: str | None, *, offset: int, limit: int = MAX_PAGE
@@ -221,7 +230,7 @@ def _digest(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-_StoredToken = tuple[str, TokenKind, str, frozenset[Permission], int | None, tuple[Role, ...]]
+_StoredToken = tuple[str, TokenKind, str, frozenset[Permission], int | None, tuple[Role, ...], Queues]
 
 
 def _read(token_id: str, digest: str) -> Call[_StoredToken | Literal["login_due"] | None]:
@@ -229,8 +238,9 @@ def _read(token_id: str, digest: str) -> Call[_StoredToken | Literal["login_due"
         if len(raw) < 2:
             return "login_due" if raw else None
         name, kind, owner, roles, permissions, expires, account_roles = (value.decode() for value in raw)
-        granted = permissions_of(decode_roles(roles)) | _decode_permissions(permissions)
-        return name, TokenKind(kind), owner, granted, _ms(expires), decode_roles(account_roles)
+        granted = permissions_of(decode_roles(roles)) | decode_permissions(permissions)
+        queues = common_queues(decode_queues(roles), decode_queues(account_roles))
+        return name, TokenKind(kind), owner, granted, _ms(expires), decode_roles(account_roles), queues
 
     return script_call("api_token_read", (("digest", digest),), read, token=keys.api_token(token_id))
 
@@ -245,6 +255,7 @@ def _create(
     roles: Sequence[Role],
     permissions: Sequence[Permission],
     ttl_ms: int,
+    queues: Queues = None,
     login_within_ms: int = DEFAULT_LOGIN_INTERVAL_S * 1000,
 ) -> Call[tuple[ResultCode, int]]:
     args: tuple[tuple[str, Arg], ...] = (
@@ -253,8 +264,8 @@ def _create(
         ("name", name),
         ("kind", kind),
         ("owner", owner),
-        ("roles", encode_roles(roles)),
-        ("permissions", ",".join(sorted(set(permissions)))),
+        ("roles", encode_grants(roles, queues)),
+        ("permissions", encode_grants(sorted(permissions), queues)),
         ("ttl_ms", ttl_ms),
         ("limit", MAX_TOKENS_PER_ACCOUNT),
         ("login_within", login_within_ms),
@@ -310,17 +321,13 @@ def _token(
         TokenKind(kind),
         owner,
         decode_roles(roles),
-        _decode_permissions(permissions),
+        decode_permissions(permissions),
         int(created),
         _ms(expires),
         _ms(used),
         _ms(login_due),
+        decode_queues(roles),
     )
-
-
-def _decode_permissions(text: str) -> frozenset[Permission]:
-    """Parses stored permissions. Unknown ones are ignored."""
-    return frozenset(Permission(word) for word in text.split(",") if word in Permission.__members__.values())
 
 
 def _ms(text: str) -> int | None:

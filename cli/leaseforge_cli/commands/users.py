@@ -12,6 +12,7 @@ import click
 from leaseforge.model.typed_text import trim
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.queues import Queues, split_queues
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.users import Users, end_date_ms, generated_password
 from leaseforge_auth.audit.action import Action, new_action
@@ -25,6 +26,21 @@ from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 PAGE_SIZE = 100
 ROLES = click.Choice([role.value for role in Role])
 Work = Callable[[Users, Action], Awaitable[str | None]]
+
+
+def _read_queues(_context: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> Queues:
+    # An empty value, as from an unset shell variable, is refused. It must not mean all queues.
+    return tuple(queue for value in values for queue in split_queues(value) or ("",)) or None
+
+
+_queue_option = click.option(
+    "--queue",
+    "queues",
+    multiple=True,
+    callback=_read_queues,
+    metavar="NAME",
+    help="limit the account to this queue, or to a prefix such as 'shop.*'; repeat for several",
+)
 
 
 def _parse_end_date(text: str) -> datetime | None:
@@ -45,7 +61,7 @@ def list_users() -> None:
     """List all accounts."""
 
     async def work(users: Users, _action: Action) -> None:
-        click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} end date")
+        click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} {'end date':<20} queues")
         offset, total = 0, 1
         while offset < total:
             page, total = await users.listed(offset=offset, limit=PAGE_SIZE)
@@ -55,7 +71,8 @@ def list_users() -> None:
                 seen = "-" if info.last_login_at_ms is None else _time(info.last_login_at_ms)
                 ends = "-" if info.ends_at_ms is None else _time(info.ends_at_ms)
                 roles = ",".join(info.roles) or "-"
-                click.echo(f"{info.username:<24} {roles:<24} {info.origin:<9} {state:<9} {seen:<20} {ends}")
+                line = f"{info.username:<24} {roles:<24} {info.origin:<9} {state:<9} {seen:<20} {ends:<20}"
+                click.echo(f"{line} {','.join(info.queues)}" if info.queues else line.rstrip())
 
     _run(work)
 
@@ -65,12 +82,15 @@ def list_users() -> None:
 @click.option("--role", "roles", type=ROLES, multiple=True, required=True, help="role; repeat for several")
 @click.option("--generate", is_flag=True, help="generate a password and print it once")
 @click.option("--ends-at", type=SettingType(_parse_end_date), metavar="TIME", help="end date, by default local time")
-def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datetime | None) -> None:
+@_queue_option
+def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datetime | None, queues: Queues) -> None:
     """Create an account."""
     password = generated_password() if generate else _password()
 
     async def work(users: Users, action: Action) -> str:
         action.note(roles=[*roles])
+        if queues:
+            action.note(queues=queues)
         if ends_at:
             action.note(ends_at=ends_at.isoformat())
         await users.create(
@@ -79,9 +99,10 @@ def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datet
             password=password,
             origin="cli",
             ends_at_ms=end_date_ms(ends_at),
+            queues=queues,
             by=None,
         )
-        return f"created {username} ({', '.join(roles)})"
+        return f"created {username} ({', '.join(roles)})" + (f", limited to {', '.join(queues)}" if queues else "")
 
     _run(work, "user.create", username)
     if generate:
@@ -98,6 +119,23 @@ def set_roles(username: str, roles: tuple[str, ...]) -> None:
         action.note(roles=[*roles])
         await users.change(username, roles=[Role(role) for role in roles], by=None)
         return f"{username} now has the roles {', '.join(roles)} and must log in again"
+
+    _run(work, "user.change", username)
+
+
+@users.command("queues")
+@click.argument("username")
+@_queue_option
+@click.option("--all", "allows_all", is_flag=True, help="remove the limit")
+def set_queues(username: str, queues: Queues, allows_all: bool) -> None:
+    """Replace the queues in which an account may change jobs and read payloads."""
+    if allows_all == bool(queues):
+        raise click.UsageError("use either --queue or --all")
+
+    async def work(users: Users, action: Action) -> str:
+        action.note(queues=queues)
+        await users.change(username, queues=queues, by=None)
+        return f"{username} now has access to {', '.join(queues or ['all queues'])} and must log in again"
 
     _run(work, "user.change", username)
 

@@ -14,10 +14,9 @@ from leaseforge.model.query import JobQuery
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Plan
-from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_restore
+from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request, touched_queues
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.background.wakeup import WakeupEvent
-from leaseforge_control.live.snapshot import ALL_QUEUES
 
 MAX_ABOUT = 200
 MAX_NAMED_ERRORS = 3
@@ -34,7 +33,7 @@ async def create_operation(
     """
     request = replace(request, query=await context.store.run(resolve_query(request.query)))
     engine.check_request(request)
-    request = limit_restore(context.identity, request)
+    request = await limit_request(context.store, context.identity, request)
     _authorize(context, request)
     request = replace(request, about=await _describe_errors(context.store, request))
     about = {"about": request.about} if request.about else {}
@@ -101,9 +100,7 @@ async def abort_operation(context: ActionContext, operation_id: str) -> BulkOper
 
 def _authorize(context: ActionContext, request: BulkRequest) -> None:
     check_bulk_permission(context.identity, request)
-    sources = request.query.values("queue") or (ALL_QUEUES,)
-    targets = () if request.change.to_queue is None else (request.change.to_queue,)
-    context.authorize(*sources, *targets)
+    context.authorize(*touched_queues(request))
 
 
 async def _run(context: ActionContext, event: str, operation_id: str, plan: Plan[BulkOperation]) -> BulkOperation:

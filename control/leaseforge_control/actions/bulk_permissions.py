@@ -4,9 +4,11 @@ from dataclasses import replace
 
 from leaseforge.features.bulk.model import BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState
+from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
+from leaseforge_control.jobs.query_limits import limit_query, queues_of
 
 BULK_PERMISSIONS = (Permission.JOBS_WRITE, Permission.DLQ_WRITE, Permission.DELAYED_WRITE)
 """Permissions that allow some bulk operation. A user with none of them can only view operations."""
@@ -36,6 +38,16 @@ def accepted_permissions(request: BulkRequest) -> set[Permission]:
 def can_run(identity: Identity, request: BulkRequest) -> bool:
     """Returns whether the caller may create and run this operation."""
     return not identity.permissions.isdisjoint(accepted_permissions(request))
+
+
+def touched_queues(request: BulkRequest) -> tuple[str, ...]:
+    """The queues of the selected jobs, and the target of a move."""
+    return (*queues_of(request.query), *filter(None, [request.change.to_queue]))
+
+
+async def limit_request(store: Store, identity: Identity, request: BulkRequest) -> BulkRequest:
+    """Limits a new operation to the caller's queues. It keeps them, whoever runs it. Raises QueueNotPermitted."""
+    return limit_restore(identity, replace(request, query=await limit_query(store, identity, request.query)))
 
 
 def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:

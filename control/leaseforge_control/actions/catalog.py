@@ -15,7 +15,9 @@ class QueueFrom(Enum):
     """Where an action finds the queues that it passes to `ActionContext.authorize`."""
 
     NONE = auto()
-    """The action belongs to no queue."""
+    """The action belongs to no queue, so it refuses callers who are limited to some queues."""
+    CALLER = auto()
+    """The action changes at most the caller's own views, sessions and tokens, so it needs no queue."""
     REQUEST = auto()
     """The caller names the queue. Without a name, the action covers all queues."""
     JOB = auto()
@@ -23,7 +25,7 @@ class QueueFrom(Enum):
     INCIDENT = auto()
     """An incident without a queue concerns all queues."""
     OPERATION = auto()
-    """The query of a bulk operation. Without `queue:` it covers all queues."""
+    """The query of a bulk operation. Without `queue:` it covers all of the caller's queues."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +37,7 @@ class ActionRule:
 
     audit: str
     permissions: tuple[Permission, ...]
-    queue: QueueFrom
+    queue: QueueFrom = QueueFrom.NONE
     states: tuple[JobState, ...] = ()
     is_audited: bool = True
 
@@ -75,7 +77,7 @@ BULK_PAUSE = ActionRule("bulk.pause", BULK_PERMISSIONS, QueueFrom.OPERATION)
 BULK_ABORT = ActionRule("bulk.abort", BULK_PERMISSIONS, QueueFrom.OPERATION)
 
 SCHEDULE_SAVE = ActionRule("schedule.save", (Permission.SCHEDULES_WRITE,), QueueFrom.REQUEST)
-SCHEDULE_PREVIEW = ActionRule("schedule.preview", (Permission.SCHEDULES_WRITE,), QueueFrom.NONE)
+SCHEDULE_PREVIEW = ActionRule("schedule.preview", (Permission.SCHEDULES_WRITE,), QueueFrom.CALLER)
 SCHEDULE_PAUSE = ActionRule("schedule.pause", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
 SCHEDULE_RESUME = ActionRule("schedule.resume", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
 SCHEDULE_RUN = ActionRule("schedule.run", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
@@ -98,18 +100,18 @@ ALERT_SAVE = ActionRule("alert.save", (Permission.ALERTS_WRITE,), QueueFrom.NONE
 ALERT_TEST = ActionRule("alert.test", (Permission.ALERTS_WRITE,), QueueFrom.NONE)
 ALERT_DELETE = ActionRule("alert.delete", (Permission.ALERTS_WRITE,), QueueFrom.NONE)
 
-VIEW_SAVE = ActionRule("view.save", (Permission.JOBS_READ,), QueueFrom.NONE)
-VIEW_RENAME = ActionRule("view.rename", (Permission.JOBS_READ,), QueueFrom.NONE)
-VIEW_DELETE = ActionRule("view.delete", (Permission.JOBS_READ,), QueueFrom.NONE)
+VIEW_SAVE = ActionRule("view.save", (Permission.JOBS_READ,), QueueFrom.CALLER)
+VIEW_RENAME = ActionRule("view.rename", (Permission.JOBS_READ,), QueueFrom.CALLER)
+VIEW_DELETE = ActionRule("view.delete", (Permission.JOBS_READ,), QueueFrom.CALLER)
 
 USER_CREATE = ActionRule("user.create", (Permission.USERS_WRITE,), QueueFrom.NONE)
 USER_CHANGE = ActionRule("user.change", (Permission.USERS_WRITE,), QueueFrom.NONE)
 USER_DELETE = ActionRule("user.delete", (Permission.USERS_WRITE,), QueueFrom.NONE)
 USER_LOGOUT = ActionRule("user.logout", (Permission.USERS_WRITE,), QueueFrom.NONE)
 SESSION_REVOKE = ActionRule("session.revoke", (Permission.USERS_WRITE,), QueueFrom.NONE)
-OWN_USER_LOGOUT = ActionRule("user.logout", (), QueueFrom.NONE)
-OWN_SESSION_REVOKE = ActionRule("session.revoke", (), QueueFrom.NONE)
+OWN_USER_LOGOUT = ActionRule("user.logout", (), QueueFrom.CALLER)
+OWN_SESSION_REVOKE = ActionRule("session.revoke", (), QueueFrom.CALLER)
 
-TOKEN_CREATE = ActionRule("token.create", (), QueueFrom.NONE)
-TOKEN_REVOKE = ActionRule("token.revoke", (), QueueFrom.NONE)
+TOKEN_CREATE = ActionRule("token.create", (), QueueFrom.CALLER)
+TOKEN_REVOKE = ActionRule("token.revoke", (), QueueFrom.CALLER)
 ANY_TOKEN_REVOKE = ActionRule("token.revoke", (Permission.TOKENS_WRITE,), QueueFrom.NONE)

@@ -37,10 +37,11 @@ class ActionContext:
     def authorize(self, *queues: str) -> None:
         """Raises NotPermitted unless the caller may do the action in these queues. `ALL_QUEUES` stands for all.
 
-        An action with a queue calls this before its first change. A permission holds in every queue.
+        An action with a queue calls this before its first change.
         """
         if self.rule.permissions and self.identity.permissions.isdisjoint(self.rule.permissions):
             raise NotPermitted(" or ".join(self.rule.permissions))
+        self.identity.require_queues(*queues)
         self._queues.update(queues)
 
     def note(self, **details: Any) -> None:
@@ -50,7 +51,7 @@ class ActionContext:
 
     def finish(self, event: str, **fields: Any) -> None:
         """Logs a finished action with its user and reason, and refreshes open pages."""
-        if self.rule.queue is not QueueFrom.NONE and not self._queues:
+        if self.rule.queue not in (QueueFrom.NONE, QueueFrom.CALLER) and not self._queues:
             raise RuntimeError(f"{self.rule.audit} must call authorize() with its queue")
         log.info(event, **fields, user=self.identity.username, reason=self.reason or None)
         if self.refresh_pages is not None:

@@ -6,7 +6,7 @@ from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.live.snapshot import ALL_QUEUES
+from leaseforge_control.jobs.query_limits import limit_query, limit_search, queues_of
 
 
 async def prepare_export(context: ActionContext, query: JobQuery, *, format: str, with_content: bool) -> JobQuery:
@@ -14,7 +14,9 @@ async def prepare_export(context: ActionContext, query: JobQuery, *, format: str
     if with_content and not context.identity.can(Permission.PAYLOADS_READ):
         raise NotPermitted(Permission.PAYLOADS_READ)
     query = await context.store.run(resolve_query(query))
-    context.authorize(*query.values("queue") or (ALL_QUEUES,))
+    query = await (limit_query if with_content else limit_search)(context.store, context.identity, query)
+    if with_content:
+        context.authorize(*queues_of(query))
     if query.values("queue"):
         await context.store.run(select_queues(query))  # Raises QueueNotFound.
     if with_content and context.audit:

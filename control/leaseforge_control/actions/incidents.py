@@ -6,12 +6,12 @@ from datetime import UTC, datetime, timedelta
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.observability import log_events
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.errors import UserNotFound
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.incidents.model import IncidentRecord
 from leaseforge_control.incidents.store import change_incident
-from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 async def acknowledge(context: ActionContext, incident_id: str) -> IncidentRecord:

@@ -11,8 +11,8 @@ from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.observability import log_events
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,10 +14,10 @@ from leaseforge.model.schedule import Schedule
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant_or_none
-from leaseforge_control.live.snapshot import ALL_QUEUES
 
 
 async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_auth.tokens.api_tokens import ApiTokens, NewToken, TokenKind
 from leaseforge_control.actions.context import ActionContext
@@ -17,12 +18,15 @@ async def create_token(
     roles: Sequence[Role],
     permissions: Sequence[Permission],
     ttl_s: int | None,
+    queues: Sequence[str] | None = None,
 ) -> NewToken:
     """Creates a token of the caller. Raises BadInput, NotPermitted, TokenNameTaken, TooManyTokens."""
     created = await api_tokens.create(
-        context.identity, name=name, kind=kind, roles=roles, permissions=permissions, ttl_s=ttl_s
+        context.identity, name=name, kind=kind, roles=roles, permissions=permissions, ttl_s=ttl_s, queues=queues
     )
     context.note(token=created.id, name=name, kind=kind, role=[*roles], permissions=sorted(permissions))
+    if created.queues is not None:
+        context.note(queues=created.queues)
     return created
 
 
@@ -33,4 +37,7 @@ async def revoke_token(context: ActionContext, api_tokens: ApiTokens, token_id: 
     if identity.kind == "api_token" and not can_revoke_any:
         # An API token must not revoke other tokens of its owner without this permission.
         raise NotPermitted(Permission.TOKENS_WRITE)
-    await api_tokens.revoke(token_id, owner=None if can_revoke_any and not only_own else identity.username)
+    owner = None if can_revoke_any and not only_own else identity.username
+    if owner is None:
+        context.authorize(ALL_QUEUES)
+    await api_tokens.revoke(token_id, owner=owner)

@@ -20,13 +20,22 @@ async def create_user(
     roles: Sequence[Role],
     password: str,
     ends_at: datetime | None = None,
+    queues: Sequence[str] | None = None,
 ) -> None:
     """Creates an account. Raises NotPermitted, BadInput, UsernameTaken, TooBusy."""
     context.note(username=username, roles=[*roles])
+    if queues is not None:
+        context.note(queues=queues)
     if ends_at is not None:
         context.note(ends_at=instant(ends_at))
     await users.create(
-        username, roles=roles, password=password, origin="api", ends_at_ms=end_date_ms(ends_at), by=context.identity
+        username,
+        roles=roles,
+        password=password,
+        origin="api",
+        ends_at_ms=end_date_ms(ends_at),
+        queues=queues,
+        by=context.identity,
     )
 
 
@@ -36,28 +45,32 @@ async def change_user(
     username: str,
     *,
     roles: Sequence[Role] | None = None,
+    queues: Sequence[str] | UnsetType | None = UNSET,
     disabled: bool | None = None,
     password: str | None = None,
     ends_at: datetime | UnsetType | None = UNSET,
     expected_epoch: int | None = None,
 ) -> None:
     """Changes the given values. The account's sessions and access tokens end. Raises the errors of `Users.change`."""
-    if roles is None and disabled is None and password is None and ends_at is UNSET:
-        raise BadInput([FieldProblem("", "needs at least one of roles, disabled, password and ends_at")])
+    if roles is None and queues is UNSET and disabled is None and password is None and ends_at is UNSET:
+        raise BadInput([FieldProblem("", "needs at least one of roles, queues, disabled, password and ends_at")])
     account = await users.show(username)
     await users.change(
         username,
         roles=roles,
+        queues=queues,
         disabled=disabled,
         password=password,
         ends_at_ms=None if ends_at is UNSET else end_date_ms(ends_at),
         expected_epoch=expected_epoch,
         by=context.identity,
     )
-    if roles is not None or disabled is not None:
-        before = {"roles": [*account.roles], "disabled": account.is_disabled}
-        after = {"roles": None if roles is None else [*roles], "disabled": disabled}
-        after = {name: value for name, value in after.items() if value is not None}
+    before = {"roles": [*account.roles], "disabled": account.is_disabled, "queues": account.queues}
+    given = {"roles": None if roles is None else [*roles], "disabled": disabled}
+    after: dict[str, object] = {name: value for name, value in given.items() if value is not None}
+    if queues is not UNSET and (queues or account.queues):
+        after["queues"] = queues
+    if after:
         context.note(before={name: before[name] for name in after}, after=after)
     if ends_at is not UNSET:
         context.note(ends_at=instant_or_none(ends_at))

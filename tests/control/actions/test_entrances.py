@@ -194,7 +194,7 @@ async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
         return await visitor.client.request(method, url, json=body, headers=bearer)
 
     async with browser(app, installation.cookies) as visitor:
-        if opt[RULE].queue is not QueueFrom.NONE:
+        if opt[RULE].queue not in (QueueFrom.NONE, QueueFrom.CALLER):
             before = await settled(redis_url) if "operation_id" in subject else stored(redis_url)
             with monkeypatch.context() as patch:
                 patch.setattr(ActionContext, "authorize", refuse)

@@ -35,7 +35,7 @@ TOTALS = {
 DEPTHS = {
     JobState.READY: ("leaseforge_queue_ready", "Jobs that can be claimed now"),
     JobState.RUNNING: ("leaseforge_queue_inflight", "Jobs under a lease"),
-    JobState.SCHEDULED: ("leaseforge_queue_scheduled", "Jobs that wait for their first due time, batch or key"),
+    JobState.SCHEDULED: ("leaseforge_queue_scheduled", "Jobs that wait for their due time, batch, key or step"),
     JobState.RETRYING: ("leaseforge_queue_retrying", "Jobs that wait for another attempt"),
     JobState.COMPLETED: ("leaseforge_queue_completed", "Completed jobs that are still kept"),
     JobState.CANCELLED: ("leaseforge_queue_cancelled", "Cancelled jobs that are still kept"),

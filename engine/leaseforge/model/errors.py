@@ -37,7 +37,7 @@ LeaseforgeError
     └── ScriptFault       a script failed inside Redis
         └── WrongKeyType  another program has written one of our keys
 
-`leaseforge.tasks` adds TaskError and BadPayload.
+`leaseforge.tasks` adds TaskError and BadPayload, and steps.py the errors of steps and signals.
 Expected outcomes of a race (fenced, paused, empty) are return values, not exceptions.
 """
 

@@ -133,8 +133,8 @@ class Job:
     """A stored job.
 
     `attempts` counts all claims; `attempts_base` is its value at the last replay. `failures` counts errors and
-    timeouts, `recoveries` counts lost leases and crashes, both since the last replay. `releases` counts attempts that
-    a worker gave back when it stopped. `due_at` is the time at which a scheduled or retrying job becomes ready.
+    timeouts, `recoveries` counts lost leases and crashes, both since the last replay or step. `releases` counts
+    attempts that a worker gave back when it stopped. `due_at` is the time at which a delayed job becomes ready.
     `group` is the key of its group of dead jobs. `rev` increases with every change. Jobs in lists have no `payload`,
     `result` and `history`. `is_in_journal` means that only the Postgres journal still has the job, without `history`.
     """

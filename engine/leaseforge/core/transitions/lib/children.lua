@@ -5,7 +5,7 @@
 
 -- Returns the id and the queue of each child of a step.
 local function children_of(id, name)
-  return unpack_step_value(id, 'jobs:' .. name) or {}
+  return unpack_table(read_step_value(id, 'jobs:' .. name)) or {}
 end
 
 local function is_completed(outcome)
@@ -55,8 +55,8 @@ local function reply_to_parent(id, child, state)
   if state == 'completed' then
     outcome = outcome .. (redis.call('MGET', record_key(id) .. ':out')[1] or '')
   elseif state == 'dead' then
-    local is_ok, last = pcall(cmsgpack.unpack, redis.pcall('LINDEX', record_key(id) .. ':history', -1))
-    if is_ok and type(last) == 'table' and last.n == int_or_zero(attempts) then
+    local last = unpack_table(ignore_damage(redis.pcall('LINDEX', record_key(id) .. ':history', -1)))
+    if last and last.n == int_or_zero(attempts) then
       outcome = failed_outcome(state, last.k, last.m)
     end
   end
@@ -69,7 +69,7 @@ end
 
 -- Children of this queue get a message too, so that one script never walks through a whole tree.
 local function cancel_children(id, name)
-  for _, child in ipairs(children_of(id, name)) do
+  for _, child in ipairs(kind_of(name) == 'children' and children_of(id, name) or {}) do
     if redis.call('HDEL', steps_key(id), 'open:' .. child[1]) == 1 then
       add_step_value(id, 'child:' .. child[1], 'cancelled ')
       send_message('cancel:', child[2], child[1], id, '')
@@ -86,7 +86,7 @@ end
 -- Call it before a job that has waited changes to the state `to`, in which it no longer waits.
 local function leave_waits(id, to)
   index_remove('approvals', id)
-  for name, step in pairs(to == 'cancelled' and read_all_steps(id) or {}) do
+  for name, step in pairs(to == 'cancelled' and read_all_steps(id, { children = true }) or {}) do
     if step.state == 'waiting' then
       cancel_children(id, name)
     end

@@ -22,28 +22,35 @@ local function read_step_value(id, field)
   return type(value) == 'string' and value
 end
 
-local function unpack_step_value(id, field)
-  local is_ok, value = pcall(cmsgpack.unpack, read_step_value(id, field) or '')
+local function unpack_table(packed)
+  local is_ok, value = pcall(cmsgpack.unpack, packed or '')
   return is_ok and type(value) == 'table' and value
 end
 
 -- A step has its number `n`, its `state`, and the times `started` and `ended`. A wait also has its deadline `due`, and
 -- may have a `question`, the number of its `open` children, and the flags `has_failure` and `skipped`.
+local function unpack_step(packed)
+  local step = unpack_table(packed)
+  return step and type(step.n) == 'number' and step or nil
+end
+
 local function read_step(id, name)
-  local step = unpack_step_value(id, name)
-  return step and type(step.n) == 'number' and step
+  return unpack_step(read_step_value(id, name))
 end
 
 local function write_step(id, name, step)
   redis.call('HSET', steps_key(id), name, cmsgpack.pack(step))
 end
 
--- Returns the steps of a job by name, and the names of all fields.
-local function read_all_steps(id)
-  local kinds = { run = true, sleep = true, signal = true, approval = true, children = true }
-  local steps, fields = {}, ignore_damage(redis.pcall('HKEYS', steps_key(id)))
+-- Returns the steps of a job by name, and the names of all fields. `kinds` is a set; the default has all kinds.
+local function read_all_steps(id, kinds)
+  kinds = kinds or { run = true, sleep = true, signal = true, approval = true, children = true }
+  local steps, names, fields = {}, {}, ignore_damage(redis.pcall('HKEYS', steps_key(id)))
   for _, field in ipairs(fields) do
-    steps[field] = kinds[kind_of(field)] and read_step(id, field) or nil
+    names[#names + 1] = kinds[kind_of(field)] and field or nil
+  end
+  for i, packed in ipairs(names[1] and redis.call('HMGET', steps_key(id), unpack(names)) or {}) do
+    steps[names[i]] = unpack_step(packed)
   end
   return steps, fields
 end

@@ -304,7 +304,7 @@ def _debounce_problems(job: NewJob) -> Iterator[FieldProblem]:
 
 
 def _expiry_problems(job: NewJob) -> Iterator[FieldProblem]:
-    at = job.expires_at
+    at: object = job.expires_at
     if at is None:
         yield from _integer_problems("expires_ms", job.expires_ms, 1, limits.MAX_DELAY_MS)
     elif job.expires_ms is not None:

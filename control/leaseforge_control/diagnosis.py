@@ -23,6 +23,7 @@ class WaitCause(StrEnum):
     SLOTS_BUSY = "slots_busy"
     RATE_LIMIT = "rate_limit"
     UNEXPLAINED = "unexplained"
+    KEY_PAUSED = "key_paused"
     KEY_LIMIT = "key_limit"
 
 
@@ -40,14 +41,25 @@ def diagnose(queue: QueueInfo, workers: Sequence[WorkerInfo]) -> Diagnosis | Non
         return Diagnosis(WaitCause.DAMAGED, "A Redis key of this queue is damaged")
     if queue.paused:
         return Diagnosis(WaitCause.PAUSED, f"Paused by {queue.paused_by}" if queue.paused_by else "Paused")
-    if queue.waiting and not workers:
+    if queue.waiting > queue.held_by_pause and not workers:
         return Diagnosis(WaitCause.NO_WORKER, "No worker runs this queue")
     if (queue.oldest_ready_s or 0) >= NORMAL_WAIT_S:
         return _find_bottleneck(queue, workers)
-    if queue.held:
-        jobs = "1 job" if queue.held == 1 else f"{queue.held:,} jobs"
+    return _explain_held_jobs(queue) if queue.held else None
+
+
+def _explain_held_jobs(queue: QueueInfo) -> Diagnosis:
+    """Names the cause that holds more jobs: paused keys, or limits."""
+    by_pause, rate = queue.held_by_pause, queue.limits.key_rate
+    count = max(by_pause, queue.held - by_pause)
+    jobs = "1 job" if count == 1 else f"{count:,} jobs"
+    if count == by_pause:
+        first, *others = (paused.key for paused in queue.paused_keys if paused.held)
+        keys = f"{len(others) + 1} paused keys hold" if others else f"Paused key {first} holds"
+        return Diagnosis(WaitCause.KEY_PAUSED, f"{keys} back {jobs}")
+    if rate is None:
         return Diagnosis(WaitCause.KEY_LIMIT, f"Limit per key holds back {jobs}")
-    return None
+    return Diagnosis(WaitCause.KEY_LIMIT, f"Limits per key hold back {jobs}: each key may start {rate:,.10g}/s")
 
 
 def _find_bottleneck(queue: QueueInfo, workers: Sequence[WorkerInfo]) -> Diagnosis:

@@ -103,6 +103,7 @@ class JobResponse(Struct, frozen=True):
     created_at: Instant | None
     scheduled_at: Instant | None
     due_at: Instant | None
+    expires_at: Instant | None
     started_at: Instant | None
     finished_at: Instant | None
     payload_masked: bool
@@ -168,6 +169,7 @@ def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobR
         unique_key=job.unique_key,
         key=job.key,
         key_limit=job.key_limit,
+        expires_at=instant_or_none(job.expires_at),
         cancel_requested=job.cancel_requested,
         deletion=_deletion(job.deletion) if job.deletion else UNSET,
         group=job.group,
@@ -271,6 +273,9 @@ def created_job_response(job: NewJob, created_ms: int, *, with_payload: bool) ->
         keep_result_seconds=job.options.keep_result,
         created_at=instant_of(created_ms / 1000),
         due_at=due_at,
+        expires_at=instant_of((max(due, created_ms) + job.expires_ms) / 1000)
+        if job.expires_ms
+        else instant_or_none(job.expires_at),
         search=list(job.search),
         history=[],
         **_masked_contents(job, None, with_payload=with_payload),

@@ -83,7 +83,7 @@ async def composition(
     identity: NamedDependency[Identity],
     in_state: State = JobState.READY,
 ) -> Composition:
-    """The most frequent types of the queue's jobs in one state; tags, creators and priorities from a sample of 400."""
+    """The most frequent types of the queue's jobs in one state; tags, keys, creators and priorities from a sample."""
     return limit_composition(identity, await store.run(get_composition(name, in_state)))
 
 
@@ -91,7 +91,7 @@ async def composition(
 async def held_keys(
     name: FromPath[str], store: NamedDependency[Store], page: NamedDependency[PageRequest]
 ) -> PageResponse[HeldKey]:
-    """The keys whose jobs wait for a slot, the key with the most jobs first."""
+    """The keys with held jobs, the key with the most jobs first."""
     found = await store.run(list_held_keys(name, offset=page.offset, limit=page.limit))
     return page.response(list(found.items), found.total)
 
@@ -124,8 +124,8 @@ async def pause(
     context: NamedDependency[ActionContext],
     data: JSONBody[QueuePauseRequest | None] = None,
 ) -> Queue:
-    """Stops claims from the queue. Running jobs continue. On a paused queue it only replaces the end."""
-    await pause_queue(context, name, data.until if data else None)
+    """Stops claims from the queue, or of one key. Running jobs continue. A second pause only replaces the end."""
+    await pause_queue(context, name, data.until if data else None, _key_of(data))
     return await _changed(context, name)
 
 
@@ -141,8 +141,8 @@ async def resume(
     context: NamedDependency[ActionContext],
     data: JSONBody[QueueAction | None] = None,
 ) -> Queue:
-    """Lets workers claim jobs of the queue again."""
-    await resume_queue(context, name)
+    """Lets workers claim jobs of the queue, or of one key, again. Resuming the queue leaves its keys paused."""
+    await resume_queue(context, name, _key_of(data))
     return await _changed(context, name)
 
 
@@ -165,6 +165,10 @@ async def purge(
     erase = data is not None and data.erase
     purged = await purge_queue(context, name, sequence=frozen.sequence, as_of_ms=frozen.as_of_ms, erase=erase)
     return PurgeResponse(purged.removed, purged.restorable, purged.operation)
+
+
+def _key_of(data: QueueAction | None) -> str | None:
+    return None if data is None or data.key is UNSET else data.key
 
 
 async def _changed(context: ActionContext, name: str) -> Queue:

@@ -7,6 +7,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from leaseforge.core.queries.queues import QueueInfo, QueueLimits
 from leaseforge.features.statistics.history import Rate
+from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge_api.field_types import Instant, Reason, instant_or_none, seconds
 from leaseforge_control.diagnosis import Diagnosis, diagnose
@@ -41,6 +42,7 @@ class LimitsResponse(Struct, frozen=True):
 
     max_running: int | None
     key_limit: int | None
+    key_rate_per_second: float | None
     rate_per_second: float | None
     burst: int | None
     keep_seconds: float | None
@@ -50,18 +52,27 @@ class LimitsResponse(Struct, frozen=True):
     stuck_after_seconds: float | None
 
 
+class PausedKeyResponse(Struct, frozen=True):
+    """A paused key with its `held` jobs. `until` is null if the pause lasts until you resume the key."""
+
+    key: str
+    held: int
+    until: Instant | None
+
+
 class Queue(Struct, frozen=True):
     """A queue with its jobs by state and the wait time of its oldest ready job, null without one.
 
     `claimed_ahead` jobs wait in a worker for a free slot; they are not part of `running`. `rate` is jobs per second in
     the last full minute. `totals` count events since the queue was created.
-    `held` jobs wait for a slot of their key; they are part of `scheduled`.
+    `held` jobs wait because their key is paused or at a limit; they are part of `scheduled`.
     `diagnosis` says why jobs wait; it is null while the queue runs normally.
     """
 
     name: str
     paused: bool
     paused_until: Instant | None
+    paused_keys: list[PausedKeyResponse]
     diagnosis: Diagnosis | None
     counts: dict[str, int]
     claimed_ahead: int
@@ -74,8 +85,9 @@ class Queue(Struct, frozen=True):
 
 
 class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):
-    """An optional reason, for the audit trail."""
+    """With `key`, the action covers only the jobs with this key. `reason` is for the audit trail."""
 
+    key: Annotated[str, Meta(min_length=1, max_length=MAX_KEY_BYTES, examples=["acme"])] | UnsetType = UNSET
     reason: Reason | None = None
 
 
@@ -92,11 +104,13 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
     `burst` (default: a tenth of the rate). Completed and cancelled jobs are kept for `keep_seconds`, and at most `keep`
     of each. `dead_keep_seconds` and `dead_keep` are the same for dead jobs.
     `key_limit` limits the running jobs of each key. It replaces the limits of the jobs, except a limit of 1.
+    `key_rate_per_second` limits the claims of each key. Jobs without a key have neither limit.
     A job that runs longer than `stuck_after_seconds` opens an incident.
     """
 
     max_running: Annotated[int, _bounds("max_running")] | UnsetType | None = UNSET
     key_limit: Annotated[int, _bounds("key_limit")] | UnsetType | None = UNSET
+    key_rate_per_second: Annotated[float, _bounds("key_rate")] | UnsetType | None = UNSET
     rate_per_second: Annotated[float, _bounds("rate")] | UnsetType | None = UNSET
     burst: Annotated[int, _bounds("burst")] | UnsetType | None = UNSET
     keep_seconds: Annotated[float, _bounds("keep_ms", per=1000)] | UnsetType | None = UNSET
@@ -111,6 +125,7 @@ class ConfigureRequest(Struct, frozen=True, forbid_unknown_fields=True):
         asked: dict[str, float | UnsetType | None] = {
             "max_running": self.max_running,
             "key_limit": self.key_limit,
+            "key_rate": self.key_rate_per_second,
             "rate": self.rate_per_second,
             "burst": self.burst,
             "keep_ms": _ms(self.keep_seconds),
@@ -144,6 +159,7 @@ def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
         name=info.name,
         paused=info.paused,
         paused_until=instant_or_none(info.paused_until),
+        paused_keys=[PausedKeyResponse(each.key, each.held, instant_or_none(each.until)) for each in info.paused_keys],
         diagnosis=diagnose(info, snapshot.workers_of(info.name)),
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,
@@ -161,6 +177,7 @@ def limits_response(limits: QueueLimits) -> LimitsResponse:
     return LimitsResponse(
         max_running=limits.max_running,
         key_limit=limits.key_limit,
+        key_rate_per_second=limits.key_rate,
         rate_per_second=limits.rate,
         burst=limits.burst,
         keep_seconds=seconds(limits.keep_ms),

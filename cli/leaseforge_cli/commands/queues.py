@@ -92,13 +92,13 @@ def show(name: str, as_json: bool) -> None:
 @click.option("--state", type=click.Choice([state.value for state in JobState]), default="ready", help="default: ready")
 @json_option
 def composition(name: str, state: str, as_json: bool) -> None:
-    """Show the most frequent types, tags, creators and priorities in a queue."""
+    """Show the most frequent types, tags, keys, creators and priorities in a queue."""
     with api_client() as client:
         reply = client.get(f"queues/{segment(name)}/composition", state=state)
     if as_json:
         print_json(reply)
         return
-    kinds = {"type": "types", "tag": "tags", "creator": "creators", "priority": "priorities"}
+    kinds = {"type": "types", "tag": "tags", "key": "keys", "creator": "creators", "priority": "priorities"}
     about = "about " if reply["sampled"] < reply["total"] else ""
     columns: Columns = {
         "kind": lambda row: row["kind"],
@@ -106,7 +106,7 @@ def composition(name: str, state: str, as_json: bool) -> None:
         "jobs": lambda row: f"{'' if row['kind'] == 'type' else about}{row['count']:,}",
         "share": lambda row: f"{row['fraction']:.0%}",
     }
-    print_table([share | {"kind": kind} for kind, field in kinds.items() for share in reply[field]], columns)
+    print_table([share | {"kind": kind} for kind, field in kinds.items() for share in reply.get(field, ())], columns)
 
 
 @queues.command("held-keys")
@@ -114,10 +114,10 @@ def composition(name: str, state: str, as_json: bool) -> None:
 @limit_option("keys")
 @json_option
 def held_keys(name: str, limit: int, as_json: bool) -> None:
-    """List the keys whose jobs wait for a slot."""
+    """List the keys whose jobs are held by a pause or a limit."""
     with api_client() as client:
         page = client.get_list(f"queues/{segment(name)}/held-keys", limit=limit)
-    columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit")}
+    columns: Columns = {field: itemgetter(field) for field in ("key", "held", "running", "limit", "paused")}
     print_page(page, columns, as_json=as_json, noun="keys")
 
 
@@ -135,6 +135,13 @@ def held_keys(name: str, limit: int, as_json: bool) -> None:
 @click.option("--max-running", type=_limit_type("max_running", int), metavar="N|off", help="jobs that run at once")
 @click.option("--key-limit", type=_limit_type("key_limit", int), metavar="N|off", help="running jobs of each key")
 @click.option(
+    "--key-rate",
+    "key_rate_per_second",
+    type=_limit_type("key_rate", float),
+    metavar="N|off",
+    help="jobs of each key that start per second",
+)
+@click.option(
     "--stuck-after",
     "stuck_after_seconds",
     type=SettingType(_parse_stuck_after),
@@ -150,7 +157,9 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
     """
     changes = {field: None if value == "off" else value for field, value in options.items() if value is not None}
     if not changes:
-        raise click.UsageError("give at least one of --rate, --burst, --max-running, --key-limit and --stuck-after")
+        raise click.UsageError(
+            "give at least one of --rate, --burst, --max-running, --key-limit, --key-rate and --stuck-after"
+        )
     with api_client() as client:
         queue = client.send("PATCH", f"queues/{segment(name)}", body={**changes, "reason": reason}).json()
     if as_json:
@@ -161,21 +170,23 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
 
 @queues.command()
 @name_argument
+@click.option("--key", help="pause only the jobs with this key, also future ones")
 @click.option("--until", type=SettingType(parse_time), metavar="TIME", help="end of the pause, by default local time")
 @reason_option
 @json_option
-def pause(name: str, until: str | None, reason: str | None, as_json: bool) -> None:
-    """Pause a queue. Running jobs continue."""
-    _act(name, "pause", reason, as_json=as_json, until=until)
+def pause(name: str, key: str | None, until: str | None, reason: str | None, as_json: bool) -> None:
+    """Pause a queue, or one of its keys. Running jobs continue."""
+    _act(name, key, "pause", reason, as_json=as_json, until=until)
 
 
 @queues.command()
 @name_argument
+@click.option("--key", help="resume only this paused key")
 @reason_option
 @json_option
-def resume(name: str, reason: str | None, as_json: bool) -> None:
-    """Resume a paused queue."""
-    _act(name, "resume", reason, as_json=as_json)
+def resume(name: str, key: str | None, reason: str | None, as_json: bool) -> None:
+    """Resume a paused queue, or one of its keys."""
+    _act(name, key, "resume", reason, as_json=as_json)
 
 
 @queues.command()
@@ -213,11 +224,13 @@ def rates(queue: Any) -> str:
     return f"{rate['enqueued']:.1f} in, {rate['completed']:.1f} out"
 
 
-def _act(name: str, verb: str, reason: str | None, *, as_json: bool, **fields: Any) -> None:
+def _act(name: str, key: str | None, verb: str, reason: str | None, *, as_json: bool, **fields: Any) -> None:
     with api_client() as client:
-        queue = _post(client, name, verb, reason, **fields)
+        queue = _post(client, name, verb, reason, **(fields if key is None else fields | {"key": key}))
     if as_json:
         print_json(queue)
+    elif key is not None:
+        click.echo(f"the key {key} of {queue['name']} is {'paused' if verb == 'pause' else 'not paused'}")
     else:
         click.echo(f"{queue['name']} is {'paused' if queue['paused'] else 'running'}")
 
@@ -235,6 +248,7 @@ def _show(queue: Any, *, as_json: bool) -> None:
         {"queue": queue["name"], "paused": queue["paused"]}
         | {state: queue["counts"].get(state, 0) for state in COUNTS}
         | ({"held by key limits": queue["held"]} if queue["held"] else {})
+        | ({"paused keys": ", ".join(each["key"] for each in queue["paused_keys"])} if queue.get("paused_keys") else {})
         | {"oldest ready": duration(queue["oldest_ready_seconds"]), "per second": rates(queue)}
         | limits
         | {f"{name} in total": total for name, total in queue["totals"].items()}

@@ -4,6 +4,7 @@ import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Any
 
 from leaseforge.core.queries.queues import QueueLimits, get_queue, list_queues
 from leaseforge.core.transitions import job_actions, queue_actions
@@ -24,21 +25,22 @@ class PurgeResult:
     operation: str
 
 
-async def pause_queue(context: ActionContext, name: str, until: datetime | None = None) -> bool:
-    """Stops claims from the queue; running jobs continue. Returns False if it was already paused with this end."""
+async def pause_queue(context: ActionContext, name: str, until: datetime | None = None, key: str | None = None) -> bool:
+    """Pauses the queue or one key; running jobs continue. Returns False if it was already paused with this end."""
     context.authorize(name)
-    result = await context.store.run(queue_actions.pause_queue(name, until=until, user=context.identity.username))
+    user = context.identity.username
+    result = await context.store.run(queue_actions.pause_queue(name, key=key, until=until, user=user))
     if until:
         context.note(until=until.isoformat())
-    context.finish(log_events.QUEUE_PAUSED, queue=name)
+    _finish_pause(context, log_events.QUEUE_PAUSED, name, key)
     return result is not ResultCode.ALREADY_DONE
 
 
-async def resume_queue(context: ActionContext, name: str) -> bool:
-    """Lets workers claim from the queue again. Returns False if it was not paused."""
+async def resume_queue(context: ActionContext, name: str, key: str | None = None) -> bool:
+    """Ends the pause of the queue or of one key. Returns False if it was not paused."""
     context.authorize(name)
-    result = await context.store.run(queue_actions.resume_queue(name))
-    context.finish(log_events.QUEUE_RESUMED, queue=name)
+    result = await context.store.run(queue_actions.resume_queue(name, key=key))
+    _finish_pause(context, log_events.QUEUE_RESUMED, name, key)
     return result is not ResultCode.ALREADY_DONE
 
 
@@ -98,6 +100,12 @@ async def purge_dead_jobs(
             context.note(queue=queue, removed=removed)
     context.finish(log_events.DEAD_PURGED, queue=queue, removed=removed)
     return PurgeResult(removed, restorable, options.action_id)
+
+
+def _finish_pause(context: ActionContext, event: str, queue: str, key: str | None) -> None:
+    fields: dict[str, Any] = {} if key is None else {"key": key}
+    context.note(**fields)
+    context.finish(event, queue=queue, **fields)
 
 
 def _start_purge(context: ActionContext, selection: str, *, erase: bool) -> job_actions.DeleteOptions:

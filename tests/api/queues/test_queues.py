@@ -142,6 +142,7 @@ async def test_a_purge_without_a_moment_removes_what_is_ready_now(
 LIMITS = {
     "max_running": 20,
     "key_limit": 4,
+    "key_rate_per_second": 0.5,
     "rate_per_second": 2.5,
     "burst": 10,
     "keep_seconds": 3600.0,
@@ -259,3 +260,17 @@ async def test_second_pause_replaces_the_end(client: Client, admin: dict[str, st
 
     assert datetime.fromisoformat(timed["paused_until"]) == until
     assert (endless["paused_until"], endless["diagnosis"]["cause"]) == (None, "paused")
+
+
+async def test_one_key_is_paused_and_resumed(client: Client, bearer: Bearer) -> None:
+    headers = bearer(Role.OPERATOR)
+    await client.post("/api/jobs", json={"type": "a", "queue": "mail", "key": "acme"}, headers=headers)
+
+    refused = [await client.post("/api/queues/mail/pause", json={"key": key}, headers=headers) for key in ("", None)]
+    paused = (await client.post("/api/queues/mail/pause", json={"key": "acme"}, headers=headers)).json()
+    resumed = (await client.post("/api/queues/mail/resume", json={"key": "acme"}, headers=headers)).json()
+
+    assert [response.status_code for response in refused] == [400, 400]
+    assert (paused["paused"], paused["paused_keys"]) == (False, [{"key": "acme", "held": 1, "until": None}])
+    assert (paused["diagnosis"]["cause"], paused["counts"]["ready"]) == ("key_paused", 0)
+    assert (resumed["paused_keys"], resumed["counts"]["ready"]) == ([], 1)

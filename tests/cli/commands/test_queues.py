@@ -106,8 +106,8 @@ def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:
     second = run("queues", "limit", "cli.limit", "--max-running", "off", "--burst", "2", "--json").json()["limits"]
 
     assert (
-        " ".join(first.out.split())
-        == "queue cli.limit burst off key_limit off max_running 3 rate_per_second 0.5 stuck_after_seconds off"
+        " ".join(first.out.split()) == "queue cli.limit burst off key_limit off key_rate_per_second off max_running 3 "
+        "rate_per_second 0.5 stuck_after_seconds off"
     )
     assert (second["rate_per_second"], second["burst"], second["max_running"]) == (0.5, 2, None)
 
@@ -134,7 +134,7 @@ def test_a_key_limit_holds_jobs_and_lists_their_key(run: Run, api_store: SyncSto
     run("queues", "limit", "cli.keys", "--key-limit", "2")
     api_store.run(exchange_call("cli.keys", run_id="w", number=1, lease_ms=60_000, want=3, settlements=()))
 
-    assert run("queues", "held-keys", "cli.keys").out.splitlines()[1].split() == ["acme", "1", "2", "2"]
+    assert run("queues", "held-keys", "cli.keys").out.splitlines()[1].split() == ["acme", "1", "2", "2", "no"]
     assert "held by key limits" in run("queues", "show", "cli.keys").out
 
 
@@ -144,3 +144,21 @@ def test_composition_marks_only_sampled_counts_as_estimates(run: Run, api_store:
     rows = run("queues", "composition", "cli.composition").out.splitlines()[1:]
 
     assert [" ".join(row.split()) for row in rows] == ["type echo 401 100%", "priority 0 about 401 100%"]
+
+
+def test_a_key_is_paused_resumed_and_given_a_rate(run: Run) -> None:
+    limits = run("queues", "limit", "cli.pause", "--key-rate", "0.5", "--json").json()["limits"]
+    paused = run("queues", "pause", "cli.pause", "--key", "acme")
+
+    assert (limits["key_rate_per_second"], paused.out) == (0.5, "the key acme of cli.pause is paused\n")
+    assert "paused no" in (shown := " ".join(run("queues", "show", "cli.pause").out.split()))
+    assert "paused keys acme" in shown
+    assert run("queues", "resume", "cli.pause", "--key", "acme", "--json").json()["paused_keys"] == []
+
+
+def test_enqueue_debounces_and_sets_a_time_to_expire(run: Run) -> None:
+    options = ("--queue", "cli.burst", "--unique-key", "u", "--debounce", "1h", "--debounce-for", "2 h")
+    first = run("enqueue", "work", "1", *options, "--expires", "5m")
+    job = run("enqueue", "work", "2", *options, "--expires-at", "2100-01-01T00:00Z", "--json").json()
+
+    assert (job["id"], job["payload"], job["expires_at"][:10]) == (first.out.strip(), 2, "2100-01-01")

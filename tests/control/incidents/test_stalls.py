@@ -7,7 +7,7 @@ import pytest
 
 from leaseforge import Schedule
 from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.queue_actions import configure_queue
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
@@ -72,9 +72,9 @@ async def test_metric_counts_stuck_jobs_until_they_are_restarted(store, client, 
     assert 'leaseforge_queue_stuck{queue="default"} 0.0' in (await client.get("/metrics", headers=admin)).text
 
 
-@pytest.mark.parametrize("remedy", ["finish", "pause", "wait"])
+@pytest.mark.parametrize("remedy", ["finish", "pause", "wait", "pause_key"])
 async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_client, remedy):
-    await store.run(save_schedule("sync", new_job("echo"), Schedule(every=1)))
+    await store.run(save_schedule("sync", new_job("echo", key="acme"), Schedule(every=1)))
     now_ms = redis_client.time()[0] * 1000
     found = []
     for run in range(4):
@@ -89,6 +89,9 @@ async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_clien
     assert incident.action.path == f"/jobs/{job.id}"
     if remedy == "wait":
         await settle(store, job, Outcome.SUSPEND, wait=Wait(StepKind.APPROVAL, "check", 60_000))
+    elif remedy == "pause_key":
+        await settle(store, job, Outcome.RELEASE)
+        await store.run(pause_queue("default", key="acme"))
     else:
         await (settle(store, job, Outcome.COMPLETE) if remedy == "finish" else store.run(pause_schedule("sync")))
     assert await find(store) == []

@@ -98,7 +98,8 @@ def _find_stuck_jobs(queues: Sequence[QueueInfo], running: list[RunningJob], now
 
 
 def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSchedule]]:
-    # Skipped runs are expected while an operator has paused the queue.
+    # Skipped runs are expected while an operator has paused the queue, or the job's key.
+    paused_keys = {(queue.name, paused.key) for queue in queues for paused in queue.paused_keys}
     names = [queue.name for queue in queues if not queue.paused and any(queue.counts[state] for state in _UNFINISHED)]
     replies = yield from read_each(names, blocked_schedules_call, lambda *_: [])
     rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
@@ -106,7 +107,7 @@ def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSch
     return [
         BlockedSchedule(name, job, skips, since)
         for (_, name, _, skips, since), job in zip(rows, jobs, strict=True)
-        if job
+        if job and (job.waits_for != "key" or (job.queue, job.key) not in paused_keys)
     ]
 
 

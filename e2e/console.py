@@ -51,7 +51,7 @@ class Console:
 
     def _choose_action(self, queue: str, label: str) -> None:
         self.queue_row(queue).locator("summary").click()
-        self.queue_row(queue).locator(".sheet").get_by_role("link", name=label).click()
+        self.queue_row(queue).locator(".sheet").get_by_role("link", name=label).first.click()
 
     def queue_row(self, queue: str) -> Locator:
         """A queue's row on the Queues page."""

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from playwright.sync_api import expect
 
 from e2e.console import Console
-from e2e.producing import count, enqueue
+from e2e.producing import count, enqueue, wait_for_state
 from e2e.product import OPERATOR, Product
 from leaseforge.core.queries.queues import QueueLimits, get_queue
 from leaseforge.model.jobs import JobState
@@ -94,3 +94,31 @@ def test_two_operators_change_the_limits_of_one_queue(
         console.expect_message("Saved the settings")
 
     assert product.store.run(get_queue(queue)).limits == QueueLimits(max_running=2, rate=5)
+
+
+def test_one_customer_is_stopped_while_the_others_run(
+    visit: Callable[..., Console], product: Product, queue: str
+) -> None:
+    enqueue(product, queue, count=30, key="acme")
+    other = enqueue(product, queue, count=2, key="globex")
+    console = visit(f"/queues/{queue}")
+    page = console.page
+    expect(page.locator("#queue-summary")).to_contain_text("94% of the waiting jobs have the key acme")
+
+    page.get_by_role("link", name="Pause acme…").click()
+    console.dialog.get_by_role("button", name="Pause", exact=True).click()
+    console.expect_message(f"Paused acme in {queue}")
+    [later] = enqueue(product, queue, key="acme")
+    worker = product.start_worker(queues=queue)
+    wait_for_state(product, other[-1], JobState.COMPLETED)
+
+    console.open(f"/jobs/{later}")
+    expect(page.locator("#job-body")).to_contain_text("The key acme is paused by")
+    console.go_to("Overview")
+    expect(page.locator("#paused-keys")).to_contain_text(f"acme is paused in {queue}. 31 jobs wait.")
+    page.get_by_role("button", name="Resume acme").click()
+    console.expect_message(f"Resumed acme in {queue}")
+    expect(page.locator("#paused-keys")).not_to_contain_text(queue)
+    wait_for_state(product, later, JobState.COMPLETED)
+    worker.end()
+    product.workers.remove(worker)

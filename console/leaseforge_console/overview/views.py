@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from urllib.parse import quote
 
-from leaseforge.core.queries.queues import QueueInfo
+from leaseforge.core.queries.queues import PausedKey, QueueInfo
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
 from leaseforge.features.statistics.releases import Release
@@ -28,11 +28,17 @@ RANGES = {3600: "1 h", DEFAULT_RANGE_S: "3 h", DAY_S: "24 h", WEEK_S: "7 d"}
 INCIDENTS_PER_PAGE = 10
 MAX_QUEUES = 8
 MAX_TYPES = 5
+MAX_PAUSED_KEYS = 5
 MAX_RETRY_GROUPS = 100
 FLOOD_JOBS = 100
 FLOOD_SHARE = 0.8
 _STATES = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING, JobState.COMPLETED, JobState.DEAD)
-_TONES = {WaitCause.DAMAGED: "failed", WaitCause.NO_WORKER: "failed", WaitCause.PAUSED: "paused"}
+_TONES = {
+    WaitCause.DAMAGED: "failed",
+    WaitCause.NO_WORKER: "failed",
+    WaitCause.PAUSED: "paused",
+    WaitCause.KEY_PAUSED: "paused",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +91,9 @@ class OverviewPage:
     pager: Pager
     queues: Sequence[QueueRow]
     queue_count: int
+    paused_keys: Sequence[tuple[str, PausedKey]]
+    """Queue and key of the pauses that hold the most jobs."""
+    paused_key_count: int
     seconds: int
     ranges: Mapping[int, str]
     chart: charts.Chart
@@ -99,6 +108,7 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
     incidents = visible_incidents(snapshot, identity)
     offset = offset if 0 <= offset < len(incidents) else 0
     workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
+    paused_keys = [(queue.name, paused) for queue in snapshot.queues for paused in queue.paused_keys]
     return OverviewPage(
         incidents=[
             _incident_row(each, snapshot, data.queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]
@@ -107,6 +117,8 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
         pager=offset_pager(f"/?seconds={data.seconds}", offset, INCIDENTS_PER_PAGE, len(incidents), "incident"),
         queues=data.queues,
         queue_count=len(snapshot.queues),
+        paused_keys=sorted(paused_keys, key=lambda pair: -pair[1].held)[:MAX_PAUSED_KEYS],
+        paused_key_count=len(paused_keys),
         seconds=data.seconds,
         ranges=RANGES,
         chart=finished_chart(data.throughput, data.last_week, data.releases),

@@ -13,6 +13,7 @@ from leaseforge.core.queries.queues import QueueInfo, get_queue
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.times import parse_local_time
+from leaseforge.model.typed_text import trim
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, undo
@@ -45,21 +46,25 @@ class PurgeSelection:
 
 @get("/queues/{queue:str}/pause", **confirms(catalog.QUEUE_PAUSE))
 async def confirm_pause(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
-    """Asks for the end of the pause and a reason."""
-    return await _render_pause(ctx, queue)
+    """Asks for the end of the pause and a reason. With an empty parameter `key`, it also asks for the key."""
+    key = ctx.request.query_params.get("key")
+    return await _render_pause(ctx, queue, key, asks_for_key=key == "")
 
 
 @post("/queues/{queue:str}/pause", **performs(catalog.QUEUE_PAUSE))
 async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
-    """Pauses the queue, or changes the end of its pause."""
-    text = (await ctx.form()).text("until")
+    """Pauses the queue or one of its keys, or changes the end of the pause."""
+    form = await ctx.form()
+    text, asks_for_key = form.text("until"), bool(form.text("asks_for_key"))
+    key = trim(form.text("key")) if asks_for_key else form.text("key") or None
     try:
         until = parse_local_time(text, TIME_ZONE.get(), field="until") if text else None
-        is_new = await actions.pause_queue(ctx.action, queue, until)
+        is_new = await actions.pause_queue(ctx.action, queue, until, key)
     except BadInput as error:
-        return await _render_pause(ctx, queue, text, " ".join(by_field(error).values()))
+        return await _render_pause(ctx, queue, key, text, by_field(error), asks_for_key=asks_for_key)
     end = f" until {when(until, datetime.now(UTC))}" if until else ""
-    message = f"Paused {queue}{end}. Running jobs continue." if is_new else f"{queue} was already paused."
+    name = _name_of(queue, key)
+    message = f"Paused {name}{end}. Running jobs continue." if is_new else f"{name} was already paused."
     return ctx.redirect(_return_path(ctx, queue), message)
 
 
@@ -71,9 +76,10 @@ async def confirm_resume(ctx: NamedDependency[RequestContext], queue: FromPath[s
 
 @post("/queues/{queue:str}/resume", **performs(catalog.QUEUE_RESUME))
 async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
-    """Resumes the queue."""
-    is_new = await actions.resume_queue(ctx.action, queue)
-    return ctx.redirect(_return_path(ctx, queue), f"Resumed {queue}." if is_new else f"{queue} was not paused.")
+    """Resumes the queue or one of its keys."""
+    key = (await ctx.form()).text("key") or None
+    is_new, name = await actions.resume_queue(ctx.action, queue, key), _name_of(queue, key)
+    return ctx.redirect(_return_path(ctx, queue), f"Resumed {name}." if is_new else f"{name} was not paused.")
 
 
 @get("/queues/{queue:str}/purge", **confirms(catalog.QUEUE_PURGE))
@@ -137,6 +143,10 @@ async def change_settings(ctx: NamedDependency[RequestContext], queue: FromPath[
     return ctx.redirect(f"{HOME}/queues/{queue}", f"Saved the settings of {queue}.")
 
 
+def _name_of(queue: str, key: str | None) -> str:
+    return queue if key is None else f"{key} in {queue}"
+
+
 def _return_path(ctx: RequestContext, queue: str) -> str:
     return ctx.page_behind_dialog(f"{HOME}/queues/{queue}")
 
@@ -162,11 +172,22 @@ async def _render_dialog(
     return await ctx.render_dialog(template, page, title, status=422 if error else 200)
 
 
-async def _render_pause(ctx: RequestContext, queue: str, until: str = "", error: str = "") -> Response[str]:
-    info = await ctx.store.run(get_queue(queue))
-    if info.paused_until and not until:
-        until = time_input(info.paused_until)
-    return await _render_dialog(ctx, "queues/confirm_pause.html", "pause", info, error, until=until)
+async def _render_pause(
+    ctx: RequestContext,
+    queue: str,
+    key: str | None,
+    until: str = "",
+    errors: dict[str, str] | None = None,
+    *,
+    asks_for_key: bool,
+) -> Response[str]:
+    info, errors = await ctx.store.run(get_queue(queue)), errors or {}
+    pause = info.find_pause(key)
+    end = info.paused_until if key is None else pause and pause.until
+    if end and not until:
+        until = time_input(end)
+    values = {"until": until, "key": key, "pause": pause, "asks_for_key": asks_for_key, "errors": errors}
+    return await _render_dialog(ctx, "queues/confirm_pause.html", "pause", info, " ".join(errors.values()), **values)
 
 
 async def _render_purge(

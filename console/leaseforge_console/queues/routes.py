@@ -89,13 +89,14 @@ async def _read_wait_p95(store: Store, name: str) -> float | None:
 async def _load_queue(store: Store, snapshot: Snapshot, name: str, seconds: int) -> views.QueueData:
     seconds, _ = fit_period(seconds, await store.run(find_data_age()))
     step = BucketSize.TEN_SECONDS if seconds <= BucketSize.HOUR else None
+    info = _find_queue(snapshot, name)
     return views.QueueData(
-        row=views.queue_row(_find_queue(snapshot, name), snapshot),
+        row=views.queue_row(info, snapshot),
         rate=(await store.run(get_rates([name])))[0],
         last_day=await store.run(get_throughput(seconds=86_400, step=BucketSize.HOUR, queue=name)),
         waiting=(await store.run(get_waiting([name], seconds=seconds, step=step)))[0],
         running=await store.run(list_jobs(name, JobState.RUNNING, limit=views.PANEL_ROWS)),
-        held_keys=await store.run(held_keys_call(name, 0, views.PANEL_ROWS)),
+        held_keys=await store.run(held_keys_call(name, 0, views.PANEL_ROWS + len(info.paused_keys))),
     )
 
 

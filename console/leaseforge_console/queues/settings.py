@@ -8,7 +8,7 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
-from leaseforge.model.queue_limits import LIMIT_BOUNDS, check_limits
+from leaseforge.model.queue_limits import LIMIT_BOUNDS, RATES, check_limits
 from leaseforge.model.times import format_duration, parse_duration
 from leaseforge_console.filters import duration, number, plural
 from leaseforge_console.forms import FormData
@@ -37,7 +37,7 @@ class Setting:
             return self.default if isinstance(self.default, str) else self.format(self.default)
         if self.is_duration:
             return duration(value / 1000)
-        return f"{value:,.10g}/s" if self.name == "rate" else number(value)
+        return f"{value:,.10g}/s" if self.name in RATES else number(value)
 
     def to_input(self, value: float | None) -> str:
         """The exact value for a form field."""
@@ -56,7 +56,7 @@ class Setting:
         if not _NUMBER.fullmatch(text.strip()):
             raise ValueError(text)
         digits = text.replace(",", "")
-        return float(digits) if self.name == "rate" else int(digits)
+        return float(digits) if self.name in RATES else int(digits)
 
 
 GROUPS = {
@@ -68,6 +68,11 @@ GROUPS = {
             "Jobs with the same key, such as a customer, that may run at once. Jobs without a key are not limited. "
             "Replaces the limits of the jobs, except a limit of 1.",
             "set by each job",
+        ),
+        Setting(
+            "key_rate",
+            "Rate per key",
+            "Jobs with the same key that may start per second. Jobs without a key are not limited.",
         ),
         Setting("rate", "Rate", "Jobs that may start per second, on all workers together."),
         Setting("burst", "Burst", "Jobs that may start at once after a quiet period. Needs a rate.", "10% of the rate"),

@@ -21,6 +21,8 @@ from leaseforge_control.live.snapshot import Snapshot
 RANGES = {"1h": 3600, "3h": 3 * 3600, "24h": 86_400, "7d": 7 * 86_400}
 PANEL_ROWS = 8
 _MAX_TAG_GROUPS = 2
+_KEYS = "Job key"
+"""Has a space, so that it differs from the tab of any tag."""
 _MIN_FLOOD_JOBS = 20
 
 
@@ -45,6 +47,11 @@ class QueueRow:
         return self.diagnosis.cause if self.diagnosis else None
 
     @property
+    def is_paused(self) -> bool:
+        """True if jobs wait because the queue or their key is paused."""
+        return self.cause in (WaitCause.PAUSED, WaitCause.KEY_PAUSED)
+
+    @property
     def is_stuck(self) -> bool:
         """True if the queue has no worker or its data is damaged."""
         return self.cause in (WaitCause.NO_WORKER, WaitCause.DAMAGED)
@@ -58,8 +65,8 @@ class QueueRow:
         """The time until no job waits at this rate, or one word if there is no such time."""
         if not self.info.waiting:
             return NOTHING
-        if self.info.paused or self.is_stuck:
-            return "paused" if self.info.paused else "never"
+        if self.info.paused or self.info.held_by_pause or self.is_stuck:
+            return "never" if self.is_stuck else "paused"
         if not rate.completed:
             return "unknown"
         if rate.completed <= rate.enqueued:
@@ -97,7 +104,7 @@ TABLE: Table[QueueRow] = Table(
         ("", "All queues", lambda _: True),
         ("waiting", "With waiting jobs", lambda row: row.info.waiting > 0),
         ("unserved", "Without a worker", lambda row: row.cause is WaitCause.NO_WORKER),
-        ("paused", "Paused", lambda row: row.info.paused),
+        ("paused", "Paused", lambda row: row.info.paused or bool(row.info.paused_keys)),
         ("dead", "With failed jobs", lambda row: row.info.counts[JobState.DEAD] > 0),
     ),
     search_texts=lambda row: iter([row.info.name]),
@@ -124,7 +131,7 @@ class QueueList:
 
 @dataclass(frozen=True, slots=True)
 class Slice:
-    """The ready jobs that share a value. `query` finds them."""
+    """The ready jobs that share a value. `query` finds them; it is empty for a key, which the search does not know."""
 
     label: str
     share: Share
@@ -148,6 +155,8 @@ def slice_groups(composition: Composition) -> dict[str, list[Slice]]:
     names = dict.fromkeys(tag.value.partition(":")[0] for tag in composition.tags if ":" in tag.value and tag.count > 1)
     for name in list(filter(str.isidentifier, names))[:_MAX_TAG_GROUPS]:
         groups.setdefault(name.capitalize(), slices("tag", composition.tags, f"{name}:"))
+    is_sample = composition.sampled < composition.total
+    groups[_KEYS] = [Slice(share.value, share, "", is_sample) for share in composition.keys]
     groups["Tag"] = slices("tag", composition.tags)
     groups["Created by"] = slices("creator", composition.creators)
     groups["Priority"] = slices("priority", composition.priorities)
@@ -166,6 +175,11 @@ class QueueData:
     held_keys: Page[HeldKey]
 
     @property
+    def limited_keys(self) -> list[HeldKey]:
+        """The keys with the most held jobs, without paused ones."""
+        return [key for key in self.held_keys.items if not key.paused][:PANEL_ROWS]
+
+    @property
     def failed_share(self) -> float | None:
         """The share of the last day's finished jobs that failed for good."""
         dead = sum(point.dead for point in self.last_day.points)
@@ -175,7 +189,7 @@ class QueueData:
 
 @dataclass(frozen=True, slots=True)
 class QueuePage:
-    """The page of one queue. `main_tag` is a tag that most waiting jobs have."""
+    """The page of one queue. `main_tag` and `main_key` are a tag and a key that most waiting jobs have."""
 
     data: QueueData
     chart: Chart
@@ -183,16 +197,20 @@ class QueuePage:
     groups: Mapping[str, list[Slice]]
     group: str
     main_tag: Slice | None
+    main_key: Slice | None
     ranges: tuple[str, ...] = tuple(RANGES)
 
 
 def queue_page(data: QueueData, groups: Mapping[str, list[Slice]], group: str, time_range: str) -> QueuePage:
     """Builds the page. Without a valid `group` it shows the group of the main tag, or the types."""
-    tags = (tag for tag in groups.get("Tag", ()) if tag.share.fraction > 0.5 and tag.share.count >= _MIN_FLOOD_JOBS)
+    tags, keys = (
+        [each for each in groups.get(label, ()) if each.share.fraction > 0.5 and each.share.count >= _MIN_FLOOD_JOBS]
+        for label in ("Tag", _KEYS)
+    )
     # A tag on all jobs, like env:production, explains less than a tag on most of them.
     main_tag = min(tags, key=lambda tag: tag.share.fraction == 1, default=None)
-    main_group = main_tag.label.partition(":")[0].capitalize() if main_tag else ""
+    main_group = main_tag.label.partition(":")[0].capitalize() if main_tag else _KEYS if keys else ""
     group = next((label for label in (group, main_group) if label in groups), "Type")
     series = Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,}")
     plot = chart("Waiting jobs", data.waiting.start, data.waiting.step_s, [series])
-    return QueuePage(data, plot, time_range, groups, group, main_tag)
+    return QueuePage(data, plot, time_range, groups, group, main_tag, keys[0] if keys else None)

@@ -47,6 +47,7 @@ def test_what_is_typed_becomes_the_engines_values() -> None:
         "rate": 0.5,
         "burst": None,
         "key_limit": None,
+        "key_rate": None,
         "keep_ms": 5_400_000,
         "keep": None,
         "dead_keep_ms": 30 * 86_400_000,

@@ -1,0 +1,76 @@
+"""An operator pauses one key, and the pages explain it."""
+
+from urllib.parse import quote
+
+import pytest
+from msgspec import structs
+
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
+from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.workers.registration import register_worker
+from leaseforge.model.validation import new_job
+from tests.api.support import worker_report
+from tests.console.browsing import hidden_fields
+
+PAGE = "/console/queues/mail"
+KEY = "a&b <c>"
+
+
+@pytest.fixture
+async def job_id(store):
+    jobs = await store.run(enqueue_jobs([new_job("echo", queue="mail", key=KEY) for _ in range(20)]))
+    return jobs[-1].id
+
+
+async def pauses(store):
+    info = await store.run(get_queue("mail"))
+    return info.paused, [paused.key for paused in info.paused_keys]
+
+
+async def test_queue_page_offers_to_pause_the_key_that_fills_it(operator, viewer, store, job_id):
+    assert f"100% of the waiting jobs have the key {KEY}. Pause {KEY}…" in await operator.text(PAGE)
+    assert "Pause" not in await viewer.text(PAGE)
+
+    dialog = await operator.get(f"{PAGE}/pause?key={quote(KEY)}")
+    await operator.post(f"{PAGE}/pause", hidden_fields(dialog.text, f"{PAGE}/pause"))
+
+    assert await pauses(store) == (False, [KEY])
+
+
+@pytest.mark.parametrize(("typed", "status", "keys"), [(" acme ", 303, ["acme"]), (" ", 422, [])])
+async def test_typed_key_is_trimmed_and_an_empty_one_does_not_pause_the_queue(
+    operator, store, job_id, typed, status, keys
+):
+    dialog = await operator.get(f"{PAGE}/pause?key=")
+
+    answer = await operator.post(f"{PAGE}/pause", hidden_fields(dialog.text, f"{PAGE}/pause") | {"key": typed})
+
+    assert (answer.status_code, await pauses(store)) == (status, (False, keys))
+
+
+async def test_pages_explain_a_paused_key_and_miss_no_worker(operator, store, job_id):
+    await store.run(pause_queue("mail", key=KEY, user="ada"))
+
+    overview, queue = await operator.text("/console"), await operator.text(PAGE)
+
+    assert f"{KEY} is paused in mail. 20 jobs wait. Paused by ada with no end time. Resume" in overview
+    assert f"Paused key {KEY} holds back 20 jobs" in queue
+    assert "No worker runs" not in overview + queue + await operator.text("/console/workers")
+    assert f"The key {KEY} is paused by ada." in await operator.text(f"/console/jobs/{job_id}")
+
+    await operator.post(f"{PAGE}/resume", {"key": KEY})
+    assert await pauses(store) == (False, [])
+
+
+async def test_pages_explain_the_rate_of_a_key(viewer, store, job_id):
+    await store.run(register_worker(structs.replace(worker_report("w1"), queues=("mail",))))
+    await store.run(configure_queue("mail", {"key_rate": 0.01}))
+    await store.run(exchange_call("mail", run_id="worker", number=1, lease_ms=60_000, want=4))
+
+    text = await viewer.text(PAGE)
+
+    assert "Limits per key hold back 19 jobs: each key may start 0.01/s" in text
+    assert "Rate per key 0.01/s reached" in text
+    assert f"The key {KEY} may start 0.01/s." in await viewer.text(f"/console/jobs/{job_id}")

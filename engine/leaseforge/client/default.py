@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
-from leaseforge.client.plans import check_timeout
+from leaseforge.client.plans import check_timeout, enqueue_checked
 from leaseforge.client.sync_client import Client
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
@@ -132,7 +132,7 @@ class DefaultEnqueuer:
         client = _current_clients().sync
         if deferral is not None and deferral.defer(partial(client.enqueue, job)):
             return JobRef(job.id, job.queue, True, job.task)
-        return client.enqueue(job)
+        return client.run(enqueue_checked(job))
 
     async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""

@@ -92,7 +92,11 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
 
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
     """Builds and stores one job."""
-    job = build_job(task, payload, options)
+    return enqueue_checked(build_job(task, payload, options))
+
+
+def enqueue_checked(job: NewJob[Out]) -> Plan[JobRef[Out]]:
+    """Stores a job that has just been built, without checking it again."""
     [reply] = yield from enqueue_checked_jobs([job])
     return job_ref(job, reply)
 

@@ -1,10 +1,10 @@
 """`leaseforge script`: prints a Lua script as Redis gets it."""
 
 import click
-from leaseforge_auth.scripts import SCRIPTS as AUTH_SCRIPTS
 
 from leaseforge.features.migrations.step import SCRIPTS as MIGRATION_SCRIPTS
 from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
+from leaseforge_auth.scripts import SCRIPTS as AUTH_SCRIPTS
 
 
 @click.command()

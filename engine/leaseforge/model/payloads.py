@@ -7,6 +7,7 @@ import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from decimal import Decimal
 from enum import Enum
+from pathlib import PurePath
 from typing import Any, Literal, get_args, get_origin
 
 import msgspec
@@ -40,9 +41,11 @@ def _is_model(cls: type) -> bool:
 
 
 def dump_model(value: Any) -> Any:
-    """Converts a Pydantic model, or a subclass of str, int or float. This is msgspec's `enc_hook`: raises TypeError."""
+    """Converts a Pydantic model, a path or a subclass of str, int or float, as `enc_hook`. Raises TypeError."""
     if issubclass(type(value), str | int | float):
         return to_plain(value)
+    if isinstance(value, PurePath):
+        return str(value)
     if not _is_model(type(value)):
         raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
     # Field names, because a field can have different aliases for reading and writing.
@@ -142,9 +145,15 @@ def has_models(annotation: Any) -> bool:
     return any(map(_is_model, _custom_classes(annotation)))
 
 
+def _is_path(cls: object) -> bool:
+    return isinstance(cls, type) and issubclass(cls, PurePath)
+
+
 def _load_model(model: Any, value: Any) -> Any:
     if model is object:
         return value
+    if _is_path(model):
+        return model(msgspec.convert(value, str))
     try:
         # From JSON text, because strict models refuse a Python string for a date.
         return model.model_validate_json(encode_json(value), by_name=True)
@@ -166,7 +175,7 @@ def decoder(annotation: Any) -> Callable[[bytes], Any]:
     for cls in _custom_classes(annotation):
         if _is_model(cls):
             cls.model_rebuild()
-        elif cls is not object:
+        elif cls is not object and not _is_path(cls):
             raise TypeError(
                 f"{getattr(cls, '__name__', cls)} is not supported: "
                 "use JSON types, a dataclass, a TypedDict, a msgspec.Struct or a Pydantic model"
@@ -227,6 +236,8 @@ def json_schema(annotation: Any) -> bytes:
     definitions: dict[str, Any] = {}
 
     def model_schema(model: Any) -> dict[str, Any]:
+        if _is_path(model):
+            return {"type": "string"}
         if not _is_model(model):
             raise NotImplementedError
         schema: dict[str, Any] = model.model_json_schema(by_alias=False)

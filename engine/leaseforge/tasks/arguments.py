@@ -20,6 +20,7 @@ from leaseforge.tasks.signatures import POSITIONAL
 
 Arguments = dict[str, Any]
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+_SIMPLE = frozenset({str, int, float, bool})
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -85,6 +86,11 @@ class ArgumentsCodec(Codec):
             )
         names, defaults = [p.name for p in parameters], self._defaults
         return lambda arguments: key(**{name: arguments.get(name, defaults.get(name, ())) for name in names})
+
+    def check_received(self, sent: object, received: object) -> None:
+        """Raises BadInput if bytes would arrive as base64 text, because no annotation decodes them."""
+        if _turns_bytes_into_text(sent, received):
+            raise self._bad_call("bytes would arrive as text. Annotate them, as in `bytes` or `dict[str, bytes]`")
 
     def default_payload(self) -> Arguments:
         """See Codec."""
@@ -157,7 +163,22 @@ class ArgumentsCodec(Codec):
         return decode_all
 
 
+def _turns_bytes_into_text(sent: object, received: object) -> bool:
+    pending = [(sent, received)]
+    for before, after in pending:
+        if type(after) is str:
+            if isinstance(before, bytes | bytearray | memoryview):
+                return True
+        elif type(after) is dict and isinstance(before, dict):
+            for name, value in before.items():
+                if type(value) not in _SIMPLE:
+                    pending.append((value, after.get(name, after.get(str(name)))))
+        elif type(after) is list and isinstance(before, list | tuple):
+            pending += zip(before, after, strict=False)
+    return False
+
+
 def _is_shown_in_forms(name: str, default: object) -> bool:
     """The schema is stored in Redis, so it gets only simple defaults that do not look like a secret."""
-    is_simple = type(default) in (int, float, bool) or (type(default) is str and redacted_text(default) == default)
+    is_simple = type(default) in _SIMPLE and redacted_text(str(default)) == str(default)
     return is_simple and not is_secret(name, default)

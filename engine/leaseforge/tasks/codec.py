@@ -54,6 +54,9 @@ class Codec(ABC):
     @abstractmethod
     def _create_decoder(self) -> Callable[[bytes], Any]: ...
 
+    def check_received(self, sent: object, received: object) -> None:  # noqa: B027
+        """Raises BadInput if the decoded payload has lost something of the caller's."""
+
     def prepare(self) -> Callable[[bytes], Any]:
         """Resolves the annotations once. Raises TaskError if a type does not exist or is not supported."""
         if self._decode is None:

@@ -193,6 +193,7 @@ class Task(Generic[In, Out]):
             decoded = self.codec.decode(job.payload)
         except BadPayload as error:
             raise self.codec.mismatch(error) from None
+        self.codec.check_received(payload, decoded)
         if has_task_unique:
             job.unique_key = self._unique_key(decoded)
         if key is None:
@@ -239,7 +240,8 @@ class Task(Generic[In, Out]):
             return cast("Out", self._result_decoder(result))
         except Exception as error:
             raise TaskError(
-                f"task '{self.name}': cannot decode the result to its return annotation: {error}"
+                f"task '{self.name}': cannot decode the result to its return annotation: {error}. "
+                "client.result(job.id) returns it as plain JSON values"
             ) from error
 
     @cached_property

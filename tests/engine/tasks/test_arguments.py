@@ -8,6 +8,7 @@ import warnings
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date
+from pathlib import Path, PurePosixPath
 from typing import Any
 from uuid import UUID
 
@@ -119,6 +120,30 @@ def test_annotations_convert_and_are_optional() -> None:
     job = book.job(Seat(3), UUID(int=5), Changes(name="Ada"), (1, 2), None)  # type: ignore[arg-type]
 
     assert run_task(job).result == [3, 5, {"name": "Ada"}, [1, 2], None]
+
+
+def test_paths_are_arguments_and_results() -> None:
+    @task
+    def join(folder: Path, names: list[PurePosixPath], into: Path | None = None) -> Path:
+        return (into or folder).joinpath(*names)
+
+    attempt = run_task(join.job(Path("scans"), [PurePosixPath("a.pdf")], None))
+
+    assert join.decode_result(attempt.stored) == Path("scans/a.pdf")
+    assert b'"folder":{"type":"string"}' in join.payload_schema
+    with pytest.raises(BadInput, match="Expected `str`, got `int`"):
+        join.job(5, [])  # type: ignore[arg-type]
+
+
+def test_bytes_need_their_annotation() -> None:
+    @task
+    def send(body: bytes, files: Any = None) -> bytes:
+        return body
+
+    assert run_task(send.job(b"\xff")).result == b"\xff"
+    for files in (b"\xff", {"logo": [b"\xff"]}, {1: (b"\xff",)}):
+        with pytest.raises(BadInput, match="bytes would arrive as text"):
+            send.job(b"", files)
 
 
 def test_a_subclass_of_str_is_an_argument_and_a_result() -> None:

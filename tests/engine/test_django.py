@@ -112,6 +112,16 @@ def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args
     assert (job.id, job.key, job.key_limit) == (result.id, key, 1)
 
 
+def test_debounced_calls_share_the_first_job(tasks: Any, backend: Backend) -> None:
+    first, other = tasks.reindex.enqueue(1), tasks.reindex.enqueue(2)
+
+    second = tasks.reindex.enqueue(page=1)
+
+    assert (second.id, second.enqueued_at) == (first.id, first.enqueued_at)
+    assert other.id != first.id
+    assert backend.client.job(first.id).state is JobState.SCHEDULED
+
+
 def test_scheduled_task_runs_with_its_defaults(tasks: Any, backend: Backend, redis_url: str) -> None:
     with worker(redis_url):
         eventually_sync(backend.client.schedules)

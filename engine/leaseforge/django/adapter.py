@@ -4,7 +4,7 @@ import sys
 import traceback
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from django.utils import timezone
@@ -67,17 +67,14 @@ class Adapter:
             return self._run(ctx, payload)
 
         run.__module__, run.__qualname__, run.__doc__ = function.__module__, function.__qualname__, function.__doc__
-        # The payload has the arguments as they were passed, but `key` and `search` refer to them by name.
+        # The payload has the arguments as they were passed, but options refer to them by name.
         search = check_search_fields(options.pop("search", ()))
-        if options.keys() & {"key", "schedule"} or search:
-            plain = partial(function, None) if django_task.takes_context else function
-            self._arguments = ArgumentsCodec(django_task.module_path, plain, ())
         for field in search:
             if field not in self._arguments.signature.parameters:
                 raise TypeError(f"search field '{field}' is not one of its arguments")
-        if callable(options.get("key")):
-            key = self._arguments.key_function(options["key"])
-            options["key"] = lambda payload: key(self._by_name(payload))
+        for option in ("key", "unique"):
+            if callable(options.get(option)):
+                options[option] = self._of_payload(options[option])
         if options.get("schedule") is not None:
             if self._arguments.needs_payload:
                 raise TypeError("it has a schedule, so all its arguments need defaults")
@@ -89,6 +86,16 @@ class Adapter:
     def _inherited(self, backend_options: dict[str, Any]) -> dict[str, Any]:
         names = [name for name in JOB_OPTIONS if name in backend_options and self._own_options.get(name) is None]
         return {name: backend_options[name] for name in names}
+
+    @cached_property
+    def _arguments(self) -> ArgumentsCodec:
+        function = self._django_task.func
+        without_context = partial(function, None) if self._django_task.takes_context else function
+        return ArgumentsCodec(self._django_task.module_path, without_context, ())
+
+    def _of_payload(self, function_of_arguments: Callable[..., object]) -> Callable[[Payload], object]:
+        call = self._arguments.key_function(function_of_arguments)
+        return lambda payload: call(self._by_name(payload))
 
     def _by_name(self, payload: Payload) -> dict[str, Any]:
         return self._arguments.bind(tuple(payload.args), payload.kwargs)

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -25,7 +26,7 @@ from leaseforge.django.compat import (
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
 from leaseforge.django.settings import check_options, client_for
 from leaseforge.model.errors import JobNotFound
-from leaseforge.model.jobs import NewJob
+from leaseforge.model.jobs import JobRef, NewJob
 from leaseforge.store.call import Call, Plan
 from leaseforge.tasks.codec import EMPTY_PAYLOADS
 
@@ -76,6 +77,9 @@ class Backend(BaseTaskBackend):
 
     def _store(self, job: NewJob[Any], result: JobResult) -> None:
         job_id, created_at = self.client.run(_enqueue(job))
+        if job_id != job.id:  # the option `unique` found an earlier job
+            with suppress(JobNotFound):
+                created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at
         object.__setattr__(result, "id", job_id)
         object.__setattr__(result, "enqueued_at", to_django_time(created_at))
         signals.task_enqueued.send(type(self), task_result=result)

@@ -62,6 +62,12 @@ def retry(context: TaskContext, times: int, counts: bool) -> None:
         raise Retry(counts=counts)
 
 
+@task_options(unique=lambda page: page, debounce=60, expires=3600)
+@task()
+def reindex(page: int) -> None:
+    pass
+
+
 @task_options(schedule=Schedule("0 3 1 1 *"), timeout=60)
 @task(queue_name="nightly")
 def clean_up(days: int = 30) -> int:

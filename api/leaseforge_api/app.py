@@ -92,6 +92,7 @@ def create_app(
                 "heartbeats": runtime.meters.heartbeats,
                 "live": runtime.live,
                 "store": runtime.store,
+                "audit_refusal": runtime.services.authenticate.audit_refusal,
                 "enqueuer": runtime.enqueuer,
                 "journal": runtime.meters.journal,
                 "redis_kind": runtime.store.address.kind,

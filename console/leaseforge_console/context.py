@@ -15,8 +15,10 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import action_context
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import any_identity, is_event_stream
 from leaseforge_auth.audit.action import action_of, written_action
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console import flash, htmx
 from leaseforge_console.console import Console, ConsoleRequest, html_response
 from leaseforge_console.flash import Flash, Link
@@ -32,6 +34,7 @@ from leaseforge_console.layout import (
 )
 from leaseforge_console.live import SNAPSHOT_ONLY, LivePage, stream_updates
 from leaseforge_console.paths import HOME
+from leaseforge_console.queue_access import check_dialog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.live.poller import Live
 from leaseforge_control.live.snapshot import Snapshot
@@ -87,6 +90,12 @@ class RequestContext:
     def audit(self, **details: Any) -> None:
         """Adds details to the audit entry of this request."""
         action_of(self.request).note(**details)
+
+    async def explain_refusal(self, error: QueueNotPermitted) -> str:
+        """Audits a refusal that the page shows beside a field, and returns its text."""
+        await self.request.app.state.audit_refusal(error, self.request.scope)
+        subject = "all queues" if error.queue == ALL_QUEUES else error.queue
+        return f"You have no access to {subject}. Your queues: {', '.join(self.identity.queues or ())}."
 
     def audit_link(self) -> Link | None:
         """The link to the audit entry of this request, if the user may read it."""
@@ -220,6 +229,7 @@ async def provide_context(
     async def refresh() -> None:
         live.refresh(request.auth)
 
+    await check_dialog(request, store)
     if action_id := request.cookies.get(ACTION_COOKIE):
         await console.cache.get((ACTION_COOKIE, action_id), refresh, ttl_s=ACTION_COOKIE_S)
     return RequestContext(request, console, store, live)

@@ -33,6 +33,10 @@ class FormData:
             raise BadInput([FieldProblem(name, f"must be {limit:,} characters at most")])
         return value
 
+    def has(self, name: str) -> bool:
+        """Returns whether the form has this field, even if it is empty."""
+        return any(field == name for field, _ in self._pairs)
+
     def lines(self, name: str) -> str:
         """Returns the text of a textarea, with LF line ends."""
         return self.text(name, limit=MAX_LINES_TEXT).replace("\r\n", "\n")

@@ -1,6 +1,6 @@
 """The data around every page: sidebar, bell, environment badge and theme."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 
@@ -84,6 +84,10 @@ class Layout:
     def can(self, *permissions: str, queue: str | None = None) -> bool:
         """Whether the user has all these permissions, in `queue` if one is given. `*` stands for all queues."""
         return all(self.identity.can(permission, queue) for permission in permissions)
+
+    def has_queues(self, queues: Iterable[str]) -> bool:
+        """Whether the user's permissions hold in all these queues."""
+        return all(map(self.identity.has_queue, queues))
 
 
 def sidebar(snapshot: Snapshot | None, section: str, identity: Identity) -> tuple[SidebarItem, ...]:

@@ -133,7 +133,7 @@ def set_queues(username: str, queues: Queues, allows_all: bool) -> None:
         raise click.UsageError("use either --queue or --all")
 
     async def work(users: Users, action: Action) -> str:
-        action.note(queues=queues)
+        action.note(queues=queues or "all")
         await users.change(username, queues=queues, by=None)
         return f"{username} now has access to {', '.join(queues or ['all queues'])} and must log in again"
 

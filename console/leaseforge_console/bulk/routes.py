@@ -24,6 +24,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console import htmx, undo
 from leaseforge_console.bulk import forms, views
 from leaseforge_console.bulk.views import OperationView
@@ -36,7 +37,7 @@ from leaseforge_console.paths import HOME
 from leaseforge_console.tables import offset_pager
 from leaseforge_control.actions import bulk as actions
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_restore
+from leaseforge_control.actions.bulk_permissions import check_bulk_permission, limit_request
 from leaseforge_control.background.wakeup import WakeupEvent
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -124,15 +125,18 @@ async def new_operation(
     return await _render_new(ctx, request)
 
 
-async def _render_new(ctx: RequestContext, request: BulkRequest, value: str = "", error: str = "") -> Response[str]:
-    check_bulk_permission(ctx.identity, limit_restore(ctx.identity, request))
+async def _render_new(
+    ctx: RequestContext, request: BulkRequest, value: str = "", error: str = "", status: int = 422
+) -> Response[str]:
+    request = await limit_request(ctx.store, ctx.identity, request)
+    check_bulk_permission(ctx.identity, request)
     snapshot = await ctx.snapshot()
     title = f"{views.WORDING[request.action][0]} {views.job_noun(request)}s"
-    queues = [queue.name for queue in snapshot.queues]
+    queues = [queue.name for queue in snapshot.queues if ctx.identity.has_queue(queue.name)]
     field = forms.CHANGE_FIELDS.get(request.action, "")
     page = views.NewDialog(title, request, views.describe_scope(request), queues, field, value, error)
     return await ctx.render_dialog(
-        "bulk/new.html", page, PageInfo(title, "operations"), snapshot, status=422 if error else 200
+        "bulk/new.html", page, PageInfo(title, "operations"), snapshot, status=status if error else 200
     )
 
 
@@ -151,6 +155,10 @@ async def create_operation(
         try:
             request = replace(request, change=forms.read_change(name, value))
             check_request(request)
+            ctx.identity.require_queues(*filter(None, [request.change.to_queue]))
+        except QueueNotPermitted as error:
+            message = await ctx.explain_refusal(error)
+            return await _render_new(ctx, replace(request, change=BulkChange()), value, message, 403)
         except BadInput as error:
             return await _render_new(
                 ctx, replace(request, change=BulkChange()), value, " ".join(by_field(error).values())
@@ -161,7 +169,7 @@ async def create_operation(
 async def _count_jobs(
     ctx: RequestContext, request: BulkRequest, wakeup: WakeupEvent, suffix: str = ""
 ) -> Response[Any]:
-    operation_id = await _choose_id(ctx.store, limit_restore(ctx.identity, request))
+    operation_id = await _choose_id(ctx.store, await limit_request(ctx.store, ctx.identity, request))
     try:
         operation = await actions.create_operation(ctx.action, operation_id, request, wakeup=wakeup)
     except TooManyOwnOperations as error:

@@ -22,7 +22,7 @@ from leaseforge_console.filters import exact, plural, state_label
 from leaseforge_console.forms import FormData
 from leaseforge_console.tables import Pager
 from leaseforge_console.undo import undo_fields
-from leaseforge_control.actions.bulk_permissions import can_run
+from leaseforge_control.actions.bulk_permissions import can_run, touched_queues
 
 TABS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "": ("All", tuple(BulkState)),
@@ -217,9 +217,14 @@ class OperationView:
         """The form that restores its deleted jobs."""
         return undo_fields(self.operation.id)
 
+    @property
+    def touched_queues(self) -> tuple[str, ...]:
+        """The queues that a user needs to run the operation."""
+        return touched_queues(self.operation.order)
+
     def allows(self, identity: Identity) -> bool:
         """True if the user may run, pause and abort the operation."""
-        return can_run(identity, self.operation.order)
+        return can_run(identity, self.operation.order) and all(map(identity.has_queue, self.touched_queues))
 
 
 @dataclass(frozen=True, slots=True)

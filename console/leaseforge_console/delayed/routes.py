@@ -15,6 +15,7 @@ from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import RequestContext
 from leaseforge_console.delayed.views import DELAYED, RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
@@ -22,6 +23,7 @@ from leaseforge_console.jobs.routes import describe_search_error, is_search, loa
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_control.jobs.query_limits import limit_search
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
@@ -67,6 +69,7 @@ async def list_delayed(
 
     try:
         query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)
+        query = await limit_search(ctx.store, ctx.identity, query)
         if is_search(query):
             snapshot = await ctx.snapshot()
             page = build(snapshot, await _load(ctx.store, snapshot, ctx.console.cache, query, cursor, seconds))
@@ -75,6 +78,8 @@ async def list_delayed(
         return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)
+    except QueueNotPermitted as error:
+        status, text = 403, await ctx.explain_refusal(error)
     return await ctx.render("delayed/index.html", DelayedPage(search, error=text), INFO, status=status)
 
 

@@ -12,7 +12,6 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.jobs import Job, JobState
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_auth.errors import NotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
@@ -67,9 +66,9 @@ async def retry_edited(ctx: NamedDependency[RequestContext], job_id: FromPath[st
 
 
 async def _read_job(ctx: RequestContext, job_id: str) -> Job:
-    if not ctx.identity.can(Permission.PAYLOADS_READ):
-        raise NotPermitted(Permission.PAYLOADS_READ)
-    return await ctx.store.run(get_job(job_id))
+    job = await ctx.store.run(get_job(job_id))
+    ctx.identity.require(Permission.PAYLOADS_READ, job.queue)
+    return job
 
 
 async def _render_editor(

@@ -1,6 +1,7 @@
 """Creates a job from a form."""
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get, post
@@ -16,7 +17,9 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.flash import Flash
 from leaseforge_console.forms import by_field
@@ -27,6 +30,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.enqueue import enqueue_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
+from leaseforge_control.jobs.query_limits import limit_query
 
 _INFO = PageInfo("New job", "jobs")
 
@@ -41,7 +45,9 @@ async def show_form(
     """Shows the form. `like` is the id of a job to duplicate."""
     identity = ctx.identity
     if like and identity.can(Permission.PAYLOADS_READ) and identity.can(Permission.JOBS_READ):
-        draft = await asyncio.to_thread(views.duplicate, await ctx.store.run(get_job(like)))
+        job = await ctx.store.run(get_job(like))
+        identity.require_queues(job.queue)
+        draft = await asyncio.to_thread(views.duplicate, job)
         return await _render_payload(ctx, draft)
     draft = views.blank(queue=queue[:64], job_type=type[: limits.MAX_TYPE_BYTES])
     return await _render_form(ctx, draft, fields=await _fields(ctx.store, draft["type"]))
@@ -85,6 +91,9 @@ async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDepend
         shown = None if fault is not None and not field_errors else fields
         problems |= field_errors
         return await _render_form(ctx, draft, status=422, problems=problems, fault=fault, fields=shown)
+    except QueueNotPermitted as error:
+        problems = {"queue": await ctx.explain_refusal(error)}
+        return await _render_form(ctx, draft, status=403, problems=problems, fields=fields)
     except TooManyQueues as error:
         return await _render_form(ctx, draft, status=409, problems={"queue": str(error)}, fields=fields)
     except IdempotencyConflict as error:
@@ -104,7 +113,9 @@ async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDepend
 
 
 async def _with_example(ctx: RequestContext, draft: views.Draft) -> Response[str]:
-    found = await _find_recent(ctx.store, draft["type"]) if _may_see_examples(ctx) and draft["type"] else None
+    found = (
+        await _find_recent(ctx.store, ctx.identity, draft["type"]) if _may_see_examples(ctx) and draft["type"] else None
+    )
     example = await asyncio.to_thread(views.example_payload, found) if found else ""
     if example:
         note = "Copied the payload of a recent job. Replace any masked values."
@@ -139,12 +150,16 @@ async def _fields(store: Store, job_type: str) -> PayloadForm | None:
     return payload_form(job_type, await store.run(payload_schema_call(job_type)))
 
 
-async def _find_recent(store: Store, job_type: str) -> Job | None:
-    """Finds a recent job of this type, preferably a completed one."""
+async def _find_recent(store: Store, identity: Identity, job_type: str) -> Job | None:
+    """Finds a recent job of this type in the user's queues, preferably a completed one."""
+    try:
+        query = await limit_query(store, identity, JobQuery())
+    except QueueNotPermitted:  # none of these queues exists yet
+        return None
     for states in ([JobState.COMPLETED], [state for state in JobState if state is not JobState.DELETED]):
-        found = await store.run(find_jobs(JobQuery().narrow(type=job_type, state=states), limit=1))
+        found = await store.run(find_jobs(query.narrow(type=job_type, state=states), limit=1))
         if found.items:
-            return await store.run(get_job(found.items[0].id))
+            return await store.run(get_job(found.items[0].id, queue=found.items[0].queue))
     return None
 
 
@@ -157,6 +172,7 @@ async def _render_form(ctx: RequestContext, draft: views.Draft, *, status: int =
     snapshot = await ctx.snapshot()
     known = snapshot if ctx.identity.can(Permission.QUEUES_READ) else None
     page = views.build_form(draft, known, offers_examples=_may_see_examples(ctx), **more)
+    page = replace(page, queues=tuple(filter(ctx.identity.has_queue, page.queues)))
     return await ctx.render("job_detail/new.html", page, _INFO, known, status=status)
 
 

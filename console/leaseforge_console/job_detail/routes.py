@@ -1,6 +1,8 @@
 """The page of one job, its downloads, and revealing masked values."""
 
 import re
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from litestar import Response, get, post
@@ -17,13 +19,15 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import limit_job
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_console.context import RequestContext
 from leaseforge_console.job_detail import action_routes, edit_routes, new_routes
 from leaseforge_console.job_detail.downloads import as_file
-from leaseforge_console.job_detail.views import JobData, build_page, format_contents
+from leaseforge_console.job_detail.views import JobData, JobPage, build_page, format_contents
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
@@ -52,38 +56,49 @@ async def _load(store: Store, snapshot: Snapshot, job_id: str) -> JobData:
     )
 
 
+def _build_for(identity: Identity, snapshot: Snapshot, data: JobData) -> JobPage:
+    return build_page(snapshot, replace(data, job=limit_job(identity, data.job)))
+
+
 @get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
 async def show_job(
     ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
 ) -> Response[Any]:
     """Shows a job. A job that only the Postgres journal still has gets no live updates."""
     info = PageInfo(f"Job {job_id[:8]}", "jobs")
+    build = partial(_build_for, ctx.identity)
     try:
-        return await ctx.render_live("job_detail/show.html", LivePage(Topic(_load, (job_id,)), info, build_page))
+        return await ctx.render_live("job_detail/show.html", LivePage(Topic(_load, (job_id,)), info, build))
     except JobNotFound:
         job = await job_reader.get_job(job_id)
     data = JobData(job, await run_sized(content_size(job), format_contents, job))
     snapshot = await ctx.snapshot()
-    return await ctx.render("job_detail/show.html", build_page(snapshot, data), info, snapshot)
+    return await ctx.render("job_detail/show.html", build(snapshot, data), info, snapshot)
 
 
 @get("/jobs/{job_id:str}/panel", **permission(Permission.JOBS_READ))
 async def show_panel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
     """Shows the job in the side panel of the job list."""
     snapshot = await ctx.snapshot()
-    return ctx.render_fragment("jobs/_panel.html", build_page(snapshot, await _load(ctx.store, snapshot, job_id)))
+    return ctx.render_fragment(
+        "jobs/_panel.html", _build_for(ctx.identity, snapshot, await _load(ctx.store, snapshot, job_id))
+    )
 
 
 @get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
-async def download_payload(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
+async def download_payload(
+    identity: NamedDependency[Identity], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[bytes]:
     """Sends the whole payload, masked."""
-    return await _download(await job_reader.get_job(job_id, with_deleted=True), "payload")
+    return await _download(identity, await job_reader.get_job(job_id, with_deleted=True), "payload")
 
 
 @get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
-async def download_result(job_reader: NamedDependency[JobReader], job_id: FromPath[str]) -> Response[bytes]:
+async def download_result(
+    identity: NamedDependency[Identity], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+) -> Response[bytes]:
     """Sends the whole result, masked."""
-    return await _download(await job_reader.get_job(job_id, with_deleted=True), "result")
+    return await _download(identity, await job_reader.get_job(job_id, with_deleted=True), "result")
 
 
 @get("/jobs/{job_id:str}/reveal", **confirms(catalog.JOB_REVEAL))
@@ -109,14 +124,15 @@ async def reveal_job(
         return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL, status=422)
     if part in ("payload", "result"):
         ctx.audit(shown=part)
-        return await _download(job, part, reveal=True)
+        return await _download(ctx.identity, job, part, reveal=True)
     ctx.audit(shown="page")
     page["contents"] = await run_sized(content_size(job), format_contents, job, reveal=True)
     page["audit_link"] = ctx.audit_link()
     return await ctx.render("job_detail/revealed.html", page, _REVEAL)
 
 
-async def _download(job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:
+async def _download(identity: Identity, job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:
+    identity.require_queues(job.queue)
     content, content_type = (job.payload, job.content_type) if part == "payload" else (job.result, JSON)
     if content is None:
         raise NotFoundException(f"the job has no {part}")

@@ -19,12 +19,14 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.saved_views import list_views
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.jobs import export, history, saved_views, suggestions
 from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_control.jobs.query_limits import limit_search
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -66,6 +68,7 @@ async def list_jobs(
         query = await ctx.store.run(resolve_query(parse_query(f"{q} {add}")))
         if add:
             return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
+        query = await limit_search(ctx.store, ctx.identity, query)
         if is_search(query):
             snapshot = await ctx.snapshot()
             page = JobsPage(query, saved, await load_jobs(ctx.store, snapshot, query, cursor))
@@ -74,6 +77,8 @@ async def list_jobs(
         return await ctx.render_live("jobs/index.html", live_page)
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)
+    except QueueNotPermitted as error:
+        status, text = 403, await ctx.explain_refusal(error)
     page = JobsPage(JobQuery(), saved, typed=f"{q} {add}".strip(), error=text)
     return await ctx.render("jobs/index.html", page, INFO, status=status)
 

@@ -14,12 +14,13 @@ from leaseforge.features.search.find import find_jobs
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD, JobQuery, Term, parse_query
-from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.filters import STATE_LABELS, plural
 from leaseforge_console.jobs.views import PERIODS, jobs_path
+from leaseforge_control.jobs.query_limits import limit_search
 
 MAX_SUGGESTIONS = 12
 _MAX_COUNTED = 3
@@ -54,7 +55,7 @@ async def suggest_filters(
     """Completes `add`, within the jobs that match `q`."""
     found: list[Suggestion] = []
     # Half-typed text is often invalid.
-    with suppress(BadInput, QueueNotFound):
+    with suppress(BadInput, QueueNotFound, QueueNotPermitted):
         async for suggestion in _suggest(ctx, q, add):
             found.append(suggestion)
             if len(found) == MAX_SUGGESTIONS:
@@ -75,8 +76,8 @@ async def _suggest(ctx: RequestContext, applied: str, typed: str) -> AsyncIterat
         return Suggestion(term, note, jobs_path(_add(query, term)))
 
     if text and not sign and name in (WORD, "tag", *fields):
-        for term in await _matching_terms(ctx.store, query, Term(name, text)):
-            yield complete(term.name, term.value, await _count_text(ctx.store, _add(query, term)))
+        for term in await _matching_terms(ctx, query, Term(name, text)):
+            yield complete(term.name, term.value, await _count_text(ctx, _add(query, term)))
     if name == WORD:
         for field, note in (dict.fromkeys(fields, "Search field") | _FILTERS).items():
             if field.startswith(text) and (text or field not in fields[3:]):
@@ -101,19 +102,20 @@ async def _read_vocabulary(ctx: RequestContext) -> tuple[dict[str, list[str]], l
     return values, sorted({field.name for field in await ctx.store.run(list_search_fields())})
 
 
-async def _matching_terms(store: Store, query: JobQuery, term: Term) -> list[Term]:
+async def _matching_terms(ctx: RequestContext, query: JobQuery, term: Term) -> list[Term]:
     """Names a bare value: `4711` becomes `order:4711` if jobs have this order."""
     if term.name != WORD:
         return [term]
     candidates: list[Term] = []
-    for job in (await store.run(find_jobs(_add(query, term)))).items:
+    query = await limit_search(ctx.store, ctx.identity, _add(query, term))
+    for job in (await ctx.store.run(find_jobs(query))).items:
         candidates += [Term(*tag.split(":", 1)) for tag in job.search]
         candidates += [Term("id", job.id), *(Term("tag", tag) for tag in job.tags)]
     return [match for match in dict.fromkeys(candidates) if match.value == term.value][:_MAX_COUNTED]
 
 
-async def _count_text(store: Store, query: JobQuery) -> str:
-    counts = await store.run(count_jobs(query))
+async def _count_text(ctx: RequestContext, query: JobQuery) -> str:
+    counts = await ctx.store.run(count_jobs(await limit_search(ctx.store, ctx.identity, query)))
     if counts.total is None:
         return f"Up to {plural(counts.candidates, 'job')}"
     failed = (counts.by_state or {}).get(JobState.DEAD)

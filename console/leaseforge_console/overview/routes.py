@@ -46,12 +46,12 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
     read: Callable[[str], Call[Any]] = partial(composition_call, state=JobState.READY)
     plan: Plan[list[Composition | None]] = read_each(names, read, lambda *_: None)
     compositions = await cache.get(("overview waiting", *names), lambda: store.run(plan), ttl_s=10)
-    stuck = [(queue, views.name_flood(why, each)) for (queue, why), each in zip(stuck, compositions, strict=True)]
     return views.OverviewData(
         seconds=seconds,
         queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),
         throughput=await store.run(get_throughput(seconds=length, step=step)),
         last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),
+        compositions=compositions,
         releases=await store.run(list_releases()),
         types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60) if has_last_week else (),
     )

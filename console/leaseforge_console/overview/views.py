@@ -21,6 +21,7 @@ from leaseforge_console.payloads import visible
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_control.incidents.model import Incident, IncidentRecord
+from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.snapshot import Snapshot
 
 DEFAULT_RANGE_S = 3 * 3600
@@ -78,6 +79,7 @@ class OverviewData:
     queues: Sequence[QueueRow]
     throughput: Throughput
     last_week: Throughput
+    compositions: Sequence[Composition | None]
     releases: list[Release]
     types: Sequence[TypeTrend]
 
@@ -109,13 +111,12 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
     offset = offset if 0 <= offset < len(incidents) else 0
     workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
     paused_keys = [(queue.name, paused) for queue in snapshot.queues for paused in queue.paused_keys]
+    queues = [name_flood(*pair, identity) for pair in zip(data.queues, data.compositions, strict=True)]
     return OverviewPage(
-        incidents=[
-            _incident_row(each, snapshot, data.queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]
-        ],
+        incidents=[_incident_row(each, snapshot, queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]],
         muted=sum(record.is_muted for record in snapshot.incident_records.values()),
         pager=offset_pager(f"/?seconds={data.seconds}", offset, INCIDENTS_PER_PAGE, len(incidents), "incident"),
-        queues=data.queues,
+        queues=queues,
         queue_count=len(snapshot.queues),
         paused_keys=sorted(paused_keys, key=lambda pair: -pair[1].held)[:MAX_PAUSED_KEYS],
         paused_key_count=len(paused_keys),
@@ -136,12 +137,12 @@ def find_stuck_queues(snapshot: Snapshot) -> list[tuple[QueueInfo, Diagnosis]]:
     return stuck[:MAX_QUEUES]
 
 
-def name_flood(why: Diagnosis, waiting: Composition | None) -> Diagnosis:
+def name_flood(row: QueueRow, waiting: Composition | None, identity: Identity) -> QueueRow:
     """Adds the tag, such as a customer, that most of a large backlog has."""
-    if not waiting or waiting.total < FLOOD_JOBS or not waiting.tags or waiting.tags[0].fraction < FLOOD_SHARE:
-        return why
-    largest = waiting.tags[0]
-    return replace(why, text=f"{why.text}, {percent(largest.fraction)} have {visible(largest.value)}")
+    tags = limit_composition(identity, waiting).tags if waiting and waiting.total >= FLOOD_JOBS else ()
+    if not tags or tags[0].fraction < FLOOD_SHARE:
+        return row
+    return replace(row, reason=f"{row.reason}, {percent(tags[0].fraction)} have {visible(tags[0].value)}")
 
 
 def queue_rows(

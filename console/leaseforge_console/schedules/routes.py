@@ -13,7 +13,9 @@ from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, Sche
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import RequestContext
 from leaseforge_console.filters import plural
 from leaseforge_console.flash import Link
@@ -109,6 +111,7 @@ async def update_schedule(
 
 async def _stored_form(ctx: RequestContext, name: str, queue: str | None) -> ScheduleForm:
     info = await ctx.store.run(get_schedule(name, queue=queue))
+    ctx.identity.require_queues(info.queue)
     if info.is_declared:
         raise ScheduleInCode(name)
     return ScheduleForm.of(info, with_payload=ctx.identity.can(Permission.PAYLOADS_READ))
@@ -127,6 +130,9 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     except BadInput as error:
         form.errors = by_field(error)
         return await ctx.render("schedules/edit.html", form, _PAGE, status=422)
+    except QueueNotPermitted as error:
+        form.errors = {"queue": await ctx.explain_refusal(error)}
+        return await ctx.render("schedules/edit.html", form, _PAGE, status=403)
     return ctx.redirect(HOME + ScheduleView(info).path(), f"Saved {name}.")
 
 
@@ -165,6 +171,7 @@ async def pause_schedule(
 @get("/pause-schedules", **confirms(catalog.SCHEDULE_PAUSE_ALL))
 async def confirm_pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Asks for the end of a pause of all schedules."""
+    ctx.identity.require_queues(ALL_QUEUES)
     return await ctx.render_dialog("schedules/confirm_pause_all.html", views.PauseDialog(None), _PAGE)
 
 
@@ -183,6 +190,7 @@ async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 @get("/resume-schedules", **confirms(catalog.SCHEDULE_RESUME_ALL))
 async def confirm_resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
     """Names the schedules that "Resume all" resumes."""
+    ctx.identity.require_queues(ALL_QUEUES)
     names = [info.name for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
     return await ctx.render_dialog("schedules/confirm_resume_all.html", names, _PAGE)
 

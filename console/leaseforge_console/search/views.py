@@ -11,6 +11,7 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_console.layout import SIDEBAR
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -29,6 +30,8 @@ class Result:
     permission: Permission | None = None
     opens_dialog: bool = False
     job: Job | None = None
+    queue: str | None = None
+    """The queue in which the user needs `permission`."""
 
 
 _PAGES = (
@@ -68,7 +71,9 @@ def rank(text: str, identity: Identity, snapshot: Snapshot | None, jobs: Sequenc
         # A page or queue with exactly this name comes before jobs that have the name as a tag.
         exact = [result for result in ranked if scores[result] == _EXACT]
         results = [*exact, *jobs, *ranked[len(exact) :], *_retry_command(text)]
-    return [result for result in results if not result.permission or identity.can(result.permission)][:MAX_RESULTS]
+    return [result for result in results if not result.permission or identity.can(result.permission, result.queue)][
+        :MAX_RESULTS
+    ]
 
 
 def _queues_and_workers(snapshot: Snapshot) -> Iterator[Result]:
@@ -83,18 +88,25 @@ def _queues_and_workers(snapshot: Snapshot) -> Iterator[Result]:
                 "queues",
                 Permission.QUEUES_WRITE,
                 opens_dialog=True,
+                queue=name,
             )
-        yield Result(f"Settings of {name}", "Action", f"{path}/settings", "queues", Permission.QUEUES_WRITE)
+        yield Result(f"Settings of {name}", "Action", f"{path}/settings", "queues", Permission.QUEUES_WRITE, queue=name)
         yield Result(f"Jobs in {name}", "Jobs", f"/jobs?q=queue:{name}", "jobs", Permission.JOBS_READ)
         if queue.counts[JobState.DEAD]:
             yield Result(f"Failed jobs in {name}", "Jobs", f"/failed?q=queue:{name}", "failed", Permission.DLQ_READ)
-            yield _retry(f"in {name}", f"queue:{name} state:dead")
+            yield _retry(f"in {name}", f"queue:{name} state:dead", name)
     for worker in snapshot.workers:
         name, path = f"{worker.host}:{worker.pid}", f"/workers/{quote(worker.id, safe='')}"
         yield Result(name, "Worker", path, "workers", Permission.WORKERS_READ)
         if worker.state is not WorkerState.LOST:
             yield Result(
-                f"Stop {name}…", "Action", f"{path}/stop", "workers", Permission.WORKERS_WRITE, opens_dialog=True
+                f"Stop {name}…",
+                "Action",
+                f"{path}/stop",
+                "workers",
+                Permission.WORKERS_WRITE,
+                opens_dialog=True,
+                queue=ALL_QUEUES,
             )
 
 
@@ -107,9 +119,11 @@ def _retry_command(text: str) -> Iterator[Result]:
             yield _retry(f"with {query}", str(query.narrow(state=JobState.DEAD)))
 
 
-def _retry(scope: str, query: str) -> Result:
+def _retry(scope: str, query: str, queue: str | None = None) -> Result:
     path = f"/operations/new?{urlencode({'action': 'retry', 'q': query})}"
-    return Result(f"Retry failed jobs {scope}…", "Action", path, "retrying", Permission.DLQ_WRITE, opens_dialog=True)
+    return Result(
+        f"Retry failed jobs {scope}…", "Action", path, "retrying", Permission.DLQ_WRITE, opens_dialog=True, queue=queue
+    )
 
 
 def _score_result(result: Result, words: list[str]) -> int:

@@ -10,8 +10,9 @@ from litestar.params import FromPath
 from leaseforge.model.errors import BadInput
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import split_queues
 from leaseforge_auth.access.route_access import any_identity, permission
-from leaseforge_auth.errors import TokenNameTaken
+from leaseforge_auth.errors import QueueNotPermitted, TokenNameTaken
 from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_console.context import RequestContext
 from leaseforge_console.forms import by_field
@@ -60,9 +61,12 @@ async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDe
             roles=form.roles,
             permissions=form.permissions,
             ttl_s=form.ttl_s(),
+            queues=split_queues(form.queues),
         )
     except BadInput as error:
         return await _form_dialog(ctx, replace(form, errors=by_field(error)), 422)
+    except QueueNotPermitted as error:
+        return await _form_dialog(ctx, replace(form, errors={"queues": await ctx.explain_refusal(error)}), 403)
     except TokenNameTaken:
         return await _form_dialog(ctx, duplicate, 409)
     return await ctx.render("tokens/created.html", token, PageInfo("Token created", "account"), status=201)

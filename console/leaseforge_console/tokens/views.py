@@ -24,6 +24,7 @@ class TokenForm:
     roles: tuple[Role, ...] = ()
     permissions: tuple[Permission, ...] = ()
     lifetime: str = str(90 * _DAY_S)
+    queues: str = ""
     errors: Mapping[str, str] = field(default_factory=dict)
 
     def role_options(self) -> dict[Role, str]:
@@ -52,4 +53,6 @@ def read_token_form(creator: Identity, form: FormData) -> TokenForm:
     """Reads the submitted form. Raises BadInput for unknown options."""
     kind = next(iter(form.choices("kind", TokenKind)), TokenKind.PERSONAL)
     roles, permissions = form.choices("role", Role)[:1], form.choices("permissions", Permission)
-    return TokenForm(creator, form.text("name").strip(), kind, roles, permissions, form.text("lifetime"))
+    return TokenForm(
+        creator, form.text("name").strip(), kind, roles, permissions, form.text("lifetime"), form.text("queues")
+    )

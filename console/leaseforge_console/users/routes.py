@@ -7,11 +7,13 @@ from typing import Any
 from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.params import FromPath
+from msgspec import UNSET
 
 from leaseforge.model.errors import BadInput
 from leaseforge.model.times import parse_local_time
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission, Role
+from leaseforge_auth.access.queues import split_queues
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
 from leaseforge_auth.accounts.users import Users, generated_password
@@ -57,7 +59,13 @@ async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependen
     username, roles, password = form.text("username").strip(), form.choices("roles", Role), generated_password()
     try:
         await actions.create_user(
-            ctx.action, users, username, roles=roles, password=password, ends_at=_read_end_date(form)
+            ctx.action,
+            users,
+            username,
+            roles=roles,
+            password=password,
+            ends_at=_read_end_date(form),
+            queues=split_queues(form.text("queues")),
         )
     except BadInput as error:
         return await _new_user_dialog(ctx, username, roles, by_field(error), 422)
@@ -100,12 +108,15 @@ async def confirm_change(
 async def change_roles(
     ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
 ) -> Response[Any]:
-    """Sets the roles, which signs the user out."""
+    """Sets roles and queues, which signs the user out. A form without the field `queues` keeps them."""
     form = await ctx.form()
+    queues = split_queues(form.text("queues")) if form.has("queues") else UNSET
     try:
         await actions.change_user(
-            ctx.action, users, username, roles=form.choices("roles", Role), expected_epoch=form.epoch()
+            ctx.action, users, username, roles=form.choices("roles", Role), queues=queues, expected_epoch=form.epoch()
         )
+    except BadInput as error:
+        return await _dialog(ctx, await users.show(username), f"Queues: {error.problems[0].message}.", 422)
     except LastAdministrator:
         return await _dialog(ctx, await users.show(username), _LAST_ADMIN, 409)
     return ctx.redirect(f"{HOME}/users/{username}", f"Saved the roles of {username}.")
@@ -223,7 +234,7 @@ async def _new_user_dialog(
 ) -> Response[str]:
     reason = ctx.action.reason if errors else ""
     page = {"username": username, "roles": ROLES, "selected": selected, "errors": errors, "reason": reason}
-    page["ends_at"] = (await ctx.form()).text("ends_at") if errors else ""
+    page |= {name: (await ctx.form()).text(name) if errors else "" for name in ("ends_at", "queues")}
     return await ctx.render_dialog("users/new.html", page, _NEW_USER, status=status)
 
 
@@ -234,6 +245,8 @@ async def _dialog(
     ends_at = f"{local(from_ms(user.ends_at_ms)):%Y-%m-%dT%H:%M}" if user.ends_at_ms else ""
     page = {
         "ends_at": (await ctx.form()).text("ends_at") if error else ends_at,
+        "queues": (await ctx.form()).text("queues") if error else ", ".join(user.queues or ()),
+        "selected": (await ctx.form()).choices("roles", Role) if error else user.roles,
         "action": ctx.request.scope["path"].rpartition("/")[2],
         "user": user,
         "roles": ROLES,

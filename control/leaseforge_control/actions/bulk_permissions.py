@@ -36,8 +36,9 @@ def accepted_permissions(request: BulkRequest) -> set[Permission]:
 
 
 def can_run(identity: Identity, request: BulkRequest) -> bool:
-    """Returns whether the caller may create and run this operation."""
-    return not identity.permissions.isdisjoint(accepted_permissions(request))
+    """Returns whether the caller may create this operation."""
+    has_queues = all(map(identity.has_queue, request.query.values("queue")))
+    return has_queues and not identity.permissions.isdisjoint(accepted_permissions(request))
 
 
 def touched_queues(request: BulkRequest) -> tuple[str, ...]:
@@ -60,5 +61,5 @@ def limit_restore(identity: Identity, request: BulkRequest) -> BulkRequest:
 
 def check_bulk_permission(identity: Identity, request: BulkRequest) -> None:
     """Raises NotPermitted if the caller lacks a permission for this operation."""
-    if not can_run(identity, request):
+    if identity.permissions.isdisjoint(accepted_permissions(request)):
         raise NotPermitted(" or ".join(sorted(accepted_permissions(request))))

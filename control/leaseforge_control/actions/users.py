@@ -65,11 +65,11 @@ async def change_user(
         expected_epoch=expected_epoch,
         by=context.identity,
     )
-    before = {"roles": [*account.roles], "disabled": account.is_disabled, "queues": account.queues}
+    before = {"roles": [*account.roles], "disabled": account.is_disabled, "queues": account.queues or "all"}
     given = {"roles": None if roles is None else [*roles], "disabled": disabled}
     after: dict[str, object] = {name: value for name, value in given.items() if value is not None}
     if queues is not UNSET and (queues or account.queues):
-        after["queues"] = queues
+        after["queues"] = queues or "all"
     if after:
         context.note(before={name: before[name] for name in after}, after=after)
     if ends_at is not UNSET:

@@ -32,7 +32,7 @@ local CLAIM_ENTRIES = 400
 local TOKEN, ATTEMPTS, PAYLOAD, TYPE, READY_AT, OPTIONALS, STATE, SEQ, REV, RECORD = 2, 3, 4, 5, 7, 8, 10, 11, 12, 13
 local COLUMNS = { token = TOKEN, attempts = ATTEMPTS, type = TYPE, created_at = 6, ready_at = READY_AT, state = STATE,
   payload = PAYLOAD, seq = SEQ, rev = REV, size = 'size', key = 'key', key_limit = 'key_limit',
-  expires_at = 'expires_at' }
+  expires_at = 'expires_at', held_seq = 'held_seq' }
 local OPTIONAL_FIELDS = { content_type = true, failures = true, recoveries = true, replays = true, priority = true,
   options = true, tags = true, traceparent = true, tracestate = true, root = true, scheduled_at = true,
   batch = true, batch_queue = true, members = true, reply_as = true }
@@ -127,8 +127,8 @@ local function select_jobs(K, meta, limit)
       if job.key then
         keys, job.key_limit = keys or { slots = {}, rates = {}, held = {} }, key_limit_of(meta, job.key_limit)
       end
-      if job.key and not admit_job(K, meta, keys, id, job.key, job.key_limit) then
-        hold_job(K, entry, job.key, job[TYPE], job.expires_at)
+      if job.key and not admit_job(K, meta, keys, id, job) then
+        hold_job(K, entry, job[TYPE], job)
         keys.held[job.key] = true
       else
         n, bytes = n + 1, bytes + size
@@ -149,7 +149,7 @@ local function select_jobs(K, meta, limit)
     end
   end
   if keys then
-    save_keys(meta, keys)
+    save_keys(keys)
   end
   if payload_keys[1] then
     local payloads, last = redis.call('MGET', unpack(payload_keys)), #payload_keys

@@ -92,6 +92,21 @@ def test_busy_workers_do_not_turn_held_jobs_into_a_backlog(line):
     assert line.size(JobState.READY) == 1
 
 
+def test_held_jobs_take_turns_with_other_jobs_when_workers_are_short(line):
+    set_rate(line)
+    flood = line.add_many(20, key="a")
+    order = claimed_ids(line)
+    others = line.add_many(3)
+    flood += line.add_many(2, key="a")
+
+    for _ in range(30):
+        line.age_key_rates(INTERVAL_MS)
+        order += claimed_ids(line, 1)
+
+    assert [job for job in order[:8] if job in others] == others
+    assert [job for job in order if job in flood] == flood
+
+
 def test_job_needs_both_a_slot_and_a_start(line):
     set_rate(line)
     _, second = line.add_many(2, key="a", key_limit=1)

@@ -131,27 +131,36 @@ end
 
 -- ready -> scheduled. The caller removes `entry` from `ready` and calls `count_held`. The job is due in an hour, so
 -- that it runs even if the keys above are damaged. It is due earlier if it expires before that.
-local function hold_job(K, entry, key, job_type, expires_at)
-  local id = entry_id(entry)
-  redis.call('ZADD', K.scheduled, text(math.min(NOW + HOLD_MS, deadline_of(expires_at))), id)
-  ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. key, redis.call('ZSCORE', K.ready, entry), entry))
+-- `job` has the record's `key`, `expires_at` and `held_seq`: a job that was held under a rate gets that place again.
+local function hold_job(K, entry, job_type, job)
+  local id, score = entry_id(entry), redis.call('ZSCORE', K.ready, entry)
+  if job.held_seq then
+    entry = ready_member(job.held_seq, id)
+    redis.call('HSET', record_key(id), 'seq', job.held_seq)
+  end
+  redis.call('ZADD', K.scheduled, text(math.min(NOW + HOLD_MS, deadline_of(job.expires_at))), id)
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'held:' .. job.key, score, entry))
   redis.call('HSET', record_key(id), 'state', 'scheduled', 'waits', 'key')
   count_state(job_type, 'ready', 'scheduled')
 end
 
 -- Returns whether a claim may start a job, and then uses a slot and a start of its key. `keys` collects the keys of one
 -- claim for `save_keys`.
-local function admit_job(K, meta, keys, id, key, limit)
+local function admit_job(K, meta, keys, id, job)
+  local key = job.key
   if meta['paused:' .. key] then
     return false
   end
   local rate = keys.rates[key]
   if not rate and meta.key_rate then
     local start, interval = next_start(meta, key)
-    rate = start and { start = start, interval = interval }
+    rate = start and { start = start, interval = interval,
+      has_held = meta.held and redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 }
     keys.rates[key] = rate
   end
-  if (rate and rate.start > NOW) or not take_slot(K, keys.slots, id, key, limit) then
+  -- A newer job must not take the start that a held one waits for.
+  if (rate and (rate.start > NOW or (rate.has_held and not job.held_seq)))
+      or not take_slot(K, keys.slots, id, key, job.key_limit) then
     return false
   end
   if rate then
@@ -161,7 +170,7 @@ local function admit_job(K, meta, keys, id, key, limit)
 end
 
 -- Ends a claim: counts the jobs that it has held, stores each key's last start, and sets the timers.
-local function save_keys(meta, keys)
+local function save_keys(keys)
   for key in pairs(keys.held) do
     count_held(key)
   end
@@ -169,8 +178,7 @@ local function save_keys(meta, keys)
     if rate.last then
       redis.call('SET', PREFIX .. 'rate:' .. key, string.format('%.3f', rate.last), 'PX', text(rate.interval + 1000))
     end
-    if (rate.last or rate.start > NOW)
-        and (keys.held[key] or (meta.held and redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1)) then
+    if rate.has_held or keys.held[key] then
       free_key_at(key, rate.start)
     end
   end
@@ -182,10 +190,11 @@ local function hold_paused_jobs(K, meta, entries, first)
   local keys, n = {}, 0
   for i = first, #entries, 2 do
     local entry, id = entries[i], entry_id(entries[i])
-    local state, seq, key, job_type, expires_at = unpack(read_record(id, 'seq', 'key', 'type', 'expires_at') or {})
+    local state, seq, key, job_type, expires_at, held_seq =
+      unpack(read_record(id, 'seq', 'key', 'type', 'expires_at', 'held_seq') or {})
     if key and meta['paused:' .. key] and state == 'ready' and ready_member(seq, id) == entry
         and deadline_of(expires_at) > NOW then
-      hold_job(K, entry, key, job_type, expires_at)
+      hold_job(K, entry, job_type, { key = key, expires_at = expires_at, held_seq = held_seq })
       redis.call('ZREM', K.ready, entry)
       keys[key], n = true, n + 1
     end
@@ -196,8 +205,8 @@ local function hold_paused_jobs(K, meta, entries, first)
   return n
 end
 
--- Returns a new member of `ready` for a job of a resumed key. At their old places, all its jobs would run before those
--- of other keys. They take turns under a name that no key can have, and later jobs of the key go behind them.
+-- Returns a new member of `ready` for a held job. At their old places, all held jobs of its key would run before the
+-- jobs of other keys. They take turns under a name that no key can have, and later jobs of the key go behind them.
 local function take_new_turn(K, meta, id, priority, key)
   local place = take_turn(K, meta, id, redis.call('HINCRBY', K.meta, 'seq', 1), priority, key .. '\n')
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'turns', 'GT', text(place), ready_score(priority) .. ':' .. key))
@@ -205,9 +214,10 @@ local function take_new_turn(K, meta, id, priority, key)
   return ready_member(place, id)
 end
 
--- scheduled -> ready. Returns the held jobs of a key that its limits allow, to their old places. It looks at `budget` jobs
--- at most, and returns the rest of the budget.
-local function return_jobs_of_key(K, meta, key, budget)
+-- scheduled -> ready. Returns the held jobs of a key that its limits allow, to their old places. They take a new turn
+-- after a pause, and under a rate if other jobs wait (`is_busy`): neither leaves slots to other keys as a limit does.
+-- It looks at `budget` jobs at most, and returns the rest of the budget.
+local function return_jobs_of_key(K, meta, key, budget, is_busy)
   local held, used = PREFIX .. 'held:' .. key, int_or_zero(redis.pcall('SCARD', PREFIX .. 'slots:' .. key))
   local start, interval = next_start(meta, key)
   if start and start > NOW then
@@ -230,11 +240,14 @@ local function return_jobs_of_key(K, meta, key, budget)
         break
       end
       used, start = used + 1, start and start + interval
-      local is_flood = meta['resumed:' .. key] and not limit and not start
+      local is_flood = (start and is_busy) or (meta['resumed:' .. key] and not limit and not start)
       redis.call('ZREM', K.scheduled, id)
       redis.call('ZADD', K.ready, ready_score(priority), is_flood and take_new_turn(K, meta, id, priority, key) or entry)
       redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT)
       redis.call('HDEL', record_key(id), 'waits')
+      if start then
+        redis.call('HSET', record_key(id), 'held_seq', seq)
+      end
       count_state(job_type, 'scheduled', 'ready')
     end
     redis.call('ZREM', held, entry)
@@ -248,13 +261,14 @@ local function return_held_jobs(K, meta)
   local freed_keys, budget = PREFIX .. 'freed_keys', 500
   -- Only a rate sets timers in the future.
   local due = meta.key_rate and int_or_zero(redis.pcall('ZCOUNT', freed_keys, '-inf', NOW_TEXT)) or budget
+  local is_busy = meta.key_rate and due > 0 and redis.call('ZCARD', K.ready) > 0
   for _ = 1, due do
     local key = ignore_damage(redis.pcall('ZPOPMIN', freed_keys))[1]
     if not key then
       return
     end
     if not meta['paused:' .. key] then
-      budget = return_jobs_of_key(K, meta, key, budget)
+      budget = return_jobs_of_key(K, meta, key, budget, is_busy)
     end
     if budget == 0 and redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 then
       ignore_damage(redis.pcall('ZADD', freed_keys, 'NX', NOW_TEXT, key))

@@ -9,9 +9,11 @@ from leaseforge.core.transitions.job_actions import requeue_job
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
 from leaseforge.model.jobs import JobState, Members
 from tests.support.audit import audit_all
+from tests.support.bulk_steps import Runner
 
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 HOUR = timedelta(hours=1)
@@ -138,3 +140,12 @@ def test_invalid_value_is_refused_by_name(expires):
         named_job("work", expires=expires)
 
     assert [problem.field for problem in refused.value.problems] == ["expires"]
+
+
+def test_moved_job_keeps_its_time(line):
+    before = line.job(line.add(tags=("moves",), expires_ms=HOUR_MS))
+
+    Runner(line).do("move", change=BulkChange("other"), tag="moves")
+
+    after = line.job(before.id)
+    assert (after.queue, after.expires_at) == ("other", before.expires_at)

@@ -12,6 +12,7 @@ from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
 from leaseforge.model.jobs import JobState, Members
+from leaseforge.model.steps import StepKind, Wait
 from tests.support.audit import audit_all
 from tests.support.bulk_steps import Runner
 
@@ -149,3 +150,11 @@ def test_moved_job_keeps_its_time(line):
 
     after = line.job(before.id)
     assert (after.queue, after.expires_at) == ("other", before.expires_at)
+
+
+def test_job_with_a_step_does_not_expire(line):
+    job_id = line.add(expires_ms=60_000)
+
+    line.settle(line.claim_one(), Outcome.SUSPEND, wait=Wait(StepKind.SLEEP, "nap", HOUR_MS))
+
+    assert (line.state(job_id), line.job(job_id).expires_at) == (JobState.SCHEDULED, None)

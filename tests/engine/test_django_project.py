@@ -79,7 +79,7 @@ def test_worker_runs_all_tasks_and_queues_and_reports_each_failure_once(manage, 
         settings.write(SENTRY_SETUP)
     failing = [client.enqueue(f"shop.tasks.{name}") for name in ("fail", "fail_here")]
     others = [client.enqueue("shop.tasks.postpone"), client.enqueue("shop.tasks.django_def", queue="declared")]
-    others += [client.enqueue(name, queue="own") for name in ("own_isolated", "own_async")]
+    others += [client.enqueue(name, queue="own") for name in ("own_isolated", "beside_the_views")]
 
     # With --max-jobs the worker is a new process that does not run manage.py.
     options = ["--concurrency", "1", "--max-jobs", "100", "--settings", "site_settings"]

@@ -1,9 +1,16 @@
 """All tasks and queues of a Django project, for `manage.py leaseforge worker`. Importing this module sets up Django."""
 
+from importlib import import_module
+
+from django.conf import settings
+
 from leaseforge.django.discovery import find_django_tasks, find_own_objects, import_task_modules
 from leaseforge.django.settings import declared_queues
 
 import_task_modules()
+# Celery's worker imports the views too, so projects have tasks in modules that only views import.
+if urls := getattr(settings, "ROOT_URLCONF", None):
+    import_module(urls)
 # A worker runs the tasks that it finds among the variables of a module.
 globals().update(find_own_objects() | find_django_tasks())
 QUEUES = declared_queues()

@@ -18,7 +18,7 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
     """Passes its arguments to the `leaseforge` command."""
 
     help = "Runs a leaseforge command. `worker` and `dev` run the tasks of all installed apps."
-    requires_system_checks = ()  # they import all views, which a worker does not need
+    requires_system_checks = ()  # a check for the web server must not stop a worker
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Takes all arguments as they are."""

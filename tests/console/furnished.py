@@ -52,6 +52,7 @@ class Texts:
     log: str = "on the way"
     tracestate: str = "shop=1"
     tag: str = "eu"
+    search: tuple[str, ...] = ()
     unique_key: str = "invoice"
     producer: str = "checkout"
     error_kind: str = "GatewayTimeout"
@@ -71,6 +72,7 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
             type=texts.type,
             queue=queue,
             tags=(texts.tag,) if texts.tag else (),
+            search=texts.search,
             unique_key=f"{texts.unique_key}{queue}{number}"[:200],
             created_by=texts.producer,
             traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",

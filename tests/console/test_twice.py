@@ -51,6 +51,7 @@ TYPED: Mapping[str, str] = {
     "name": "some-name",
     "type": "echo",
     "queue": "ready",
+    "key": "acme",
     "reason": "because",
     "lifetime": "3600",
 }
@@ -106,6 +107,8 @@ def stored(redis_url: str) -> dict[str, Any]:
     # Background loops create the record of a queue without setting anything.
     found = {name: value for name, value in found.items() if not name.endswith(":meta") or any(value)}
     for name, value in found.items():
+        if ":token:" in name:
+            value.pop(b"last_used_at", None)
         if ":schedule:" in name:
             del value[b"rev"]  # counts writes, even of the same values
     return {name: value for name, value in found.items() if ":session:" not in name or _stands(found, value)}

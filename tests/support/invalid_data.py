@@ -7,7 +7,7 @@ from leaseforge.core.transitions.enqueue import store_jobs
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
 
-_NAMES = ("type", "tags", "unique_key", "created_by")
+_NAMES = ("type", "tags", "search", "unique_key", "created_by")
 
 
 def store_unchecked_job(payload: Any = None, **fields: Any) -> Plan[str]:

@@ -1,4 +1,7 @@
-"""Each action through every entrance: the console's forms, the API, and the TaskForge routes."""
+"""Each action through every entrance: the console's forms, the API, and the TaskForge routes.
+
+Each is tried by a limited account and a limited token too. `test_queue_limits.py` has the reads and gRPC.
+"""
 
 import re
 from typing import NamedTuple
@@ -11,19 +14,19 @@ from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import get_operation
 from leaseforge.model.validation import new_job
 from leaseforge_api.action_access import RULE
+from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.access.route_access import AUDIT, PERMISSION
 from leaseforge_auth.accounts.store import read_account
-from leaseforge_auth.audit.entries import Result, decode
-from leaseforge_auth.audit.store import read_entries_after
-from leaseforge_auth.errors import NotPermitted
+from leaseforge_auth.audit.entries import Result
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.catalog import ActionRule, QueueFrom
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.incidents.store import get_incident
 from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.api.test_routes import ROUTES
+from tests.console.browsing import words
 from tests.console.conftest import PASSWORD
 from tests.console.test_twice import browser, changes, settled, stored
+from tests.control.actions.limited import audit_entry, check_refusal, create_token, limit_root
 
 BULK = "jobs:write dlq:write delayed:write"
 JOB, QUEUE, SCHEDULE = "/jobs/{job_id}", "/queues/{queue}", "/schedules/{schedule}"
@@ -165,7 +168,7 @@ async def queue_of(store, subject, form):
 
 
 @pytest.mark.parametrize(("row", "entrance"), ENTRANCES)
-async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
+async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other_queues(
     row, entrance, installation, app, store, redis_url, tokens, monkeypatch
 ):
     method, path = entrance.split()
@@ -180,36 +183,35 @@ async def test_an_action_names_its_queue_before_it_acts_and_is_audited(
     bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
     body = row.body and {name: form.fields[name] if value is ... else value for name, value in row.body.items()}
     monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)  # all cases share one account
-    authorized = []
+    queue = "*" if opt[RULE].queue is QueueFrom.NONE else row.queue
+    limited_token = await create_token(store, ["other", "dead.*"])
 
-    def refuse(_context, *queues):
-        authorized.extend(queues)
-        raise NotPermitted("another queue")
-
-    async def send():
+    async def send(headers):
         if is_form:
             return await visitor.post(form.action, form.fields)
         url = path.replace("*", "{}").format(*subject.values())
         url += "?q=queue:ready&payloads=true" if method == "GET" else ""
-        return await visitor.client.request(method, url, json=body, headers=bearer)
+        return await visitor.client.request(method, url, json=body, headers=headers)
 
     async with browser(app, installation.cookies) as visitor:
-        if opt[RULE].queue not in (QueueFrom.NONE, QueueFrom.CALLER):
+        if opt[RULE].queue is QueueFrom.CALLER:
+            limit_root(redis_url, ["other"], Role.OPERATOR)
+        else:
+            limit_root(redis_url, ["other", "dead.*"])
+            queue = queue or await queue_of(store, subject, form)
             before = await settled(redis_url) if "operation_id" in subject else stored(redis_url)
-            with monkeypatch.context() as patch:
-                patch.setattr(ActionContext, "authorize", refuse)
-                assert (await send()).status_code == 403
-            assert authorized == [row.queue or await queue_of(store, subject, form)]
+            for headers in [bearer] if path.startswith("/console") else [bearer, limited_token]:
+                await check_refusal(store, await send(headers), queue, opt[RULE].audit)
             assert changes(before, stored(redis_url)) == {}
-        answer = await send()
+            limit_root(redis_url, None if queue == "*" else [queue])
+        answer = await send(bearer)
 
-    assert answer.status_code < 400, answer.text
+    assert answer.status_code < 400, words(answer.text)
     assert (opt.get(AUDIT, ""), " ".join(opt.get(PERMISSION, ()))) == (row.audit, row.permissions)
     if not row.audit:
         assert "x-audit-id" not in answer.headers
         return
-    entries = [decode(each.body) for each in (await store.run(read_entries_after(0))).entries]
-    outcome = [entry for entry in entries if entry.id == answer.headers["x-audit-id"]][-1]
+    outcome = await audit_entry(store, answer)
     # The furnished alert rule has no destination, so the console reports its test as failed.
     is_failed_alert = is_form and row.audit == "alert.test"
     assert (outcome.action, outcome.user) == (row.audit, "root")

@@ -11,10 +11,10 @@ from django.utils import timezone
 
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
 from leaseforge.django import compat
+from leaseforge.django.aliases import JOB_OPTIONS, client_for, is_own_backend
 from leaseforge.django.compat import TaskContext, TaskResultStatus, normalize_json, signals, task_backends
 from leaseforge.django.options import options_of
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
-from leaseforge.django.settings import JOB_OPTIONS, client_for, is_own_backend
 from leaseforge.model.jobs import JobRef, NewJob
 from leaseforge.model.payloads import encode_json
 from leaseforge.model.retry_policy import Retry, RetryPolicy

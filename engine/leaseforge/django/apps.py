@@ -9,7 +9,7 @@ from django.core.signals import setting_changed
 from django.db import connection, transaction
 
 from leaseforge.client import default
-from leaseforge.django.settings import default_options
+from leaseforge.django.aliases import default_options
 
 
 class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types

@@ -14,6 +14,7 @@ from django.utils.module_loading import autodiscover_modules
 from leaseforge.client import Client
 from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_checked_jobs
 from leaseforge.django.adapter import adapt
+from leaseforge.django.aliases import check_options, client_for
 from leaseforge.django.apps import OnCommit
 from leaseforge.django.compat import (
     BaseTaskBackend,
@@ -24,7 +25,6 @@ from leaseforge.django.compat import (
     signals,
 )
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
-from leaseforge.django.settings import check_options, client_for
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobRef, NewJob
 from leaseforge.store.call import Call, Plan

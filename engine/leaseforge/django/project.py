@@ -4,8 +4,8 @@ from importlib import import_module
 
 from django.conf import settings
 
+from leaseforge.django.aliases import declared_queues
 from leaseforge.django.discovery import find_django_tasks, find_own_objects, import_task_modules
-from leaseforge.django.settings import declared_queues
 
 import_task_modules()
 # Celery's worker imports the views too, so projects have tasks in modules that only views import.

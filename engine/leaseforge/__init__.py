@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from leaseforge.tasks.enqueuer import JobHandle as JobHandle
     from leaseforge.tasks.errors import PermanentFailure as PermanentFailure, TaskError as TaskError
     from leaseforge.tasks.middleware import Middleware as Middleware
+    from leaseforge.tasks.steps import AsyncSteps as AsyncSteps, Steps as Steps
     from leaseforge_worker.program import Worker as Worker
 
 _EXPORTS = {
@@ -125,6 +126,7 @@ _EXPORTS = {
     "leaseforge.tasks.enqueuer": ("JobHandle",),
     "leaseforge.tasks.errors": ("PermanentFailure", "TaskError"),
     "leaseforge.tasks.middleware": ("Middleware",),
+    "leaseforge.tasks.steps": ("AsyncSteps", "Steps"),
     "leaseforge_worker.program": ("Worker",),
 }
 """The public names of each module."""

@@ -97,6 +97,7 @@ class ManualAttempts(Attempts):
             Registry([]),
             RetryPolicy(),
             slots=slots,
+            submit_step=lambda *_request: None,
             settlements=SettlementQueues(ClaimedJobs()),
             slots_exhausted=lambda: None,
             monitor=Monitor(),

@@ -7,6 +7,7 @@ from leaseforge.model.jobs import Options
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry
+from leaseforge.testing.memory_steps import MemorySteps
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -51,6 +52,7 @@ class Runner:
             defaults or RetryPolicy(),
             slots=Slots(count=slots, batch_size=1, selection=QueueSelection(("default",)), claimed_jobs=ClaimedJobs()),
             stop_timeout_s=stop_timeout_s,
+            submit_step=lambda _job, request, deliver: MemorySteps({}).answer(request, deliver),
             settlements=settlements,
             slots_exhausted=self._count_exhausted,
             monitor=monitor,

@@ -1,6 +1,7 @@
 """Connects the parts that run jobs, and decides what happens when a job is cancelled or loses its lease."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -19,6 +20,7 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
 from leaseforge_worker.loops.progress_reporter import ProgressReporter
+from leaseforge_worker.loops.step_sender import StepSender
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.recycling import RecyclingLimits
@@ -68,6 +70,13 @@ class JobRunner:
         limits = None
         if settings.is_recycled:
             limits = RecyclingLimits(max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb, recycle=recycle)
+        self._steps = StepSender(
+            store=store,
+            stop_cancelled=self.stop_cancelled,
+            stop_fenced=partial(self.stop_fenced, at="step"),
+            forward=forwarder.forward_soon,
+            monitor=monitor,
+        )
         self.attempts = Attempts(
             tasks,
             settings.policy,
@@ -79,6 +88,7 @@ class JobRunner:
             slots_exhausted=slots_exhausted,
             monitor=monitor,
             stop_timeout_s=settings.stop_timeout_s,
+            submit_step=self._steps.submit,
             is_published=self._is_published,
             verbose=verbose,
             traces=traces,
@@ -140,12 +150,12 @@ class JobRunner:
         else:
             self.attempts.stop(job, Stop.CANCELLED)
 
-    def stop_fenced(self, job: ClaimedJob) -> None:
+    def stop_fenced(self, job: ClaimedJob, at: str = "renew") -> None:
         """Stops a job that another worker has claimed. Its result here does not count."""
         if job.ended or job.stop is Stop.FENCED:
             return  # Redis also refuses the settlement of an ended attempt
         self._metrics.fenced += 1
-        log.warning(log_events.JOB_FENCED, at="renew", **job.log_fields)
+        log.warning(log_events.JOB_FENCED, at=at, **job.log_fields)
         self.claimed_jobs.discard(job)
         if self.slots.remove(job):
             job.ended = True
@@ -177,6 +187,7 @@ class JobRunner:
     def close(self) -> None:
         """Ends timers, idle threads and child processes."""
         self.attempts.close()
+        self._steps.close()
         self.slots.close()
 
     async def _is_published(self, job_type: str) -> bool:

@@ -3,15 +3,18 @@
 import time
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 from leaseforge.client.url import find_redis_url
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queues, list_queues
 from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.core.transitions.job_actions import promote_call
+from leaseforge.core.transitions.steps import skip_step
 from leaseforge.core.transitions.worker import sweep_call
+from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobState, Seconds, to_ms
+from leaseforge.model.steps import SignalTooLate, StepNotFound
 from leaseforge.store.sync_store import SyncStore, connect_sync
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask
@@ -69,8 +72,9 @@ class Worker(BaseWorker):
     def run_until_idle(self, *, timeout: Seconds = 30, skip_delays: bool = False) -> None:
         """Blocks until no job of the worker's queues is ready or running, follow-ups and batches included.
 
-        With `skip_delays`, scheduled jobs and retries also run at once. Jobs of paused queues keep waiting. A worker
-        that was not started runs only during this call. Raises TimeoutError, and the errors of `run`.
+        With `skip_delays`, scheduled jobs, retries and sleeping jobs also run at once. Jobs of paused queues keep
+        waiting. A worker that was not started runs only during this call.
+        Raises TimeoutError, and the errors of `run`.
         """
         timeout_s = to_ms(timeout, "timeout") / 1000
         with self if self._thread is None else nullcontext(), connect_sync(self._settings.redis_url) as store:
@@ -114,13 +118,17 @@ def _check_arguments(tasks: object, app: object) -> None:
 
 
 def _promote_delayed(store: SyncStore, queue: str) -> None:
-    """Makes one page of scheduled jobs and one of retrying jobs ready, except those that wait for other jobs."""
+    """Makes one page of scheduled jobs and one of retrying jobs ready, and ends sleeps. Other waits go on."""
     for state in _DELAYED:
         skipped = 0
         while jobs := store.run(list_jobs(queue, state, offset=skipped)).items:
-            delayed = [job for job in jobs if job.waits_for is None]
+            delayed = [job for job in jobs if job.waits_for in (None, "sleep")]
             for job in delayed:
-                store.run(promote_call(queue, job.id, action_id=uuid.uuid4().hex))
+                if job.waits_for and job.step:
+                    with suppress(JobNotFound, StepNotFound, SignalTooLate):  # it has woken meanwhile
+                        store.run(skip_step(job.id, job.step, queue=queue))
+                else:
+                    store.run(promote_call(queue, job.id, action_id=uuid.uuid4().hex))
             if delayed:
                 break
             skipped += len(jobs)

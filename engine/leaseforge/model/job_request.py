@@ -192,6 +192,8 @@ class NewJob(Generic[Out]):
     """For the idempotency key: the position of the job, if the key covers a whole list."""
     debounce_ms: int | None = None
     debounce_for_ms: int | None = None
+    has_chosen_id: bool = field(default=False, compare=False, repr=False)
+    """True if the caller chose the id."""
     expires_ms: int | None = None
     expires_at: datetime | None = None
 

@@ -91,6 +91,7 @@ def new_job(
         key_limit,
     )
     job.debounce_ms, job.debounce_for_ms = debounce_ms, debounce_for_ms
+    job.has_chosen_id = id is not None
     job.expires_ms, job.expires_at = expires_ms, expires_at
     check_job(job)
     if idempotency_key is not None and not isinstance(payload, _ENCODED):

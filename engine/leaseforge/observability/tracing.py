@@ -4,8 +4,8 @@ Spans are created in programs that have a tracer provider: their own, or the one
 """
 
 import sys
-from collections.abc import MutableMapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, MutableMapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -73,6 +73,12 @@ def trace_enqueue(jobs: Sequence[NewJob]) -> AbstractContextManager[Enqueueing]:
         return _Untraced(jobs)
     enqueueing: AbstractContextManager[Enqueueing] = spans.Enqueue(jobs)
     return enqueueing
+
+
+def trace_step(job_id: str, name: str) -> AbstractContextManager[Callable[[BaseException], None]]:
+    """Returns a context manager that records the span `task.step`. It yields a function that marks it as failed."""
+    spans = _spans_module()
+    return nullcontext(lambda _error: None) if spans is None else spans.step(job_id, name)
 
 
 def enter_span(traceparent: str, tracestate: str) -> None:

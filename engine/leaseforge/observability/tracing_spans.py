@@ -6,7 +6,8 @@ results or secrets.
 
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final, Self
 
@@ -118,6 +119,21 @@ def failed(span: Span, kind: str, message: str) -> None:
         line = first_line(redact_and_cut(message, limits.MAX_MESSAGE_BYTES))
         kind = f"{kind}: {truncate(_VALUES.sub('…', line), limits.GROUP_TEXT_BYTES)}"
     span.set_status(Status(StatusCode.ERROR, kind))
+
+
+@contextmanager
+def step(job_id: str, name: str) -> Iterator[Callable[[BaseException], None]]:
+    """See leaseforge.observability.tracing.trace_step."""
+
+    def record_error(error: BaseException) -> None:
+        with suppress(Exception):  # its message may be unreadable
+            failed(span, type(error).__name__, str(error))
+
+    about = facts(job_id, "step", {"leaseforge.step": name})
+    with tracer().start_as_current_span(
+        "task.step", attributes=about, record_exception=False, set_status_on_exception=False
+    ) as span:
+        yield record_error
 
 
 class Enqueue:

@@ -17,6 +17,8 @@ from leaseforge.tasks.definition import AnyTask, Payload, Result, Task, build_jo
 if TYPE_CHECKING:  # `default` needs Python 3.13 at run time
     import typing_extensions
 
+    from leaseforge.tasks.step_runner import StepRunner
+
     State = typing_extensions.TypeVar("State", default=Any)
 else:
     State = TypeVar("State")
@@ -60,6 +62,15 @@ class RunState(Protocol):
     @property
     def lease_at_risk(self) -> bool:
         """See Context.lease_at_risk."""
+        ...
+
+    @property
+    def steps(self) -> "StepRunner | None":
+        """The steps of the attempt, if the task uses any."""
+        ...
+
+    def open_steps(self) -> "StepRunner":
+        """Returns `steps`, which the first call creates."""
         ...
 
     def follow_up(self, job: NewJob) -> None:
@@ -248,15 +259,7 @@ class Context(Generic[State]):
         return build_job(task, payload, options, default_queue=self._claimed.queue)
 
     def _follow_up(self, job: NewJob) -> JobRef[Any]:
-        if job.durability is not Durability.LOCAL:
-            raise BadInput([FieldProblem("durability", "is not available for follow-up jobs: use Client.enqueue")])
-        traceparent, tracestate = job.traceparent, job.tracestate
-        if traceparent is None:
-            traceparent, tracestate = tracing.current_span() or (self._claimed.traceparent, self._claimed.tracestate)
-        claimed = self._claimed
-        job = replace(job, parent=Parent(claimed.id, claimed.queue, claimed.type), root=claimed.root or claimed.id)
-        # Without the task, because a child process sends its jobs to the worker as data.
-        self._run.follow_up(replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None))
+        self._run.follow_up(as_follow_up(job, self._claimed))
         return JobRef(job.id, job.queue, created=True, task=job.task)
 
     def progress(self, percent: float, note: str = "") -> None:
@@ -280,6 +283,18 @@ class Context(Generic[State]):
         if not isinstance(text, str):
             raise BadInput([FieldProblem("text", "must be a string")])
         self._run.add_log_line(redact_and_cut(text, limits.MAX_LOG_LINE_BYTES))
+
+
+def as_follow_up(job: NewJob, claimed: Claim) -> NewJob:
+    """Returns the job with its parent and its trace. Raises BadInput."""
+    if job.durability is not Durability.LOCAL:
+        raise BadInput([FieldProblem("durability", "is not available for follow-up jobs: use Client.enqueue")])
+    traceparent, tracestate = job.traceparent, job.tracestate
+    if traceparent is None:
+        traceparent, tracestate = tracing.current_span() or (claimed.traceparent, claimed.tracestate)
+    job = replace(job, parent=Parent(claimed.id, claimed.queue, claimed.type), root=claimed.root or claimed.id)
+    # Without the task, because a child process sends its jobs to the worker as data.
+    return replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None)
 
 
 def _to_datetime(ms: int) -> datetime:

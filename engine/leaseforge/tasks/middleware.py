@@ -46,9 +46,9 @@ class Middleware:
     def error(self, ctx: Context, error: BaseException) -> Awaitable[None] | None:
         """Called with the exception of the task or of an inner hook, innermost middleware first.
 
-        If the attempt is stopped, the exception is a CancelledError or Interrupted. After a successful `before`,
-        exactly one of `after` and `error` is called. An exception raised here is only logged. No hook is called if the
-        payload cannot be decoded.
+        If the attempt is stopped or waits at a step, the exception is a CancelledError or Interrupted. After a
+        successful `before`, exactly one of `after` and `error` is called. An exception raised here is only logged. No
+        hook is called if the payload cannot be decoded.
         """
         return None
 
@@ -84,6 +84,7 @@ def _wrap_async(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
                 await _await_if_needed(layer.before(ctx))
                 entered.append(layer)
             result = await handler(ctx, payload)
+            _check_steps(ctx)
             while entered:
                 await _await_if_needed(entered.pop().after(ctx, result))
         except GeneratorExit:  # the event loop was closed, so that nothing can be awaited
@@ -92,7 +93,7 @@ def _wrap_async(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
             while entered:
                 layer = entered.pop()
                 try:
-                    await _await_if_needed(layer.error(ctx, error))
+                    await _await_if_needed(layer.error(ctx, _error_for_hooks(ctx, error)))
                 except GeneratorExit:
                     raise
                 except BaseException as hook_error:
@@ -111,6 +112,7 @@ def _wrap_sync(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
                 _refuse_awaitable(layer.before(ctx), layer)
                 entered.append(layer)
             result = handler(ctx, payload)
+            _check_steps(ctx)
             while entered:
                 layer = entered.pop()
                 _refuse_awaitable(layer.after(ctx, result), layer)
@@ -118,13 +120,23 @@ def _wrap_sync(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
             while entered:
                 layer = entered.pop()
                 try:
-                    _refuse_awaitable(layer.error(ctx, error), layer)
+                    _refuse_awaitable(layer.error(ctx, _error_for_hooks(ctx, error)), layer)
                 except BaseException as hook_error:
                     _log_hook_error(layer, ctx, hook_error)
             raise
         return result
 
     return run
+
+
+def _check_steps(ctx: Context) -> None:
+    """If a step has ended the attempt, the task's result does not count, so `after` must not see it."""
+    if (steps := ctx._run.steps) is not None:
+        steps.check_end()
+
+
+def _error_for_hooks(ctx: Context, error: BaseException) -> BaseException:
+    return error if (steps := ctx._run.steps) is None else steps.error_for_hooks(error)
 
 
 async def _await_if_needed(returned: object) -> None:

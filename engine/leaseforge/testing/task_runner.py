@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
@@ -14,15 +14,21 @@ from leaseforge.model.job_options import named_job
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
 from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.steps import Step
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, Task, build_job
 from leaseforge.tasks.django_connections import share_async_connections, share_connections
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_runner import Deliver, StepRequest
+from leaseforge.tasks.step_values import Suspension
+from leaseforge.testing.memory_steps import MemorySteps
+from leaseforge_worker.jobs.buffers import ProgressBuffer
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.jobs.steps import POSTPONED
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.queue_order import QueueSelection
@@ -46,11 +52,12 @@ class TaskResult:
     """The result of an attempt.
 
     `state` is the state of the job after it: completed, retrying, dead or cancelled. `reason` says why the job is dead
-    (attempts_exhausted, permanent, bad_payload, bad_result, result_too_large). `retry_in` is the seconds before the
-    next attempt. `result` is the return value of the task, `stored` its encoded form. `error` is the stored error,
+    (attempts_exhausted, permanent, bad_payload, bad_result, result_too_large, step_failed, bad_step). `retry_in` is the
+    seconds before the next attempt.
+    `result` is the return value of the task, `stored` its encoded form. `error` is the stored error,
     `exception` the original one.
     `follow_ups` are the jobs that the attempt enqueued; there are none if it did not complete. `progress` is the last
-    progress, `log` has the log lines.
+    progress, `log` has the log lines. `steps` are the steps that ran or waited, `children` the jobs that they started.
     """
 
     state: JobState
@@ -64,6 +71,8 @@ class TaskResult:
     follow_ups: tuple[NewJob, ...] = ()
     progress: Progress | None = None
     log: tuple[str, ...] = ()
+    steps: tuple[Step, ...] = ()
+    children: tuple[NewJob, ...] = ()
 
     def raise_if_failed(self) -> "TaskResult":
         """Returns the result if the attempt completed. Otherwise raises the task's exception or TaskNotCompleted."""
@@ -88,6 +97,7 @@ async def run_task_async(
     lease_at_risk: bool = False,
     members: Members | None = None,
     batch: str | None = None,
+    steps: Mapping[str, object] | None = None,
     **options: Unpack[JobOptions],
 ) -> TaskResult:
     """Runs one attempt of a task as a worker does, with payload decoding, middleware, timeout and retry rules.
@@ -100,19 +110,48 @@ async def run_task_async(
     `members` becomes `ctx.members`. `batch` makes the job a member of a batch with this id, for `ctx.add_to_batch`.
     In a Django test, the task uses the test's database connections, so it sees the rows of its transaction.
 
-    Raises BadInput or TaskError.
+    A task with steps starts again after each step, and its sleeps are skipped. `steps` gives outcomes by name, such as
+    the value of a signal. They also replace the functions of `run`.
+
+    Raises BadInput, TaskError, or TaskNotCompleted for a wait without an outcome.
     """
     job = _build_job(task, payload, options)
     lease_s = 0.0 if lease_at_risk else _LEASE_S
-    claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
-    claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
-    if cancelled:
-        claimed_job.stop = Stop.CANCELLED
-    recorder = _Recorder()
-    local_task = job.task.copy(isolation=None)
+    recorder, memory = _Recorder(), MemorySteps(steps or {})
+    registry = Registry([job.task.copy(isolation=None)], app=App(middleware=[recorder, *middleware]))
+    progress = ProgressBuffer()  # of all attempts
     async with share_async_connections():
-        await _run_attempt(claimed_job, Registry([local_task], app=App(middleware=[recorder, *middleware])), state)
-    return _task_result(claimed_job, recorder)
+        while True:
+            claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
+            claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
+            if cancelled:
+                claimed_job.stop = Stop.CANCELLED
+            await _run_attempt(claimed_job, registry, state, memory)
+            _copy_progress(claimed_job.progress, progress)
+            if not _continues(claimed_job, memory):
+                return _task_result(claimed_job, recorder, memory, progress)
+            attempt, failures, fence, recorder.exception = attempt + 1, 0, fence + 1, None
+
+
+def _continues(claimed_job: ClaimedJob, memory: MemorySteps) -> bool:
+    """Returns whether the attempt ended at a step, so that the task must start again. Ends its wait."""
+    steps = claimed_job.steps
+    if steps is None or claimed_job.stop is not None:
+        return False
+    if not isinstance(steps.end, Suspension):
+        return claimed_job.end is POSTPONED or (steps.end is None and steps.is_stopped)
+    if not memory.end_wait(steps.end):
+        name = steps.end.wait.name
+        raise TaskNotCompleted(f"the task waits at step {name!r}: give its outcome with steps={{{name!r}: ...}}")
+    return True
+
+
+def _copy_progress(source: ProgressBuffer | None, target: ProgressBuffer) -> None:
+    if source is not None and (update := source.next_update()) is not None:
+        for line in update.lines:
+            target.add_log_line(line)
+        if update.progress is not None:
+            target.set_progress(*update.progress)
 
 
 def _build_job(task: AnyTask | NewJob, payload: Any, options: JobOptions) -> NewJob:
@@ -170,9 +209,15 @@ class _Recorder(Middleware):
         self.exception = error
 
 
-async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: object) -> None:
+async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: object, memory: MemorySteps) -> None:
     queue, claimed_jobs = claimed_job.claim.queue, ClaimedJobs()
     settlements = SettlementQueues(claimed_jobs)
+
+    def submit_step(job: ClaimedJob, request: StepRequest, deliver: Deliver) -> None:
+        if request.name:
+            job.reset_failures()
+        memory.answer(request, deliver, restart=job.steps is not None and not job.steps.is_parallel)
+
     # Nothing sends progress here, so either event marks the end of the attempt.
     ended = settlements.wakeups[queue] = settlements.progress_due
     attempts = Attempts(
@@ -181,6 +226,7 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
         state=state,
         slots=Slots(count=1, batch_size=1, selection=QueueSelection((queue,)), claimed_jobs=claimed_jobs),
         stop_timeout_s=_STOP_TIMEOUT_S,
+        submit_step=submit_step,
         settlements=settlements,
         slots_exhausted=lambda: None,
         monitor=Monitor(types=frozenset(registry.names())),
@@ -218,11 +264,13 @@ def _claim(job: NewJob, attempt: int, failures: int, fence: int, members: Member
     )
 
 
-def _task_result(claimed_job: ClaimedJob, recorder: _Recorder) -> TaskResult:
+def _task_result(
+    claimed_job: ClaimedJob, recorder: _Recorder, memory: MemorySteps, progress: ProgressBuffer
+) -> TaskResult:
     settlement = claimed_job.settlement
     if settlement is None:
         raise AssertionError("an attempt without other workers always has a settlement")
-    report = claimed_job.progress.next_update() if claimed_job.progress is not None else None
+    report = progress.next_update()
     state, reason = _next_state(settlement, claimed_job.claim.failures + 1)
     failed = settlement.outcome is Outcome.FAIL
     return TaskResult(
@@ -237,6 +285,8 @@ def _task_result(claimed_job: ClaimedJob, recorder: _Recorder) -> TaskResult:
         follow_ups=settlement.follow_ups,
         progress=Progress(*report.progress) if report is not None and report.progress is not None else None,
         log=report.lines if report is not None else (),
+        steps=tuple(memory.steps),
+        children=tuple(memory.children),
     )
 
 

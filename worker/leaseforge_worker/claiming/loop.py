@@ -303,16 +303,18 @@ class ClaimLoop:
         del self._unanswered[exchange.lane]
 
     def _apply_settlements(self, exchange: Exchange, answer: ExchangeResult) -> None:
-        has_follow_ups_elsewhere = False
+        has_messages = False
         for job, settlement, code in zip(exchange.ended, exchange.settlements, answer.settled, strict=True):
             self._claimed_jobs.discard(job)
             if code is ResultCode.FENCED:
                 self._claimed_jobs.refused = (*self._claimed_jobs.refused, job)[-CHUNK:]
             elif settlement.follow_ups and any(follow_up.queue != self.queue for follow_up in settlement.follow_ups):
-                has_follow_ups_elsewhere = True
+                has_messages = True
+            else:
+                has_messages |= job.claim.is_child  # its reply, if the parent is in another queue
         self._recorder.settled(exchange.ended, exchange.settlements, answer)
         self._settle_singly = max(0, self._settle_singly - len(exchange.ended))
-        if has_follow_ups_elsewhere:
+        if has_messages:
             self._forward(self.queue)
 
     def _has_more(self, exchange: Exchange, answer: ExchangeResult) -> bool | None:

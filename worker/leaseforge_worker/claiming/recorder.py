@@ -24,6 +24,7 @@ _DEBUG_EVENTS = {
     JobState.COMPLETED: log_events.JOB_COMPLETED,
     JobState.RETRYING: log_events.JOB_RETRY_SCHEDULED,
     JobState.READY: log_events.JOB_RELEASED,
+    JobState.SCHEDULED: log_events.JOB_SUSPENDED,
     JobState.CANCELLED: log_events.JOB_CANCELLED,
 }
 
@@ -104,4 +105,6 @@ def _log_end(job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         log_fields["error_kind"] = settlement.error_kind
     if state is JobState.RETRYING:
         log_fields["delay_ms"] = settlement.delay_ms
+    if state is JobState.SCHEDULED and settlement.wait is not None:
+        log_fields |= {"step": settlement.wait.name, "waits_for": str(settlement.wait.kind)}
     log.debug(_DEBUG_EVENTS[state], attempt=job.claim.attempt, **log_fields)

@@ -35,6 +35,7 @@ from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import TaskReference, import_object
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth
 from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameWriter
 from leaseforge_worker.isolation.process import DUMP_SIGNAL
@@ -52,7 +53,9 @@ from leaseforge_worker.isolation.protocol import (
     ShowStack,
     Stack,
     Started,
+    StepAnswer,
     StopRun,
+    Suspended,
     TaskUnavailable,
     ToChild,
     decode_to_child,
@@ -60,6 +63,7 @@ from leaseforge_worker.isolation.protocol import (
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.error_copies import copy_error
 from leaseforge_worker.jobs.outcomes import Failure
+from leaseforge_worker.jobs.steps import end_with_steps
 from leaseforge_worker.runtime import forks
 from leaseforge_worker.runtime.event_loop import run_to_end
 from leaseforge_worker.runtime.interrupts import interruptible_main_thread
@@ -188,8 +192,8 @@ class Child:
                     raise BadFrame(f"the first frame is {type(message).__name__}")
                 return message
 
-    def _run(self, run: ChildRun, growth: MemoryGrowth) -> Returned | Raised:
-        """Runs one attempt. Returns its result or its failure."""
+    def _run(self, run: ChildRun, growth: MemoryGrowth) -> Returned | Suspended | Raised:
+        """Runs one attempt. Returns its result, its wait or its failure."""
         error: BaseException | None = None
         failure: Failure | None = None
         result: Any = None
@@ -215,10 +219,17 @@ class Child:
         must_replace = run.interrupted or isinstance(error, MemoryError) or growth.exceeds(run.isolation)
         if error is not None:
             failure = outcomes.failure_from(error, self._tasks.get(run.job.type))
-        body = failure or outcomes.encode_result(result)
+        body: bytes | Failure | Suspension = failure or outcomes.encode_result(result)
+        unused_steps = None
+        if run.steps is not None:
+            log_fields = {"job_id": run.job.id, "type": run.job.type, "queue": run.job.queue}
+            body = end_with_steps(run.steps, body, self._tasks.get(run.job.type), log_fields)
+            error, unused_steps = run.steps.error or error, run.steps.unused_steps
+        if isinstance(body, Suspension):
+            return Suspended(body, must_replace, unused_steps)
         if isinstance(body, Failure):
             return Raised(body.cut(), must_replace, [] if error is None else copy_error(error))
-        return Returned(body, run.follow_ups.take(), must_replace)
+        return Returned(body, run.follow_ups.take(), must_replace, unused_steps)
 
     def _call_handler(self, task: AnyTask, run: ChildRun, payload: Any) -> tuple[Any, BaseException | None]:
         """Calls the handler with new context variables. Returns its result and the error that it raised."""
@@ -253,8 +264,10 @@ class Child:
     def _handle(self, message: ToChild) -> None:
         match message:
             case Run():
-                self._current = ChildRun(message, self._writer)
+                self._current = ChildRun(message, self._writer, self._tasks[message.job.type])
                 self._runs.put(self._current)
+            case StepAnswer() if self._current is not None:
+                self._current.answer_step(message)
             case Renewed() if self._current is not None:
                 self._current.lease_until = message.lease_until
             case StopRun() if self._current is not None:
@@ -280,7 +293,11 @@ async def _call_async(
     try:
         try:
             run.handler_started(asyncio.current_task())
-            return await handler(context, payload), None
+            try:
+                return await handler(context, payload), None
+            finally:
+                if run.steps is not None:
+                    await run.steps.finish()
         finally:
             run.handler_ended()
     except BaseException as error:

@@ -1,21 +1,27 @@
 """One attempt in a child process: the state behind its Context, and its messages to the worker."""
 
 import asyncio
+import itertools
 import os
 import socket
 import threading
 import time
 
 from leaseforge.model.errors import AttemptEnded
-from leaseforge.model.jobs import NewJob
-from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, encode_frame
+from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.step_runner import Deliver, StepReply, StepRequest, StepRunner
+from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, StepAnswer, StepCall, encode_frame
 from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
 from leaseforge_worker.jobs.job import Stop
+from leaseforge_worker.jobs.steps import create_step_runner
 from leaseforge_worker.runtime import forks, stacks
 from leaseforge_worker.runtime.interrupts import deliver_pending, interrupt_thread
 
 SEND_EVERY_S = 0.1
 """Shortest time between two progress messages, so that a handler that reports often does not keep its worker busy."""
+_call_numbers = itertools.count()
+"""Numbers the StepCalls of all attempts, so that a late answer cannot reach the next job."""
 
 
 class FrameWriter:
@@ -44,7 +50,7 @@ class FrameWriter:
 class ChildRun:
     """One attempt: the state behind its Context. See leaseforge.tasks.context.RunState."""
 
-    def __init__(self, run: Run, writer: FrameWriter) -> None:
+    def __init__(self, run: Run, writer: FrameWriter, task: AnyTask) -> None:
         self.job = run.job
         self.isolation = run.isolation
         self.lease_until = run.lease_until
@@ -53,6 +59,10 @@ class ChildRun:
         self.cancelled = False
         self.interrupted = False
         self.ended = False
+        self.steps: StepRunner | None = None
+        self._definition = task
+        self._max_attempts = run.max_attempts
+        self._step_calls: dict[int, Deliver] = {}
         self._progress = ProgressBuffer()
         self._writer = writer
         self._sent_at = 0.0
@@ -67,8 +77,30 @@ class ChildRun:
         """See RunState."""
         return time.monotonic() >= self.lease_until
 
+    def open_steps(self) -> StepRunner:
+        """See RunState."""
+        if self.ended:
+            raise AttemptEnded("the attempt has ended: it cannot run steps any more")
+        if self.steps is None:
+            self.steps = create_step_runner(
+                self.job,
+                self,
+                self._definition,
+                max_attempts=self._max_attempts,
+                thread_id=self._thread_id,
+                send=self._send_step,
+            )
+        return self.steps
+
+    def answer_step(self, answer: StepAnswer) -> None:
+        """Delivers the worker's reply to the step that waits for it."""
+        if (deliver := self._step_calls.pop(answer.number, None)) is not None:
+            deliver(answer.reply)
+
     def follow_up(self, job: NewJob) -> None:
         """See RunState."""
+        if self.steps is not None:
+            self.steps.check_follow_up()
         if self.ended:
             raise AttemptEnded(f"the attempt has ended: {job.type!r} cannot follow it any more")
         self.follow_ups.add(job)
@@ -134,6 +166,14 @@ class ChildRun:
         self.ended = True
         self._progress.close()
         self.send_progress()
+
+    def _send_step(self, request: StepRequest, deliver: Deliver) -> None:
+        if self.ended:  # the worker would take it for a step of the next job
+            deliver(StepReply(ResultCode.FENCED))
+            return
+        number = next(_call_numbers)
+        self._step_calls[number] = deliver
+        self._writer.send(StepCall(number, request))
 
     def _cancel(self, task: asyncio.Task[object]) -> None:
         if self._task is task:

@@ -12,6 +12,7 @@ from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_runner import Deliver, StepRequest
 from leaseforge_worker.isolation.process import NOT_STARTED, Crashed, End, NotStarted, TaskProcess, what_killed
 from leaseforge_worker.isolation.protocol import (
     Begin,
@@ -27,7 +28,10 @@ from leaseforge_worker.isolation.protocol import (
     ShowStack,
     Stack,
     Started,
+    StepAnswer,
+    StepCall,
     StopRun,
+    Suspended,
     TaskUnavailable,
     ToChild,
 )
@@ -91,6 +95,7 @@ class ChildPool:
         loop: asyncio.AbstractEventLoop,
         started: Callable[[ClaimedJob], None],
         ended: Callable[[ClaimedJob, End], None],
+        send_step: Callable[[ClaimedJob, StepRequest, Deliver], None],
         is_tracing: bool = False,
     ) -> None:
         """`is_tracing`: child processes record traces. Raises TaskError for a task that they cannot import."""
@@ -102,6 +107,7 @@ class ChildPool:
         self._loop = loop
         self._started = started
         self._ended = ended
+        self._send_step = send_step
         self._waiting: dict[ClaimedJob, Isolation] = {}
         self._starting: set[_Child] = set()
         self._idle: list[_Child] = []
@@ -260,7 +266,8 @@ class ChildPool:
         self._busy[job] = child
         child.lease_until = _lease_until(job)
         claim = msgspec.structs.replace(job.claim, token="")  # a child process cannot settle its job
-        child.send(Run(claim, child.isolation, child.lease_until, job.trace.carried if job.trace else ("", "")))
+        trace = job.trace.carried if job.trace else ("", "")
+        child.send(Run(claim, child.isolation, child.lease_until, trace, job.policy.max_attempts if job.policy else 0))
         if self._renewal_timer is None:
             self._send_renewals()
 
@@ -287,7 +294,9 @@ class ChildPool:
                     job.add_log_line(line)
                 if message.progress is not None:
                     job.report_progress(*message.progress)
-            case Returned() | Raised():
+            case StepCall(number, request):
+                self._send_step(job, request, lambda reply: child.send(StepAnswer(number, reply)))
+            case Returned() | Suspended() | Raised():
                 if message.must_replace:
                     self._shut_down(child, "it cannot run another job")
                 else:

@@ -25,6 +25,7 @@ from leaseforge_worker.isolation.protocol import (
     FromChild,
     Raised,
     Returned,
+    Suspended,
     ToChild,
     decode_from_child,
     encode_frame,
@@ -233,7 +234,7 @@ class NotStarted:
     failure: Failure
 
 
-End = Returned | Raised | Crashed | NotStarted
+End = Returned | Suspended | Raised | Crashed | NotStarted
 
 
 def what_killed(process: TaskProcess | None, isolation: Isolation) -> Failure:

@@ -8,6 +8,8 @@ import msgspec
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.isolation import Isolation, TaskReference
+from leaseforge.tasks.step_runner import StepReply, StepRequest
+from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.jobs.error_copies import ErrorCopy
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.jobs.outcomes import Failure
@@ -48,6 +50,14 @@ class Run(msgspec.Struct, tag=True):
     isolation: Isolation
     lease_until: float
     trace: tuple[str, str] = ("", "")
+    max_attempts: int = 0
+
+
+class StepAnswer(msgspec.Struct, tag=True):
+    """To a child: the reply to its StepCall with this number."""
+
+    number: int
+    reply: StepReply
 
 
 class Renewed(msgspec.Struct, tag=True):
@@ -95,6 +105,13 @@ class ProgressFrame(msgspec.Struct, tag=True):
     progress: tuple[int, str] | None
 
 
+class StepCall(msgspec.Struct, tag=True):
+    """From a child: load or save steps of its job."""
+
+    number: int
+    request: StepRequest
+
+
 class Stack(msgspec.Struct, tag=True):
     """From a child: the stack of the handler, or '' if none runs."""
 
@@ -107,6 +124,15 @@ class Returned(msgspec.Struct, tag=True):
     result: bytes
     follow_ups: tuple[NewJob, ...]
     must_replace: bool
+    unused_steps: tuple[int, ...] | None = None
+
+
+class Suspended(msgspec.Struct, tag=True):
+    """From a child: the attempt ended at a wait. See Returned."""
+
+    suspension: Suspension
+    must_replace: bool
+    unused_steps: tuple[int, ...] | None
 
 
 class Raised(msgspec.Struct, tag=True):
@@ -117,8 +143,8 @@ class Raised(msgspec.Struct, tag=True):
     errors: list[ErrorCopy] = []
 
 
-ToChild = Begin | Run | Renewed | StopRun | InterruptRun | ShowStack | Exit
-FromChild = Ready | TaskUnavailable | Started | ProgressFrame | Stack | Returned | Raised
+ToChild = Begin | Run | StepAnswer | Renewed | StopRun | InterruptRun | ShowStack | Exit
+FromChild = Ready | TaskUnavailable | Started | ProgressFrame | StepCall | Stack | Returned | Suspended | Raised
 
 _encode = msgspec.msgpack.Encoder().encode
 decode_to_child = msgspec.msgpack.Decoder(ToChild).decode

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
@@ -20,6 +20,8 @@ from leaseforge_worker.jobs.error_copies import ErrorCopy
 from leaseforge_worker.monitoring.clock import Clock
 
 if TYPE_CHECKING:
+    from leaseforge.tasks.step_runner import StepRunner
+    from leaseforge.tasks.step_values import Suspension
     from leaseforge_worker.jobs.outcomes import Failure
     from leaseforge_worker.jobs.tracing import JobTrace
 
@@ -80,8 +82,8 @@ class ClaimedJob(msgspec.Struct, eq=False):
     """`Attempts._run_attempt`, paused while the handler runs."""
     policy: RetryPolicy | None = None
     """The job's own options first, then those of its task, then the defaults."""
-    end: "bytes | Failure | None" = None
-    """The encoded result or the failure."""
+    end: "bytes | Failure | Suspension | None" = None
+    """The encoded result, the failure, or the wait of a step."""
     error: BaseException | list[ErrorCopy] | None = None
     """What the handler raised. It is kept for error trackers while the job may end dead."""
     has_crashed: bool = False
@@ -89,6 +91,9 @@ class ClaimedJob(msgspec.Struct, eq=False):
     settlement: Settlement | None = None
     follow_ups: FollowUps | None = None
     progress: ProgressBuffer | None = None
+    steps: "StepRunner | None" = None
+    create_steps: "Callable[[ClaimedJob], StepRunner] | None" = None
+    unused_steps: tuple[int, ...] | None = None
     trace: "JobTrace | None" = None
     """Its spans, if traces are recorded."""
 
@@ -141,8 +146,23 @@ class ClaimedJob(msgspec.Struct, eq=False):
         """True if there is progress that Redis has not confirmed."""
         return self.progress is not None and self.progress.has_unsent
 
+    def open_steps(self) -> "StepRunner":
+        """See RunState."""
+        if self.create_steps is None or self.ended:
+            raise AttemptEnded("the attempt has ended: it cannot run steps any more")
+        with _CREATING_BUFFER:
+            steps = self.steps = self.steps or self.create_steps(self)
+        return steps
+
+    def reset_failures(self) -> None:
+        """Does what Redis does when it stores a step, so that the backoff starts again."""
+        if self.claim.failures or self.claim.recoveries:
+            self.claim = msgspec.structs.replace(self.claim, failures=0, recoveries=0)
+
     def follow_up(self, job: NewJob) -> None:
         """See RunState."""
+        if self.steps is not None:
+            self.steps.check_follow_up()
         with _CREATING_BUFFER:
             follow_ups = self.follow_ups = self.follow_ups or FollowUps()
         if self.ended:

@@ -14,9 +14,11 @@ from leaseforge.model.limits import MAX_BACKOFF_MS, MAX_MESSAGE_BYTES, MAX_RESUL
 from leaseforge.model.payloads import encode_json
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.model.retry_policy import Retry, RetryPolicy
+from leaseforge.model.steps import STEP_FAILED, StepFailed
 from leaseforge.model.text import truncate
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import BadPayload, PermanentFailure
+from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.tracebacks import format_traceback
 
@@ -62,7 +64,7 @@ STOPPED = Failure("stopped", "the attempt was stopped")
 def settlement_for(
     job: ClaimedJob,
     policy: RetryPolicy,
-    end: bytes | Failure,
+    end: bytes | Failure | Suspension,
     *,
     has_crashed: bool = False,
     release: str = "",
@@ -70,14 +72,14 @@ def settlement_for(
 ) -> Settlement | None:
     """Decides what happens to the job when an attempt ends. None: another worker has the job, so nothing is reported.
 
-    `end` is the encoded result or the failure. `has_crashed` means that the child process died with the attempt.
+    `end` is the encoded result, the failure or a wait. `has_crashed`: the child process died with the attempt.
     After a failure or a crash Redis decides between a retry and dead, because it has the counters.
     """
     claim = job.claim
     if job.stop is Stop.FENCED:
         return None
     if isinstance(end, bytes):
-        if job.stop is None or not _is_too_late(job):
+        if job.stop is None or not is_too_late(job):
             follow_ups = () if job.follow_ups is None else job.follow_ups.take()
             if follow_ups and search_fields:
                 follow_ups = tuple(with_search_tags(follow_up, search_fields) for follow_up in follow_ups)
@@ -88,10 +90,16 @@ def settlement_for(
                 end,
                 follow_ups=follow_ups,
                 keep_result_ms=policy.keep_result_ms,
+                unused_steps=job.unused_steps,
             )
         end = STOPPED
     if job.stop is Stop.CANCELLED:
         return Settlement(claim.id, claim.token, Outcome.CANCELLED, abandoned=job.abandoned)
+    if isinstance(end, Suspension):
+        children = tuple(with_search_tags(child, search_fields or {}) for child in end.children)
+        return Settlement(
+            claim.id, claim.token, Outcome.SUSPEND, wait=end.wait, follow_ups=children, unused_steps=job.unused_steps
+        )
     if job.stop is Stop.RELEASED:
         return released(job)
     if job.stop is Stop.TIMEOUT:
@@ -102,7 +110,7 @@ def settlement_for(
     return _failed(job, policy, end, release)
 
 
-def _is_too_late(job: ClaimedJob) -> bool:
+def is_too_late(job: ClaimedJob) -> bool:
     """A handler that returns has done its work, even if it was asked to stop. These are the exceptions.
 
     A thread that returns after a timeout or at shutdown may have seen `ctx.cancelled` and left its work unfinished.
@@ -161,7 +169,7 @@ def failure_from(error: BaseException, task: AnyTask | None = None) -> Failure:
     """Describes the error that a handler raised. It is permanent if `retry_on` of the task does not list it.
 
     An exception group is judged by its leaves. It is permanent if one of them is. It waits for the longest `Retry`.
-    The gravest leaf gives the failure its name.
+    The gravest leaf gives the failure its name. A StepFailed is permanent, and has the name of its original error.
     """
     try:
         return _judge(error, task)
@@ -174,6 +182,9 @@ def _judge(error: BaseException, task: AnyTask | None) -> Failure:
     if retry_on is not None and isinstance(error, retry_on):
         retry_on = None
     leaves = _leaves(error)
+    if step := next((leaf for leaf in leaves if isinstance(leaf, StepFailed)), None):
+        frame = step.frame or _own_frame(step, task)
+        return Failure(step.kind, step.message, format_traceback(error), permanent=STEP_FAILED, frame=frame)
     retries = [leaf for leaf in leaves if isinstance(leaf, Retry)]
     errors = [leaf for leaf in leaves if not isinstance(leaf, Retry)]
     permanent = [

@@ -30,6 +30,7 @@ CALLS = {
     "sweep": "Calls to Redis that recovered jobs and made due jobs ready",
     "forward": "Calls to Redis that moved follow-up jobs to other queues",
     "progress": "Calls to Redis that stored progress and log lines",
+    "step": "Calls to Redis that loaded or stored steps",
 }
 
 
@@ -48,6 +49,7 @@ class WorkerMetrics:
     fenced: int = 0
     """Settlements and renewals that were refused because another claim has the job."""
     given_back: int = 0
+    saved_steps: int = 0
     longest_gap_s: float = 0.0
 
     def __post_init__(self) -> None:
@@ -130,6 +132,7 @@ def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
         metrics.fenced,
     )
     yield counter("leaseforge_worker_given_back_jobs", "Jobs claimed ahead and given back", metrics.given_back)
+    yield counter("leaseforge_worker_saved_steps", "Results and errors of steps that were stored", metrics.saved_steps)
     gap = "Longest time between two renewals of a lease since the start of this process"
     yield gauge("leaseforge_worker_longest_renewal_gap_seconds", gap, metrics.longest_gap_s)
     settled = CounterMetricFamily(

@@ -4,6 +4,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
@@ -18,16 +19,19 @@ from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
-from leaseforge_worker.isolation.protocol import Raised, Returned
+from leaseforge_worker.isolation.protocol import Raised, Returned, Suspended
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.jobs.steps import end_with_steps
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.deadlines import Deadlines
 from leaseforge_worker.running.recycling import RecyclingLimits
 from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.running.steps import StepRequests, Submit
 from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
 from leaseforge_worker.runtime import forks, stacks
 from leaseforge_worker.runtime.event_loop import in_event_loop
@@ -51,7 +55,7 @@ class Attempts:
     """Runs the jobs that `slots` has admitted, and adds each ended attempt to `settlements` exactly once.
 
     `slots_exhausted` is called when as many abandoned attempts still run as there are slots.
-    `is_published` tells whether another worker has the task for a job type.
+    `is_published` tells whether another worker has the task for a job type. `submit_step` loads and saves steps.
     """
 
     def __init__(
@@ -64,6 +68,7 @@ class Attempts:
         slots_exhausted: Callable[[], None],
         monitor: Monitor,
         stop_timeout_s: float,
+        submit_step: Submit,
         is_published: Callable[[str], Awaitable[bool]] | None = None,
         state: object = NO_STATE,
         limits: RecyclingLimits | None = None,
@@ -95,8 +100,15 @@ class Attempts:
         self._context = copy_context()
         self._threads = HandlerThreads(size=slots.count, loop=loop, deliver=self._from_thread)
         self._deadlines = Deadlines(loop=loop, expired=self._expired)
+        steps = StepRequests(tasks, submit_step)
+        self._create_steps = steps.create_runner
         self._children = ChildPool(
-            tasks, loop=loop, started=self._in_child, ended=self._from_child, is_tracing=traces is not None
+            tasks,
+            loop=loop,
+            started=self._in_child,
+            ended=self._from_child,
+            send_step=steps.send,
+            is_tracing=traces is not None,
         )
         self._end_soon = in_event_loop(self._end)
         self._wait_soon = in_event_loop(self._wait_for_end)
@@ -157,6 +169,7 @@ class Attempts:
             else:
                 payload = task.decode(claim.payload)
                 self._begin(job)
+                job.create_steps = self._create_steps
                 context = Context(claim, job, self._state)
                 if task.is_async:
                     # Its own copy of the worker's context: this code may run at the end of another job's handler.
@@ -179,6 +192,9 @@ class Attempts:
 
         # Decide what happens to the job.
         try:
+            if job.steps is not None:
+                job.end = end_with_steps(job.steps, job.end, task, job.log_fields)
+                job.error, job.unused_steps = job.steps.error or job.error, job.steps.unused_steps
             job.settlement = outcomes.settlement_for(
                 job,
                 policy,
@@ -241,6 +257,9 @@ class Attempts:
             job.error, end = error, outcomes.failure_from(error, task)
         if forks.depth != self._fork_depth:
             forks.exit_fork(None)
+        if job.steps is not None:
+            with suppress(asyncio.CancelledError):
+                await job.steps.finish()
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
         current_job.set(None)  # the worker's code goes on with the same context variables
         self._end(job, end)
@@ -258,7 +277,12 @@ class Attempts:
 
     def _from_child(self, job: ClaimedJob, end: End) -> None:
         """An isolated attempt has ended."""
+        if isinstance(end, Suspended):
+            job.unused_steps = end.unused_steps
+            self._resume(job, end.suspension)
+            return
         if isinstance(end, Returned):
+            job.unused_steps = end.unused_steps
             for follow_up in end.follow_ups:
                 job.follow_up(follow_up)
             self._resume(job, end.result)
@@ -278,8 +302,8 @@ class Attempts:
         else:
             self._resume(job, end)
 
-    def _resume(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
-        """Continues `_run_attempt` with the encoded result or the failure."""
+    def _resume(self, job: ClaimedJob, end: bytes | outcomes.Failure | Suspension) -> None:
+        """Continues `_run_attempt` with the encoded result, the failure or the wait."""
         job.end = end
         if job.attempt is not None:  # None: the handler ended while it was being started
             next(job.attempt, None)

@@ -1,0 +1,209 @@
+"""Steps for task authors. `step_runner` has the rules, and the two classes here carry out what it yields."""
+
+# ruff: noqa: ASYNC109 -- Redis watches the timeout of a wait, which outlasts the coroutine
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import closing, suppress
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import islice
+from queue import Empty, SimpleQueue
+from typing import Any, Literal, ParamSpec, TypeVar, cast, overload
+
+from leaseforge.model.jobs import NewJob, Seconds
+from leaseforge.model.steps import DEFAULT_WAIT_MS, MAX_CHILDREN, Approval, StepFailed
+from leaseforge.tasks.context import Context
+from leaseforge.tasks.current import current_context
+from leaseforge.tasks.step_runner import StepExit, StepPlan, StepReply, StepRequest
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_TIMEOUT = timedelta(milliseconds=DEFAULT_WAIT_MS)
+_INTERRUPTIBLE_S = 0.1
+"""A thread that waits for Redis wakes this often, because Python cannot interrupt a blocked thread."""
+
+
+class Steps:
+    """The steps of a job, for `def` tasks. Without `ctx` it uses the running task's context.
+
+    After a crash, a retry or a wait, the task starts again from its first line. Finished steps then return their stored
+    results. Use each name once in a job. A wait ends the attempt, so the job holds no slot while it waits.
+    """
+
+    def __init__(self, ctx: Context | None = None) -> None:
+        self._runner = (ctx or current_context())._run.open_steps()
+
+    def run(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Calls the function, unless the step has finished. Returns the result, decoded to the return annotation.
+
+        If the function raises, the attempt fails and is retried. Raises StepFailed if no retry is left.
+        """
+        return cast("T", self._drive(self._runner.run(name, partial(function, *args, **kwargs))))
+
+    def sleep(self, name: str, duration: Seconds | None = None, *, until: datetime | None = None) -> None:
+        """Waits for a duration, or until a time."""
+        self._drive(self._runner.sleep(name, duration, until))
+
+    @overload
+    def wait_for(self, name: str, type: type[T], *, timeout: Seconds = ...) -> T: ...
+    @overload
+    def wait_for(self, name: str, type: Any = ..., *, timeout: Seconds = ...) -> Any: ...
+    def wait_for(self, name: str, type: Any = Any, *, timeout: Seconds = _TIMEOUT) -> Any:
+        """Waits for `client.signal(job, name, value)`. Returns the value, decoded to `type`. Raises StepTimeout."""
+        return self._drive(self._runner.wait_for(name, type, timeout))
+
+    def approval(self, name: str, question: str, *, timeout: Seconds = _TIMEOUT) -> Approval:
+        """Waits until a person decides. The result is true only if they approved. Raises StepTimeout."""
+        return self._drive(self._runner.approval(name, question, timeout))
+
+    def call(self, name: str, job: NewJob[T], *, timeout: Seconds = _TIMEOUT) -> T:
+        """Enqueues a child job and waits for its result. Raises StepFailed or StepTimeout."""
+        return cast("T", self._drive(self._runner.map(name, [job], timeout, is_call=True))[0])
+
+    @overload
+    def map(
+        self, name: str, jobs: Iterable[NewJob[T]], *, timeout: Seconds = ..., return_exceptions: Literal[False] = ...
+    ) -> list[T]: ...
+    @overload
+    def map(
+        self, name: str, jobs: Iterable[NewJob[T]], *, timeout: Seconds = ..., return_exceptions: bool
+    ) -> list[T | StepFailed]: ...
+    def map(
+        self, name: str, jobs: Iterable[NewJob[Any]], *, timeout: Seconds = _TIMEOUT, return_exceptions: bool = False
+    ) -> list[Any]:
+        """Enqueues up to 200 child jobs and waits until all have ended. Returns their results in order.
+
+        Raises StepTimeout, or StepFailed if a child did not complete. `return_exceptions` puts these StepFailed errors
+        into the list instead.
+        """
+        children = list(islice(jobs, MAX_CHILDREN + 1))
+        return self._drive(self._runner.map(name, children, timeout, return_exceptions=return_exceptions))
+
+    def _drive(self, plan: StepPlan[T]) -> T:
+        self._runner.check_caller(is_blocking=True)
+        reply: object = None
+        with closing(plan):
+            while True:
+                try:
+                    action, reply = plan.send(reply), None
+                except StopIteration as end:
+                    return cast("T", end.value)
+                if isinstance(action, partial):
+                    try:
+                        reply = action(), None
+                    except (Exception, StepExit) as error:
+                        reply = None, error
+                elif isinstance(action, StepRequest):
+                    reply = self._send(action)
+
+    def _send(self, request: StepRequest) -> StepReply:
+        replies: SimpleQueue[StepReply] = SimpleQueue()
+        self._runner.send(request, replies.put)
+        while True:
+            with suppress(Empty):
+                return replies.get(timeout=_INTERRUPTIBLE_S)
+
+
+class AsyncSteps:
+    """`Steps` for `async def` tasks. Calls of `run` may be parallel, for example with `asyncio.gather`."""
+
+    def __init__(self, ctx: Context | None = None) -> None:
+        self._runner = (ctx or current_context())._run.open_steps()
+
+    @overload
+    async def run(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    @overload
+    async def run(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def run(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """See `Steps.run`. A `def` function runs in a thread, so that it does not block other jobs."""
+        return await self._drive(self._runner.run(name, partial(function, *args, **kwargs)))
+
+    async def sleep(self, name: str, duration: Seconds | None = None, *, until: datetime | None = None) -> None:
+        """See `Steps.sleep`."""
+        await self._drive(self._runner.sleep(name, duration, until))
+
+    @overload
+    async def wait_for(self, name: str, type: type[T], *, timeout: Seconds = ...) -> T: ...
+    @overload
+    async def wait_for(self, name: str, type: Any = ..., *, timeout: Seconds = ...) -> Any: ...
+    async def wait_for(self, name: str, type: Any = Any, *, timeout: Seconds = _TIMEOUT) -> Any:
+        """See `Steps.wait_for`."""
+        return await self._drive(self._runner.wait_for(name, type, timeout))
+
+    async def approval(self, name: str, question: str, *, timeout: Seconds = _TIMEOUT) -> Approval:
+        """See `Steps.approval`."""
+        return await self._drive(self._runner.approval(name, question, timeout))
+
+    async def call(self, name: str, job: NewJob[T], *, timeout: Seconds = _TIMEOUT) -> T:
+        """See `Steps.call`."""
+        return cast("T", (await self._drive(self._runner.map(name, [job], timeout, is_call=True)))[0])
+
+    @overload
+    async def map(
+        self, name: str, jobs: Iterable[NewJob[T]], *, timeout: Seconds = ..., return_exceptions: Literal[False] = ...
+    ) -> list[T]: ...
+    @overload
+    async def map(
+        self, name: str, jobs: Iterable[NewJob[T]], *, timeout: Seconds = ..., return_exceptions: bool
+    ) -> list[T | StepFailed]: ...
+    async def map(
+        self, name: str, jobs: Iterable[NewJob[Any]], *, timeout: Seconds = _TIMEOUT, return_exceptions: bool = False
+    ) -> list[Any]:
+        """See `Steps.map`."""
+        children = list(islice(jobs, MAX_CHILDREN + 1))
+        return await self._drive(self._runner.map(name, children, timeout, return_exceptions=return_exceptions))
+
+    async def _drive(self, plan: StepPlan[T]) -> T:
+        self._runner.check_caller(is_blocking=False)
+        reply: object = None
+        with closing(plan):
+            while True:
+                try:
+                    action, reply = plan.send(reply), None
+                except StopIteration as end:
+                    return cast("T", end.value)
+                if isinstance(action, partial):
+                    try:
+                        result = action() if inspect.iscoroutinefunction(action) else await _call_in_thread(action)
+                        reply = await result if inspect.isawaitable(result) else result, None
+                    except (Exception, StepExit) as error:
+                        reply = None, error
+                elif isinstance(action, StepRequest):
+                    reply = await self._send(action)
+                else:
+                    await (asyncio.sleep(0) if action is None else action.wait())
+
+    async def _send(self, request: StepRequest) -> StepReply:
+        loop, thread_id = asyncio.get_running_loop(), threading.get_ident()
+        replies: list[StepReply] = []
+        answered = asyncio.Event()
+
+        def deliver(reply: StepReply) -> None:
+            replies.append(reply)
+            if threading.get_ident() == thread_id:
+                answered.set()
+            else:
+                with suppress(RuntimeError):  # the task has closed its own event loop
+                    loop.call_soon_threadsafe(answered.set)
+
+        self._runner.send(request, deliver)
+        try:
+            await answered.wait()
+        except asyncio.CancelledError:
+            await answered.wait()  # or the job could be given back before Redis has its finished step
+            raise
+        return replies[0]
+
+
+async def _call_in_thread(function: Callable[[], Any]) -> Any:
+    def call() -> Any:
+        try:
+            return function()
+        except StopIteration as error:  # a future cannot hold it, and would never end
+            raise RuntimeError("the function raised StopIteration") from error
+
+    return await asyncio.to_thread(call)

@@ -1,0 +1,121 @@
+"""The steps of one job in memory, for `run_task`."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.jobs import NewJob, ResultCode
+from leaseforge.model.payloads import encode_json
+from leaseforge.model.steps import (
+    MAX_TOTAL_BYTES,
+    Approval,
+    Child,
+    Step,
+    StepError,
+    StepFailed,
+    StepKind,
+    StepState,
+    StepTimeout,
+    StoredSteps,
+    check_step_name,
+)
+from leaseforge.tasks.step_runner import Deliver, StepReply, StepRequest
+from leaseforge.tasks.step_values import Suspension
+
+
+class MemorySteps:
+    """Answers the requests of steps as Redis does. `outcomes` replace steps and end waits, by name."""
+
+    def __init__(self, outcomes: Mapping[str, object]) -> None:
+        self.steps: list[Step] = []
+        self.children: list[NewJob] = []
+        self._outcomes = {check_step_name(name, "steps"): outcome for name, outcome in outcomes.items()}
+
+    def answer(self, request: StepRequest, deliver: Deliver, *, restart: bool = False) -> None:
+        """Loads or saves. With `restart` it then stops the attempt, so that the task has to start again."""
+        if not request.name:
+            supplied = [_step(0, StepKind.RUN, name, outcome) for name, outcome in self._outcomes.items()]
+            deliver(StepReply(steps=StoredSteps({(step.kind, step.name): step for step in supplied + self.steps})))
+        elif sum(len(step.value or b"") for step in self.steps) + len(request.result or b"") > MAX_TOTAL_BYTES:
+            deliver(StepReply(ResultCode.REFUSED))
+        else:
+            self._add(StepKind.RUN, request.name, request.error or _Encoded(request.result or b""))
+            deliver(StepReply(ResultCode.FENCED if restart and not request.error else ResultCode.OK))
+
+    def end_wait(self, suspension: Suspension) -> bool:
+        """Ends a wait with its outcome. Returns False if there is none. Raises BadInput if it does not fit the wait."""
+        kind, name = suspension.wait.kind, suspension.wait.name
+        if kind is not StepKind.SLEEP and name not in self._outcomes:
+            return False
+        outcome = None if kind is StepKind.SLEEP else self._outcomes[name]
+        self.children += suspension.children
+        if outcome is StepTimeout or isinstance(outcome, StepTimeout):
+            self.steps.append(Step(len(self.steps) + 1, kind, name, StepState.TIMED_OUT, datetime.now(UTC)))
+        elif kind is StepKind.CHILDREN:
+            self._add(kind, name, None, _children(suspension, outcome))
+        elif kind is StepKind.APPROVAL:
+            self._add(kind, name, _decision(name, outcome))
+        elif _error(outcome) is None:
+            self._add(kind, name, outcome)
+        else:
+            raise _misfit(name, "a value or StepTimeout")
+        return True
+
+    def _add(self, kind: StepKind, name: str, outcome: object, children: tuple[Child, ...] = ()) -> None:
+        self.steps.append(_step(len(self.steps) + 1, kind, name, outcome, children))
+
+
+class _Encoded(bytes):
+    """A result that is JSON already."""
+
+
+def _step(number: int, kind: StepKind, name: str, outcome: object, children: tuple[Child, ...] = ()) -> Step:
+    now, error = datetime.now(UTC), _error(outcome)
+    state = StepState.FAILED if error or any(child.error for child in children) else StepState.DONE
+    value = None if error else bytes(outcome) if isinstance(outcome, _Encoded) else _encode(name, outcome)
+    return Step(number, kind, name, state, now, now, value=value, error=error, children=children)
+
+
+def _encode(name: str, outcome: object) -> bytes:
+    if isinstance(outcome, list):  # the results of children may include errors
+        outcome = [None if _error(item) else item for item in outcome]
+    try:
+        return encode_json(outcome)
+    except TypeError as error:
+        raise _misfit(name, f"a value that can be written as JSON ({error})") from None
+
+
+def _error(outcome: object) -> StepError | None:
+    if isinstance(outcome, StepError):
+        return outcome
+    if isinstance(outcome, StepFailed):
+        return StepError(outcome.kind, outcome.message)
+    if isinstance(outcome, type) and issubclass(outcome, Exception):
+        return StepError(outcome.__name__, "")
+    return StepError(type(outcome).__name__, str(outcome)) if isinstance(outcome, Exception) else None
+
+
+def _decision(name: str, outcome: object) -> dict[str, Any]:
+    if isinstance(outcome, Approval):
+        return {"approved": outcome.approved, "by": outcome.by, "reason": outcome.reason}
+    if not isinstance(outcome, bool):
+        raise _misfit(name, "True, False, an Approval or StepTimeout")
+    return {"approved": outcome, "by": "test", "reason": ""}
+
+
+def _children(suspension: Suspension, outcome: object) -> tuple[Child, ...]:
+    name, jobs = suspension.wait.name, suspension.children
+    outcomes = [outcome] if suspension.is_call else outcome
+    if not isinstance(outcomes, list | tuple) or len(outcomes) != len(jobs):
+        raise _misfit(name, f"a list of {len(jobs)} results")
+    return tuple(
+        Child(job.id, job.queue, "dead", error=error)
+        if (error := _error(result))
+        else Child(job.id, job.queue, "completed", result if isinstance(result, bytes) else _encode(name, result))
+        for job, result in zip(jobs, outcomes, strict=True)
+    )
+
+
+def _misfit(name: str, expected: str) -> BadInput:
+    return BadInput([FieldProblem("steps", f"{name!r} needs {expected}")])

@@ -1,0 +1,80 @@
+"""Steps with real processes: no finished step runs again, and no accepted signal is lost."""
+
+import signal
+from collections import Counter
+
+from leaseforge import Client, JobState
+from tests.faults.workers import log_lines, metric
+from tests.support.leaseforge_processes import start_worker
+from tests.support.waiting import eventually_sync
+from tests.worker import step_tasks as tasks
+from tests.worker.step_tasks import notes
+
+
+def start(processes, url, *, lease_s=1, wait=True):
+    settings = {"LEASE_SECONDS": str(lease_s), "RETRY_DELAY": "0.01"}
+    return start_worker(processes, url, tasks.__name__, "--queues", "default", wait=wait, **settings)
+
+
+def test_killed_workers_repeat_only_the_step_that_was_running(processes, redis_url, tmp_path):
+    file = tmp_path / "notes"
+    with Client(redis_url) as client:
+        job = client.enqueue(tasks.kills_its_worker.job(str(file)))
+        client.signal(job, "go", "kept")
+        for _ in range(4):
+            assert start(processes, redis_url, wait=False).wait(within_s=90) == -signal.SIGKILL
+        start(processes, redis_url)
+
+        assert client.result(job, timeout=60) == "kept"
+    assert notes(file) == ["a", "kill after a", "b", "kill after b", "c", "kill after c", "last", "kill inside", "last"]
+
+
+def test_frozen_worker_stores_nothing_and_runs_no_further_step(processes, redis_url, tmp_path):
+    file = tmp_path / "notes"
+    stale = start(processes, redis_url)
+    with Client(redis_url) as client:
+        job = client.enqueue(tasks.freezes_its_worker.job(str(file)))
+        try:
+            eventually_sync(lambda: "frozen" in notes(file), within_s=30)
+            successor = start(processes, redis_url, lease_s=30)
+            eventually_sync(lambda: "second" in notes(file), within_s=60)
+        finally:
+            stale.signal(signal.SIGCONT)
+        eventually_sync(lambda: log_lines(stale, "job_fenced"), within_s=30)
+        eventually_sync(lambda: not metric(stale, "leaseforge_active_workers"), within_s=30)
+        file.with_suffix(".gate").touch()
+
+        assert client.result(job, timeout=30) == successor.pid
+        assert [step.value for step in client.steps(job)] == [b'{"pid":%d}' % successor.pid] * 2
+    assert notes(file).count("second") == 1
+    assert [metric(worker, "leaseforge_worker_saved_steps_total") for worker in (stale, successor)] == [0, 2]
+
+
+def test_killed_redis_loses_no_step_and_no_signal(processes, faulty_server, tmp_path):
+    file, server = tmp_path / "notes", faulty_server()
+    worker = start(processes, server.url, lease_s=60)
+    with Client(server.url) as client:
+        jobs = client.enqueue_many(tasks.passes_gates.job(str(file)) for _ in range(4))
+
+        def all_noted(text):
+            eventually_sync(lambda: sum(line.endswith(text) for line in notes(file)) >= len(jobs), within_s=30)
+
+        file.with_suffix(".0").touch()
+        all_noted("starts 1")
+        for job in jobs[:2]:
+            client.signal(job, "go", job.id)
+        server.kill()
+        file.with_suffix(".1").touch()  # this step ends while Redis is down
+        all_noted("ends 1")
+        eventually_sync(lambda: log_lines(worker, "redis_lost"), within_s=30)
+        server.start()
+        file.with_suffix(".2").touch()
+        eventually_sync(lambda: all(client.job(job).waits_for == "signal" for job in jobs[2:]), within_s=30)
+        for job in jobs[2:]:
+            client.signal(job, "go", job.id)
+        server.kill()
+        server.start()
+
+        assert [client.result(job, timeout=90) for job in jobs] == [job.id for job in jobs]
+        assert {client.job(job).state for job in jobs} == {JobState.COMPLETED}
+    assert list(Counter(notes(file)).values()) == [1] * 24

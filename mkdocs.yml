@@ -37,6 +37,7 @@ nav:
       - Migrating from another queue: migrating.md
   - Tasks:
       - Writing tasks: tasks.md
+      - Steps: steps.md
       - Schedules: schedules.md
       - Batches: batches.md
       - Fairness: fairness.md

@@ -84,6 +84,12 @@ def other_queues(environment: Path) -> dict[str, Peer]:
     return {peer.name.lower(): peer for peer in peers}
 
 
+def dbos(environment: Path, postgres_url: str) -> Peer:
+    """Returns DBOS, which runs only the workloads with steps."""
+    argv = (environment / "bin/python", "-m", "bench.peers.programs.with_dbos")
+    return Peer("DBOS", argv, (), share=0.25, env={"POSTGRES_URL": postgres_url})
+
+
 @dataclass(frozen=True, slots=True)
 class Program:
     """A running program of a peer."""

@@ -40,6 +40,11 @@ WORKLOADS = (
     Workload("jobs due at once", Command("in_bulk", 5000, delay=0.1), _MANY_SLOTS, "delay"),
     Workload("wake-up at 50 jobs/s", Command("paced", 250), _FOUR_SLOTS),
 )
+STEP_WORKLOADS = (
+    Workload("five steps, def, 16 slots", Command("in_bulk", 4000, task="steps"), Command("work", concurrency=16)),
+    Workload("five steps, async def, 64 slots", Command("in_bulk", 4000, task="async_steps"), _MANY_SLOTS),
+)
+"""Every write is synced to disk before it is answered."""
 
 
 @dataclass(frozen=True, slots=True)

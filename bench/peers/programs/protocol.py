@@ -25,6 +25,7 @@ import uvloop
 
 Payload = dict[str, Any]
 
+STEPS = 5
 _PACE_S = 0.02
 _BULK_SIZE = 1000
 _values: list[float] = []
@@ -34,7 +35,7 @@ _cpu_at_first_run = 0.0
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command of the benchmark. `task` is `succeed`, or `fail`, which has two attempts."""
+    """A command of the benchmark. `task` is `succeed`, `fail` (two attempts), `steps` or `async_steps`."""
 
     name: str
     jobs: int = 0

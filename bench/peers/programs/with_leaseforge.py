@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 import structlog
 
 from bench.peers.programs import protocol
-from bench.peers.programs.protocol import Command, Payload
-from leaseforge import App, AsyncClient, Client, Context, JobOptions, named_job, task
+from bench.peers.programs.protocol import STEPS, Command, Payload
+from leaseforge import App, AsyncClient, AsyncSteps, Client, Context, JobOptions, Steps, named_job, task
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.main import run_worker
 from leaseforge_worker.settings import program_settings
@@ -25,6 +25,30 @@ async def _succeed(_ctx: Context, payload: Payload) -> None:
 @task(name="fail", max_attempts=2, retry_delay=0.001, max_retry_delay=0.001)
 async def _fail(_ctx: Context, payload: Payload) -> None:
     protocol.fail(payload)
+
+
+def _step(number: int) -> int:
+    return number
+
+
+async def _async_step(number: int) -> int:
+    return number
+
+
+@task(name="steps")
+def _steps(ctx: Context, payload: Payload) -> None:
+    steps = Steps(ctx)
+    for number in range(STEPS):
+        steps.run(f"step {number}", _step, number)
+    protocol.succeed(payload)
+
+
+@task(name="async_steps")
+async def _async_steps(ctx: Context, payload: Payload) -> None:
+    steps = AsyncSteps(ctx)
+    for number in range(STEPS):
+        await steps.run(f"step {number}", _async_step, number)
+    protocol.succeed(payload)
 
 
 def _enqueue(command: Command) -> object:
@@ -57,7 +81,7 @@ def _work(command: Command) -> None:
         metrics_address="off",
         log_level="error",
     )
-    run_worker(settings, Registry([_succeed, _fail], app=App(lifespan=_without_logs)))
+    run_worker(settings, Registry([_succeed, _fail, _steps, _async_steps], app=App(lifespan=_without_logs)))
 
 
 @asynccontextmanager

@@ -23,7 +23,7 @@ unix_socket_directories = '{folder}'
 ssl = on
 ssl_cert_file = '{folder}/tls.pem'
 ssl_key_file = '{folder}/tls.key'
-fsync = off  # tests crash the server, never the machine
+fsync = {fsync}
 """
 _PGBOUNCER_SETTINGS = """
 [databases]
@@ -43,9 +43,12 @@ server_tls_sslmode = require
 
 
 class PostgresServer:
-    """A real Postgres on a unix socket and on a loopback port. It can be stopped and started again."""
+    """A real Postgres on a unix socket and on a loopback port. It can be stopped and started again.
 
-    def __init__(self) -> None:
+    Tests need no `fsync`, because they crash the server, never the machine.
+    """
+
+    def __init__(self, *, fsync: bool = False) -> None:
         self._initdb, self._pg_ctl = find_program("initdb"), find_program("pg_ctl")
         self.folder = _make_folder({"password": PASSWORD})
         self.ca_file = self.folder / "tls.pem"
@@ -53,7 +56,7 @@ class PostgresServer:
         logins = ["--username=postgres", "--pwfile=password", "--auth-local=trust", "--auth-host=scram-sha-256"]
         self._run(self._initdb, *logins, "--encoding=UTF8", "--no-locale", "--no-sync")
         with (self.folder / "data/postgresql.conf").open("a") as file:
-            file.write(_POSTGRES_SETTINGS.format(port=self.port, folder=self.folder))
+            file.write(_POSTGRES_SETTINGS.format(port=self.port, folder=self.folder, fsync="on" if fsync else "off"))
         self.start()
 
     def dsn(self, database: str = "postgres") -> str:

@@ -96,7 +96,7 @@ def stored(redis_url: str) -> dict[str, Any]:
         kinds = pipeline.execute()
         for name, kind in zip(names, kinds, strict=True):
             if name.endswith(":meta"):  # of a queue's record only what people set: the rest counts time
-                pipeline.hmget(name, "paused", *(setting.name for setting in SETTINGS))
+                pipeline.hmget(name, "paused", "paused_keys", *(setting.name for setting in SETTINGS))
             elif ":bulk:" in name:  # what people do with an operation: how far it is it writes by itself
                 pipeline.hmget(name, "state", "run", "run_by", "ended_by")
             elif ":command:" in name:  # the word that stands: told again what it was told, a worker does nothing else

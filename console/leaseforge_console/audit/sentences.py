@@ -36,6 +36,8 @@ _PHRASES = {
     "token.refresh": "refresh their access token",
     "user.logout": "sign out {} everywhere",
     "queue.configure": "change the settings of {}",
+    "job.enqueue": "enqueue a job",
+    "payload.read": "read payloads",
     "job.reveal": "reveal the masked values of job {}",
     "dlq.purge": "purge {}",
     "dlq.mark_known": "mark an error as known",
@@ -169,6 +171,8 @@ def _value(value: object) -> str:
 
 
 def _outcome(entry: Entry) -> str:
+    if queue := entry.detail.get("refused_queue"):
+        return f" and was refused: no access to {'all queues' if queue == '*' else queue}"
     if entry.result is Result.REFUSED:
         return " and was refused" + (f": {_REFUSALS[entry.status]}" if entry.status in _REFUSALS else "")
     problem = "It failed" if entry.result is Result.FAILED else "The outcome is unknown"

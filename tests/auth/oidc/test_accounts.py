@@ -6,6 +6,7 @@ from typing import Any
 import httpx
 import pytest
 
+from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import Passwords
@@ -34,6 +35,7 @@ async def enter(
 @pytest.fixture(scope="module")
 async def site(store: Store, fake_of_module: FakeProvider) -> AsyncIterator[Site]:
     lists = {"ADMIN_EMAILS": "root@example.com", "OPERATOR_GROUPS": "ops", "RETURN_URLS": RETURN_URLS}
+    lists["QUEUE_GROUPS"] = "shop = mail shop.*, cn=finance=billing mail"
     async with serving(store, fake_of_module, **lists) as running:
         yield running
 
@@ -370,3 +372,18 @@ async def test_logging_out_stays_here_unless_it_is_wanted(site: Site, fake: Fake
 
     assert answer.status_code == 303
     assert answer.headers["location"] == "/console/login"
+
+
+async def test_each_login_takes_the_queues_from_the_groups(site: Site, fake: FakeProvider, store: Store) -> None:
+    first, _ = await enter(site, fake, groups=["shop", "cn=finance"])
+    found = await account(store)
+    assert (found.roles, found.queues) == ((Role.OPERATOR,), ("mail", "shop.*", "billing"))
+    with pytest.raises(BadInput, match="LEASEFORGE_OIDC_QUEUE_GROUPS"):
+        await users(store).change(ADA, queues=["mail"], by=None)
+
+    await enter(site, fake, groups=["cn=finance"])
+    assert (await account(store)).queues == ("billing", "mail")
+    assert (await first.client.get("/console")).status_code == 303
+
+    await enter(site, fake, groups=["shop", "ops"])
+    assert (await account(store)).queues is None

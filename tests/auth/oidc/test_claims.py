@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge.model.config import read_settings
+from leaseforge.model.errors import SettingsError
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.password_login import USERNAME
 from leaseforge_auth.oidc.claims import Person, groups_at, merge_userinfo, needs_userinfo, read_person, roles_for
@@ -191,3 +192,16 @@ def test_people_are_told_apart_by_issuer_and_subject() -> None:
     }
 
     assert len(digests) == 5
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("shop=a*b", "group shop: 'a\\*b'"),
+        ("shop=", "must have 1 to 20"),
+        ("shop=mail,billing", "spaces between queues"),
+    ],
+)
+def test_a_server_does_not_start_with_an_invalid_queue_group(text: str, problem: str) -> None:
+    with pytest.raises(SettingsError, match=problem):
+        settings(QUEUE_GROUPS=text)

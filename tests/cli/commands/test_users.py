@@ -67,3 +67,17 @@ def test_an_end_date_is_set_changed_and_removed(run: Run) -> None:
 
     assert "no end date" in run("users", "end-date", "a@x.org", "never").out
     assert "enabled" in run("users", "list").out
+
+
+def test_queues_are_set_changed_and_removed(run: Run) -> None:
+    run("users", "create", "ada", "--role", "operator", "--generate", "--queue", "mail, shop.*")
+    assert run("users", "list").out.endswith(" mail,shop.*\n")
+
+    assert "access to billing" in run("users", "queues", "ada", "--queue", "billing").out
+    assert run("users", "queues", "ada").code == ExitCode.USAGE
+    assert "'' is not a queue name" in run("users", "queues", "ada", "--queue", "").err
+    assert "cannot limit an administrator" in run("users", "roles", "ada", "--role", "admin").err
+    assert run("users", "list").out.endswith(" billing\n")
+
+    run("users", "queues", "ada", "--all")
+    assert run("users", "list").out.endswith(" -\n")

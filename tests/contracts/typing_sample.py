@@ -11,7 +11,9 @@ from pydantic import BaseModel
 
 from leaseforge import (
     App,
+    Approval,
     AsyncClient,
+    AsyncSteps,
     Client,
     Context,
     Job,
@@ -19,6 +21,8 @@ from leaseforge import (
     JobRef,
     Retry,
     Schedule,
+    StepFailed,
+    Steps,
     Worker,
     current_context,
     task,
@@ -173,3 +177,31 @@ async def mistakes(client: Client, async_client: AsyncClient, ctx: Context[Shop]
     ctx.add_to_batch(charge, Image(1))  # mistake: wrong payload type
     client.batch([], then=nightly)  # mistake: a task instead of a job
     print(ctx.state.onwer)  # mistake: misspelt attribute
+
+
+def find_order(number: int) -> Order:
+    return Order(number)
+
+
+async def fetch_order(number: int) -> Order:
+    return Order(number)
+
+
+async def steps_and_their_mistakes(steps: Steps, async_steps: AsyncSteps) -> None:
+    jobs = [invite.job("ada", 7)]
+    assert_type(steps.run("find", find_order, number=1), Order)
+    assert_type(steps.wait_for("paid", Order), Order)
+    assert_type(steps.wait_for("many", list[int], timeout=60), list[int])
+    assert_type(steps.wait_for("any"), Any)
+    assert_type(steps.approval("check", "Ship?"), Approval)
+    assert_type(steps.call("one", jobs[0]), str)
+    assert_type(steps.map("all", jobs), list[str])
+    assert_type(steps.map("all", jobs, return_exceptions=True), list[str | StepFailed])
+    assert_type(await async_steps.run("fetch", fetch_order, 1), Order)
+    assert_type(await async_steps.run("find", find_order, 1), Order)
+    assert_type(await async_steps.map("all", jobs), list[str])
+    steps.wait_for("maybe", Order | None)
+    steps.run("find", find_order, "one")  # mistake: wrong argument type
+    steps.call("one", invite)  # mistake: a task instead of a job
+    await async_steps.run("fetch", fetch_order)  # mistake: missing argument
+    async_steps.sleep("nap", 1)  # mistake: no await

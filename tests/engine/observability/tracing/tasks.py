@@ -7,7 +7,7 @@ from typing import Any
 
 from opentelemetry import trace
 
-from leaseforge import Client, Context, task
+from leaseforge import Client, Context, Steps, task
 
 tracer = trace.get_tracer("the author's")
 
@@ -33,6 +33,14 @@ def isolated(ctx: Context, payload: Any) -> None:
 @task(name="follow")
 async def follow(ctx: Context) -> None:
     pass
+
+
+@task(name="stepwise")
+def stepwise(ctx: Context) -> None:
+    steps = Steps(ctx)
+    steps.run("first", lambda: tracer.start_span("work in a step").end())
+    steps.call("child", follow.job())
+    steps.run("second", int)
 
 
 @task(name="unlucky")

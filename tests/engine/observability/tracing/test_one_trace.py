@@ -41,6 +41,20 @@ def test_a_successful_job_is_a_child_of_the_callers_span(installation: Installat
     assert not any(SECRET.encode() in body for body in collector.bodies)
 
 
+def test_each_executed_step_is_one_span_and_a_wait_is_no_error(
+    installation: Installation, collector: Collector
+) -> None:
+    caller = a_caller()
+    installation.enqueue(caller, "stepwise")
+
+    spans = collector.await_names(caller.trace_id, "POST /api/jobs", *["task.acknowledge"] * 3)
+
+    check_connected(spans, caller.span_id)
+    assert [span.attributes["leaseforge.step"] for span in spans if span.name == "task.step"] == ["first", "second"]
+    assert chain(spans, one(spans, "work in a step"))[-3:] == ["task.execute", "task.step", "work in a step"]
+    assert all(span.error is None for span in spans)
+
+
 def test_a_scheduled_job_is_promoted_in_its_trace(installation: Installation, collector: Collector) -> None:
     caller = a_caller()
     installation.enqueue(caller, "follow", delay_seconds=0.5)

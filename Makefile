@@ -69,7 +69,7 @@ screenshots: .venv/.installed-dev browser ## take the pictures in docs/screensho
 bench: .venv/.installed-dev ## measure this machine; results land in bench/results
 	$(BIN)/python -m bench
 
-bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery and eight other queues (needs Node.js; ARGS=--help)
+bench-peers: .venv/.installed-dev .venv/peers/.installed ## compare with BullMQ, Celery, DBOS and eight other queues (needs Node.js and Postgres; ARGS=--help)
 	$(BIN)/python -m bench.peers $(ARGS)
 
 matrix: browser programs ## the long run: all tests on Debian's redis-server, functional tests with TLS and ACL users and on a cluster, soak tests on both servers

@@ -112,9 +112,7 @@ def test_ported_chord_sums_the_results(project: Path, redis_url: str, processes:
     processes([sys.executable, "-m", "leaseforge_cli", "worker", "sums"], cwd=project, env=env)
 
     with Client(redis_url) as client:
-        batch_id = client.result(client.enqueue("nightly"), timeout=30)
-
-        assert client.result(batch_id, timeout=30) == 20
+        assert client.result(client.enqueue("nightly"), timeout=30) == 20
 
 
 def test_quick_start_test_passes(project: Path, monkeypatch: pytest.MonkeyPatch) -> None:

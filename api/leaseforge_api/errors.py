@@ -10,7 +10,7 @@ from litestar import Request, Response
 from litestar.exceptions import HTTPException, MethodNotAllowedException, ValidationException
 from litestar.exceptions.http_exceptions import RequestEntityTooLarge
 
-from leaseforge.model import errors
+from leaseforge.model import errors, steps
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.observability import log_events
 from leaseforge_api.server.request_ids import request_id
@@ -89,6 +89,10 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
     ),
     errors.InvalidTransition: ErrorKind(409, "invalid-transition", "The job's state does not allow this"),
     errors.UniqueKeyTaken: ErrorKind(409, "unique-key-taken", "Another job has the same unique key"),
+    steps.StepNotFound: ErrorKind(404, "step-not-found", "No such step", "A retry may have removed it."),
+    steps.SignalConflict: ErrorKind(409, "signal-conflict", "The step already has another answer"),
+    steps.SignalTooLate: ErrorKind(409, "too-late", "The job no longer waits for this"),
+    steps.TooManySignals: ErrorKind(409, "too-many-signals", "The job has no room for the signal"),
     errors.BatchOver: ErrorKind(409, "batch-over", "The batch has ended"),
     errors.BulkNotFound: ErrorKind(
         404, "bulk-not-found", "No such bulk operation", "Operations are kept for 7 days after their last change."

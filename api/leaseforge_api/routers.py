@@ -23,6 +23,7 @@ from leaseforge_api.openapi.routes import openapi_router
 from leaseforge_api.queues.routes import queues_router
 from leaseforge_api.schedules.routes import schedules_router
 from leaseforge_api.server.query_check import QueryCheck
+from leaseforge_api.steps.routes import steps_router
 from leaseforge_api.system.routes import system_router
 from leaseforge_api.tokens.routes import tokens_router
 from leaseforge_api.users.routes import users_router
@@ -57,6 +58,7 @@ def create_api_router() -> Router:
             openapi_router,
             queues_router,
             sessions_router,
+            steps_router,
             system_router,
             tokens_router,
             users_router,

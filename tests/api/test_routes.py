@@ -47,6 +47,7 @@ class Route:
             ("session_id", "none"),
             ("username", "nobody"),
             ("digest", "0"),
+            ("number", "1"),
         ):
             filled = filled.replace(f"{{{name}}}", value)
         return filled.replace("{file_path}", "missing.css")

@@ -13,12 +13,13 @@ from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (
     ActionRequest,
     ReprioritiseRequest,
+    RequeueRequest,
     RescheduleRequest,
     RetryRequest,
     Revealed,
     RevealRequest,
 )
-from leaseforge_api.jobs.schemas import JobResponse, revealed_contents
+from leaseforge_api.jobs.schemas import JobResponse, revealed_contents, revealed_value
 from leaseforge_api.server.bodies import JsonBody
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
@@ -32,8 +33,9 @@ from leaseforge_control.actions.jobs import (
     retry_job,
     reveal_job,
 )
+from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import JobReader
+from leaseforge_control.jobs.reader import JobReader, step_value
 
 
 @post(
@@ -53,19 +55,21 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobRe
     payload = None if data is None or data.payload is UNSET else bytes(data.payload)
     if payload is not None:
         check_json_depth(payload, "payload")
-    return await job.run_and_show("retry", partial(retry_job, payload=payload))
+    return await job.run_and_show(
+        "retry", partial(retry_job, payload=payload, from_step=data.from_step if data else None)
+    )
 
 
 @post(
     "/{job_id:str}/requeue",
     summary="Requeue an ended job",
     status_code=200,
-    dto=JsonBody[ActionRequest],
+    dto=JsonBody[RequeueRequest],
     **performs(catalog.JOB_REQUEUE),
 )
-async def requeue(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
+async def requeue(job: NamedDependency[JobAction], data: JSONBody[RequeueRequest | None] = None) -> JobResponse:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
-    return await job.run_and_show("requeue", requeue_job)
+    return await job.run_and_show("requeue", partial(requeue_job, from_step=data.from_step if data else None))
 
 
 @post(
@@ -117,7 +121,10 @@ async def reveal(
     context: NamedDependency[ActionContext],
     job_reader: NamedDependency[JobReader],
 ) -> Revealed:
-    """Shows payload and result without masking. The audit trail records who did this and why."""
+    """Shows payload and result, or a step's value, without masking. The audit trail records who did this and why."""
+    if data.step is not None:
+        value = step_value(await reveal_step(context, job_id, data.step))
+        return Revealed(**await run_sized(len(value or b""), revealed_value, value))
     job = await reveal_job(context, job_reader, job_id)
     return Revealed(**await run_sized(content_size(job), revealed_contents, job))
 

@@ -98,10 +98,21 @@ class EnqueueManyResponse(Struct, frozen=True):
 
 
 class RetryRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """An optional new payload for the job, and the reason for the retry."""
+    """An optional new payload for the job, and the reason for the retry.
+
+    Finished steps stay, except `from_step`, a number or a name, and all later ones.
+    """
 
     payload: Raw | UnsetType = UNSET
     reason: Reason | None = None
+    from_step: int | str | None = None
+
+
+class RequeueRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """`from_step`, a number or a name, and all later steps run again. Without it, a completed job repeats all steps."""
+
+    reason: Reason | None = None
+    from_step: int | str | None = None
 
 
 class ActionRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -126,18 +137,21 @@ class RescheduleRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RevealRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """The reason to show masked values."""
+    """The reason to show masked values. With the number of a `step`, the response has only its value."""
 
     reason: Reason
+    step: int | None = None
 
 
 class Revealed(Struct, frozen=True):
-    """Payload and result of a job without masking, as JSON or else as base64."""
+    """Payload and result of a job, or the value of a step, without masking: as JSON or else as base64."""
 
     payload: Raw | UnsetType | None = UNSET
     payload_base64: str | UnsetType = UNSET
     result: Raw | UnsetType | None = UNSET
     result_base64: str | UnsetType = UNSET
+    value: Raw | UnsetType | None = UNSET
+    value_base64: str | UnsetType = UNSET
 
 
 # Names of fields in the engine, and in this API.

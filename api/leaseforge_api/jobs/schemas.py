@@ -122,6 +122,7 @@ class JobResponse(Struct, frozen=True):
     batch: str | None
     members: Members | None
     waits_for: str | None
+    step: str | None
     follow_ups: int
     worker: str | None
     lease: LeaseResponse | None
@@ -180,6 +181,7 @@ def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobR
         batch=job.batch,
         members=job.members,
         waits_for=job.waits_for,
+        step=job.step,
         follow_ups=job.follow_ups,
         worker=job.worker,
         lease=LeaseResponse(job.lease.fence, instant(job.lease.expires_at)) if job.lease else None,
@@ -223,6 +225,11 @@ def revealed_contents(job: Job) -> dict[str, Any]:
     """Payload and result of a job without masking."""
     fields = {"payload": None} | json_or_base64("payload", shown(job.payload, job.content_type, reveal=True))
     return fields | {"result": None} | json_or_base64("result", shown(job.result, reveal=True))
+
+
+def revealed_value(value: bytes | None) -> dict[str, Any]:
+    """The value of a step without masking."""
+    return {"value": None} | json_or_base64("value", shown(value, reveal=True))
 
 
 def _contents(job: Job, *, with_payload: bool) -> dict[str, Any]:

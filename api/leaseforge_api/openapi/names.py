@@ -16,6 +16,7 @@ _IGNORED_WORDS: Final = frozenset({"a", "an", "the", "your"})
 
 _GROUPS: Final[Mapping[str, str]] = {
     "jobs": "Enqueue, find and change jobs. For actions on many jobs, see `bulk`.",
+    "steps": "The stored steps of a job, and the answers to its waits: signals, approvals and skips.",
     "batches": "Many jobs, and one job that runs when they have all ended.",
     "queues": "Show, configure, pause, resume and purge queues.",
     "leases": "Running jobs: list them, see where their code is, and restart them.",

@@ -171,8 +171,9 @@ async def _authorize(
             await audit.action_of(request).begin(identity, is_limited=True)
         raise
     if is_audited:
-        # On a route that needs no permission, such as the one that creates tokens, the caller's permissions decide.
-        is_limited = is_unprivileged(opt.get(route_access.PERMISSION) or identity.permissions)
+        # The permissions that admit the caller decide. On a route that needs none, all of the caller's do.
+        admitted_by = identity.permissions.intersection(opt.get(route_access.PERMISSION, ()))
+        is_limited = is_unprivileged(admitted_by or identity.permissions)
         await audit.action_of(request).begin(identity, reason=reason, is_limited=is_limited)
 
 

@@ -15,6 +15,7 @@ class Permission(StrEnum):
     DLQ_READ = "dlq:read"
     DLQ_WRITE = "dlq:write"
     INCIDENTS_WRITE = "incidents:write"
+    JOBS_APPROVE = "jobs:approve"
     JOBS_ENQUEUE = "jobs:enqueue"
     JOBS_READ = "jobs:read"
     JOBS_READ_OWN = "jobs:read_own"
@@ -60,6 +61,7 @@ _OPERATOR = _VIEWER | {
     Permission.PAYLOADS_READ,
     Permission.JOBS_ENQUEUE,
     Permission.JOBS_WRITE,
+    Permission.JOBS_APPROVE,
     Permission.DLQ_WRITE,
     Permission.DELAYED_WRITE,
     Permission.QUEUES_WRITE,

@@ -32,11 +32,12 @@ class Filter:
     def matches(self, entry: Entry) -> bool:
         """Returns whether the action matches."""
         began = entry.began_at_ms or entry.at_ms
+        job_id = entry.target.partition("/")[0] if entry.action.startswith("job.") else ""  # without a step's number
         return (
             (not self.id or entry.id == self.id)
             and (not self.user or entry.user == self.user)
             and (not self.action or entry.action == self.action or entry.action.startswith(f"{self.action}."))
-            and (not self.target or entry.target == self.target)
+            and (not self.target or self.target in (entry.target, job_id))
             and (self.result is None or entry.result == self.result)
             and (self.since_ms is None or began >= self.since_ms)
             and (self.until_ms is None or began < self.until_ms)

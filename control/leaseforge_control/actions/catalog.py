@@ -56,6 +56,12 @@ JOB_INSPECT = ActionRule("job.inspect", (Permission.JOBS_WRITE,), QueueFrom.JOB)
 JOB_RESTART = ActionRule("job.restart", (Permission.JOBS_WRITE,), QueueFrom.JOB)
 JOB_REVEAL = ActionRule("job.reveal", (Permission.PAYLOADS_REVEAL,), QueueFrom.JOB)
 
+STEP_DECIDE = ActionRule("job.decide", (Permission.JOBS_APPROVE,), QueueFrom.JOB)
+STEP_SKIP = ActionRule("job.skip", (Permission.JOBS_WRITE,), QueueFrom.JOB)
+STEP_SIGNAL = ActionRule("job.signal", (Permission.JOBS_WRITE,), QueueFrom.JOB)
+# In the API, producers can also signal the jobs that they enqueued.
+JOB_SIGNAL = ActionRule("job.signal", (Permission.JOBS_WRITE, Permission.JOBS_ENQUEUE), QueueFrom.JOB)
+
 # Narrower permissions, for accounts that handle only delayed or only dead jobs.
 JOB_PROMOTE = ActionRule("job.promote", (Permission.DELAYED_WRITE,), QueueFrom.JOB)
 DELAYED_CANCEL = ActionRule(

@@ -12,6 +12,7 @@ from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.transitions import job_actions, waiting
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
+from leaseforge.model.steps import check_step
 from leaseforge.observability import log_events
 from leaseforge.store.call import Plan
 from leaseforge_auth.access.identity import Identity
@@ -22,24 +23,39 @@ from leaseforge_control.jobs.reader import JobReader
 
 
 async def retry_job(
-    context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, payload: bytes | None = None
+    context: ActionContext,
+    job_id: str,
+    *,
+    action_id: str,
+    queue: str | None = None,
+    payload: bytes | None = None,
+    from_step: int | str | None = None,
 ) -> ResultCode:
-    """Makes a dead job ready again with all its attempts, and with a new payload if one is given."""
-    job = await _authorize_job(context, job_id, queue)
-    plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload)
+    """Makes a dead job ready again with all its attempts, and with a new payload if one is given.
+
+    `from_step`, a number or a name, and all later steps run again. Raises StepNotFound.
+    """
+    job = await authorize_job(context, job_id, queue)
+    if from_step is not None:
+        context.note(from_step=check_step(from_step, "from_step"))
+    plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload, from_step=from_step)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
-async def requeue_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
-    """Runs a completed, cancelled or dead job once more. Its result is cleared."""
-    job = await _authorize_job(context, job_id, queue)
-    plan = job_actions.requeue_job(job_id, queue=job.queue, action_id=action_id)
+async def requeue_job(
+    context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, from_step: int | str | None = None
+) -> ResultCode:
+    """Runs a completed, cancelled or dead job once more. Its result is cleared. `from_step` is as in `retry_job`."""
+    job = await authorize_job(context, job_id, queue)
+    if from_step is not None:
+        context.note(from_step=check_step(from_step, "from_step"))
+    plan = job_actions.requeue_job(job_id, queue=job.queue, action_id=action_id, from_step=from_step)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
 
 async def promote_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Makes a scheduled or retrying job ready now."""
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     plan = job_actions.promote_job(job_id, queue=job.queue, action_id=action_id)
     return await _run(context, log_events.JOB_PROMOTED, job_id, plan)
 
@@ -48,7 +64,7 @@ async def reprioritise_job(
     context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, priority: int
 ) -> ResultCode:
     """Changes the priority of a waiting job."""
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     plan = waiting.reprioritise_job(job_id, priority, queue=job.queue, action_id=action_id)
     context.note(priority=priority)
     return await _run(context, log_events.JOB_REPRIORITISED, job_id, plan)
@@ -64,7 +80,7 @@ async def reschedule_job(
     delay: float | None = None,
 ) -> ResultCode:
     """Holds a waiting job until `at` or for `delay` seconds."""
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     plan = waiting.reschedule_job(job_id, at=at, delay=delay, queue=job.queue, action_id=action_id)
     context.note(due=at.isoformat() if at else f"in {delay} s")
     return await _run(context, log_events.JOB_RESCHEDULED, job_id, plan)
@@ -79,7 +95,7 @@ async def cancel_job(
     allowed_states: Sequence[JobState] = (),
 ) -> ResultCode:
     """Cancels a waiting job at once and asks a running one to stop. Empty `allowed_states` means all states."""
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     states = context.rule.states or allowed_states
     plan = job_actions.cancel_job(job_id, queue=job.queue, action_id=action_id, allowed_states=states)
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
@@ -94,7 +110,7 @@ def check_restore_permission(identity: Identity, job: Job) -> None:
 
 async def restore_job(context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None) -> ResultCode:
     """Returns a deleted job to the state that it had. Raises NotPermitted, UniqueKeyTaken."""
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     check_restore_permission(context.identity, job)
     plan = job_actions.restore_job(job_id, queue=job.queue, action_id=action_id)
     return await _run(context, log_events.JOB_RESTORED, job_id, plan)
@@ -111,7 +127,7 @@ async def delete_job(
     """Deletes a job that is not running; with `erase` for good. Empty `allowed_states` means all states."""
     if erase:
         context.note(erase=True)
-    job = await _authorize_job(context, job_id, queue)
+    job = await authorize_job(context, job_id, queue)
     options = job_actions.DeleteOptions(user=context.identity.username, erase=erase)
     states = context.rule.states or allowed_states
     plan = job_actions.delete_job(job_id, queue=job.queue, allowed_states=states, options=options)
@@ -146,7 +162,7 @@ async def reveal_job(context: ActionContext, reader: JobReader, job_id: str, *, 
     return job
 
 
-async def _authorize_job(context: ActionContext, job_id: str, queue: str | None) -> Job:
+async def authorize_job(context: ActionContext, job_id: str, queue: str | None = None) -> Job:
     """Finds the job, also a deleted one, notes it in the audit entry and authorizes the action in its queue."""
     job = await context.store.run(get_job_summary(job_id, queue=queue, with_deleted=True))
     context.note(type=job.type, queue=job.queue)

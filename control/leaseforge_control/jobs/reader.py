@@ -8,6 +8,7 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.workers.stopping import StopState, get_unstopped
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job
+from leaseforge.model.steps import Step, StepKind
 from leaseforge.store.async_store import Store
 
 if TYPE_CHECKING:
@@ -42,6 +43,13 @@ class JobReader:
     async def get_unstopped(self, job: Job) -> StopState | None:
         """Returns the state of an ended attempt whose code is not known to have stopped, or None."""
         return await self._store.run(get_unstopped(job)) if job.history else None
+
+
+def step_value(step: Step) -> bytes | None:
+    """The JSON of a step that was read with its values, or None. For children it is the list of their results."""
+    if step.kind is StepKind.CHILDREN:
+        return b"[%b]" % b",".join(child.result or b"null" for child in step.children)
+    return None if step.value is None else step.value or b"null"
 
 
 def _history(store: Store, dsn: str) -> "JobHistory":

@@ -31,6 +31,7 @@ from leaseforge_cli.api_client.output import (
 )
 from leaseforge_cli.commands.enqueue import DELAY
 from leaseforge_cli.commands.import_jobs import import_jobs
+from leaseforge_cli.commands.steps import from_step_option, signal, steps
 
 COLUMNS: Columns = {
     "id": lambda job: job["id"],
@@ -47,7 +48,7 @@ at_option = click.option(
 )
 
 
-@click.group(commands=[import_jobs])
+@click.group(commands=[import_jobs, steps, signal])
 def jobs() -> None:
     """List, show, retry, requeue, cancel, delete and import jobs."""
 
@@ -135,18 +136,20 @@ ATTEMPT_COLUMNS: Columns = {
 
 @jobs.command()
 @ids_argument
+@from_step_option
 @reason_option
-def retry(ids: tuple[str, ...], reason: str | None) -> int:
-    """Run dead jobs again, with all their attempts."""
-    return _act(ids, "retry", reason, done="is ready")
+def retry(ids: tuple[str, ...], reason: str | None, from_step: int | str | None) -> int:
+    """Run dead jobs again, with all their attempts. Finished steps stay."""
+    return _act(ids, "retry", reason, done="is ready", from_step=from_step)
 
 
 @jobs.command()
 @ids_argument
+@from_step_option
 @reason_option
-def requeue(ids: tuple[str, ...], reason: str | None) -> int:
+def requeue(ids: tuple[str, ...], reason: str | None, from_step: int | str | None) -> int:
     """Run completed, cancelled or dead jobs again. Deletes their results."""
-    return _act(ids, "requeue", reason, done="is ready")
+    return _act(ids, "requeue", reason, done="is ready", from_step=from_step)
 
 
 @jobs.command()
@@ -251,7 +254,7 @@ def error_text(item: Any) -> str:
 
 
 def _act(ids: tuple[str, ...], verb: str, reason: str | None, *, done: str, **fields: Any) -> int:
-    body = fields if reason is None else {**fields, "reason": reason}
+    body = {name: value for name, value in (fields | {"reason": reason}).items() if value is not None}
     with api_client() as client:
         return for_each(
             ids, lambda id_: client.post(f"jobs/{segment(id_)}/{verb}", body, key=str(uuid.uuid4())), done=done

@@ -1,0 +1,90 @@
+"""`leaseforge jobs steps` and `leaseforge jobs signal`."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+import msgspec
+
+from leaseforge.model.steps import MAX_STEPS
+from leaseforge_cli.api_client.client import api_client, printable, segment
+from leaseforge_cli.api_client.files import read_payload
+from leaseforge_cli.api_client.output import (
+    Columns,
+    SettingType,
+    ago,
+    duration,
+    json_option,
+    print_fields,
+    print_json,
+    print_page,
+    reason_option,
+)
+
+from_step_option = click.option(
+    "--from-step",
+    type=SettingType(lambda text: int(text) if text.strip().isdecimal() else text),
+    metavar="NUMBER|NAME",
+    help="run this step and all later ones again",
+)
+
+COLUMNS: Columns = {
+    "number": lambda step: step["number"],
+    "name": lambda step: step["name"],
+    "kind": lambda step: step["kind"],
+    "status": lambda step: "skipped" if step["skipped"] else "unused" if step["unused"] else step["status"],
+    "took": lambda step: _took(step),
+    "deadline": lambda step: ago(None if step["ended_at"] else step["deadline"]),
+    "detail": lambda step: _detail(step),
+}
+
+
+@click.command()
+@click.argument("id")
+@click.argument("number", type=click.IntRange(1), required=False)
+@json_option
+def steps(id: str, number: int | None, as_json: bool) -> None:
+    """List the steps of a job, or show the step NUMBER with its value."""
+    path = f"jobs/{segment(id)}/steps"
+    with api_client() as client:
+        found = client.get_list(path, limit=MAX_STEPS) if number is None else client.get(f"{path}/{number}")
+    if number is None:
+        print_page(found, COLUMNS, as_json=as_json, noun="steps")
+    elif as_json:
+        print_json(found)
+    else:
+        value = {"value": msgspec.json.encode(found["value"]).decode()} if "value" in found else {}
+        print_fields({name: field for name, field in found.items() if field is not False} | value)
+
+
+@click.command()
+@click.argument("id")
+@click.argument("name")
+@click.argument("value", default="null", metavar="[JSON | @FILE | -]")
+@reason_option
+def signal(id: str, name: str, value: str, reason: str | None) -> None:
+    """Give a job the value that its step NAME waits for, or will wait for.
+
+    The value is JSON: an argument, a file (@FILE) or standard input (-). The default is null. It is safe to repeat.
+    """
+    body = {"name": name, "value": msgspec.Raw(read_payload(value)), "reason": reason}
+    with api_client() as client:
+        client.post(f"jobs/{segment(id)}/signals", body)
+    click.echo(f"{printable(id)} has the signal")
+
+
+def _took(step: Mapping[str, Any]) -> str:
+    end = datetime.fromisoformat(step["ended_at"]) if step["ended_at"] else datetime.now(UTC)
+    seconds = max((end - datetime.fromisoformat(step["started_at"])).total_seconds(), 0)
+    return f"{seconds * 1000:.0f}ms" if seconds < 1 else duration(seconds)
+
+
+def _detail(step: Mapping[str, Any]) -> str:
+    if error := step["error"]:
+        return f"{error['kind']}: {error['message']}"
+    if decision := step["decision"]:
+        return f"{'approved' if decision['approved'] else 'rejected'} by {decision['by'] or 'a program'}"
+    if children := step["children"]:
+        return f"{sum(child['status'] == 'completed' for child in children)} of {len(children)} completed"
+    return step["question"] or ""

@@ -1,0 +1,37 @@
+"""Steps from the command line."""
+
+import pytest
+
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.steps import StepKind
+from leaseforge_cli.exit_codes import ExitCode
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import save, start, steps_of, suspend
+
+
+def test_steps_are_listed_and_a_signal_is_sent(run, api):
+    with LiveQueue(api.redis_url, "cli.signalled") as queue:
+        job = start(queue)
+        save(queue, job, "charge", b'{"password": "hunter2"}')
+        suspend(queue, job, StepKind.SIGNAL, "picked up")
+
+    _, charge, wait = run("jobs", "steps", job.id).out.splitlines()
+    assert charge.split() == ["1", "charge", "run", "done", "5ms", "-"]
+    assert wait.split()[:5] == ["2", "picked", "up", "signal", "waiting"]
+    assert '{"password":"[masked]"}' in run("jobs", "steps", job.id, "1").out
+
+    assert run("jobs", "signal", job.id, "picked up", "-", stdin=b"false\n").code == 0
+    assert run("jobs", "signal", job.id, "picked up").code == ExitCode.CONFLICT
+    assert run("jobs", "steps", job.id, "2").out.split()[-2:] == ["value", "false"]
+
+
+@pytest.mark.parametrize(("verb", "step"), [("retry", "2"), ("requeue", "ship")])
+def test_a_job_is_retried_from_a_number_or_a_name(run, api, verb, step):
+    with LiveQueue(api.redis_url, f"cli.{verb}-from") as queue:
+        job = start(queue)
+        for name in ("charge", "ship"):
+            save(queue, job, name)
+        queue.settle(job, Outcome.FAIL, max_attempts=1)
+
+        assert run("jobs", verb, job.id, "--from-step", step).code == 0
+        assert list(steps_of(queue, job.id)) == ["charge"]

@@ -35,6 +35,7 @@ from leaseforge_console.queues.routes import routes as queues_routes
 from leaseforge_console.schedules.routes import routes as schedules_routes
 from leaseforge_console.search.routes import routes as search_routes
 from leaseforge_console.settings import ConsoleSettings
+from leaseforge_console.steps.routes import routes as steps_routes
 from leaseforge_console.system.routes import routes as system_routes
 from leaseforge_console.tables import read_table_query
 from leaseforge_console.tokens.routes import routes as tokens_routes
@@ -61,6 +62,7 @@ _ROUTES = [
     *queues_routes,
     *schedules_routes,
     *search_routes,
+    *steps_routes,
     *system_routes,
     *alerts_routes,
     *tokens_routes,

@@ -22,6 +22,7 @@ STATE_LABELS: dict[str, str] = {
     JobState.CANCELLED: "cancelled",
     JobState.DELETED: "deleted",
 }
+_WAIT_LABELS = {"signal": "Waits for a signal", "approval": "Waits for approval", "children": "Waits for child jobs"}
 
 
 def number(value: float) -> str:
@@ -177,6 +178,13 @@ def state_label(state: str) -> str:
     return STATE_LABELS.get(state, state)
 
 
+def wait_label(waits_for: str | None, deadline: datetime | None, now: datetime) -> str:
+    """`Sleeps until 03:38`, `Waits for approval`. Empty unless the job waits at a step."""
+    if waits_for == "sleep" and deadline:
+        return f"Sleeps until {when(deadline, now)}"
+    return _WAIT_LABELS.get(waits_for or "", "")
+
+
 FILTERS = {
     filter_.__name__: filter_
     for filter_ in (
@@ -200,6 +208,7 @@ FILTERS = {
         short,
         plural,
         state_label,
+        wait_label,
         visible,
     )
 }

@@ -13,6 +13,7 @@ import httpx
 from msgspec.structs import replace
 
 from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.core.transitions.steps import save_step_call
 from leaseforge.core.transitions.worker import Outcome, exchange_call, log_call, progress_call
 from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.features.workers.crashes import record_crash
@@ -20,6 +21,7 @@ from leaseforge.features.workers.model import WorkerState
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.schedule import Schedule
+from leaseforge.model.steps import StepError, StepKind, Wait
 from leaseforge.model.trace_context import is_tracestate
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
@@ -31,12 +33,12 @@ from leaseforge_control.alerts.store import change_rule
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import change_incident, sync_incidents
-from tests.api.support import NUMBERS, RUN_ID, settle, worker_report
+from tests.api.support import NUMBERS, RUN_ID, claim_next, settle, worker_report
 from tests.console.browsing import Visitor
 from tests.support.invalid_data import store_unchecked_job
 
 MAX_PAGES = 400
-MAX_JOBS = 14
+MAX_JOBS = 16
 """The walk visits enough jobs to see every state, and one page of each other kind."""
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 
@@ -95,10 +97,17 @@ async def furnish(store: Store, texts: Texts = Texts()) -> None:
         lines = log_call(queue, claimed.id, claimed.token, first=1, lines=[texts.log, texts.log])
         assert await store.run(progress) is ResultCode.OK
         assert await store.run(lines) is ResultCode.OK
+        if queue in ("dead", "completed"):
+            step = texts.result if queue == "completed" else StepError(texts.error_kind, texts.error)
+            await store.run(save_step_call(queue, claimed.id, claimed.token, "charge", step, duration_ms=5))
         if settlement:
             outcome = settlement.pop("outcome")
             failure = {"error_kind": texts.error_kind, "error_message": texts.error, "traceback": texts.error}
             await settle(store, claimed, outcome, **(failure if outcome is Outcome.FAIL else {}), **settlement)
+    for kind in (StepKind.APPROVAL, StepKind.SIGNAL):
+        await add(kind.value)
+        wait = Wait(kind, texts.tag or "check", 3_600_000, question=texts.log)
+        await settle(store, await claim_next(store, kind.value), Outcome.SUSPEND, wait=wait)
     for number in range(2):
         await add("ready", number)
         await add("scheduled", number, delay_ms=3_600_000)

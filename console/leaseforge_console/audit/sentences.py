@@ -23,6 +23,7 @@ _VERBS = {
     "change": ("changed", "settings"),
     "save": ("saved", "settings"),
     "cancel": ("cancelled", ""),
+    "signal": ("signalled", ""),
     "run": ("ran", ""),
     "reset": ("reset", ""),
 }
@@ -39,6 +40,7 @@ _PHRASES = {
     "job.enqueue": "enqueue a job",
     "payload.read": "read payloads",
     "job.reveal": "reveal the masked values of job {}",
+    "job.skip": "skip the wait of job {}",
     "dlq.purge": "purge {}",
     "dlq.mark_known": "mark an error as known",
     "schedule.skip": "skip the next run of {}",
@@ -95,6 +97,7 @@ def describe(entry: Entry) -> Sentence:
     resource = entry.action.partition(".")[0]
     detail = entry.detail
     name = entry.target or str(detail.get("username") or detail.get("name") or detail.get("operation") or "")
+    name = name.partition("/")[0] if resource == "job" else name  # without the number of a step
     phrase, target = _phrase(entry, name)
     verb, _, rest = phrase.partition(" ")
     past, kind = _VERBS.get(verb, (f"{verb.removesuffix('e')}ed", ""))
@@ -130,6 +133,9 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
             name = str(entry.detail.get("queue") or "all queues")
         case "dlq.purge", _:
             name = "failed jobs"
+        case "job.decide", {"approved": approved}:
+            phrase = f"{'approve' if approved else 'reject'} job {{}}{_scope(entry.detail)}{_step(entry.detail)}"
+            name = short(name)
         case "dlq.mark_known", {"known": False}:
             phrase = "mark an error as new"
         case "user.change", {"after": {"disabled": is_disabled, **others}} if not others:
@@ -145,7 +151,7 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
             phrase = "export jobs"
         case _ if resource in ("job", "dlq", "bulk"):
             name = short(name)
-            phrase += _scope(entry.detail)
+            phrase += _scope(entry.detail) + _step(entry.detail)
     return phrase, name
 
 
@@ -162,6 +168,11 @@ def _selection(detail: Mapping[str, object]) -> tuple[str, str]:
 
 def _scope(values: Mapping[str, object]) -> str:
     return "".join(f" {word} {values[key]}" for key, word in (("type", "of"), ("queue", "in")) if values.get(key))
+
+
+def _step(detail: Mapping[str, object]) -> str:
+    words = (("step", "at"), ("from_step", "from"))
+    return "".join(f" {word} step “{detail[key]}”" for key, word in words if key in detail)
 
 
 def _value(value: object) -> str:

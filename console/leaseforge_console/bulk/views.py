@@ -58,6 +58,7 @@ _REFUSALS = {
     "unique_key_taken": "another job holds the unique key",
     "invalid_transition": "payload no longer stored",
     "follows_batch": "final job of a batch",
+    "has_steps": "a job with steps cannot move",
     "fault": "error in Redis",
 }
 _FINDABLE = (BulkAction.CANCEL, BulkAction.PROMOTE, BulkAction.RESTORE, BulkAction.REPRIORITISE, BulkAction.RESCHEDULE)

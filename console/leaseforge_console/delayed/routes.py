@@ -23,13 +23,14 @@ from leaseforge_console.jobs.routes import describe_search_error, is_search, loa
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_console.steps.waits import count_approvals
 from leaseforge_control.jobs.query_limits import limit_search
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
 
 INFO = PageInfo("Delayed", "delayed")
-_Data = tuple[JobList, DueTimes]
+_Data = tuple[JobList, DueTimes, int]
 
 
 async def _load(
@@ -39,9 +40,10 @@ async def _load(
     sizes = {queue.name: sum(queue.counts[state] for state in DELAYED) for queue in snapshot.queues}
     queues = [name for name, size in sizes.items() if size and query.allows("queue", name)]
     read = partial(_read_due_times, store, snapshot.now, queues, seconds, sum(sizes[name] for name in queues))
+    approvals = await count_approvals(store, snapshot, cache)
     if len(queues) < MIN_CACHED_SIZE:
-        return jobs, await read()
-    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10)
+        return jobs, await read(), approvals
+    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10), approvals
 
 
 async def _read_due_times(store: Store, now: datetime, queues: list[str], seconds: int, total: int) -> DueTimes:

@@ -36,6 +36,7 @@ class DelayedPage:
     seconds: int = 0
     jobs: JobList | None = None
     due: DueTimes | None = None
+    approvals: int = 0
     error: str = ""
 
     def path(self, **changes: str | int) -> str:

@@ -43,10 +43,11 @@ class ActionForm(Struct, frozen=True):
     revision: str = field(default="", name="operation")
     state: str = ""
     reason: str = ""
+    from_step: int | None = None
 
     def action_id(self, verb: str) -> str:
         """Identifies this action on this revision."""
-        return f"{verb}-{self.revision or uuid.uuid4().hex}"
+        return f"{verb}{self.from_step or ''}-{self.revision or uuid.uuid4().hex}"
 
 
 @get("/jobs/{job_id:str}/retry", **confirms(catalog.JOB_RETRY))
@@ -60,7 +61,7 @@ async def retry_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
     """Retries a failed job."""
-    action = actions.retry_job(ctx.action, job_id, action_id=data.action_id("retry"))
+    action = actions.retry_job(ctx.action, job_id, action_id=data.action_id("retry"), from_step=data.from_step)
     return await run_action(ctx, job_id, action, "Job retried.")
 
 
@@ -90,7 +91,7 @@ async def requeue_job(
     ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
     """Runs an ended job again."""
-    action = actions.requeue_job(ctx.action, job_id, action_id=data.action_id("requeue"))
+    action = actions.requeue_job(ctx.action, job_id, action_id=data.action_id("requeue"), from_step=data.from_step)
     return await run_action(ctx, job_id, action, "The job will run again.")
 
 
@@ -180,33 +181,35 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
 def _list_or(ctx: RequestContext, path: str) -> str:
     """Returns the list from which the action came, otherwise `path`."""
     page = ctx.current_page()
-    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases") else path
+    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases", f"{HOME}/approvals") else path
 
 
 async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:
     action_of(ctx.request).refused()
     if htmx.is_htmx(ctx.request):
-        return ctx.console.render_error_toast(_describe_state(state), status=409, headers={})
-    return await _unavailable(ctx, job_id, _describe_state(state), status=409)
+        return ctx.console.render_error_toast(describe_state(state), status=409, headers={})
+    return await render_unavailable(ctx, job_id, describe_state(state), status=409)
 
 
 async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
     """Shows the dialog of an action, or says why the job's state does not allow it."""
     if job.state not in _ALLOWED_STATES[verb]:
-        return await _unavailable(ctx, job.id, _describe_state(job.state))
+        return await render_unavailable(ctx, job.id, describe_state(job.state))
     if verb in ("cancel", "restart") and job.cancel_requested:
-        return await _unavailable(ctx, job.id, "Cancellation was already requested.")
+        return await render_unavailable(ctx, job.id, "Cancellation was already requested.")
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
     page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
     return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{verb.capitalize()} job", "jobs"))
 
 
-async def _unavailable(ctx: RequestContext, job_id: str, text: str, status: int = 200) -> Response[str]:
+async def render_unavailable(ctx: RequestContext, job_id: str, text: str, status: int = 200) -> Response[str]:
+    """Says in a dialog why an action is no longer possible."""
     info = PageInfo("The job has changed", "jobs")
     return await ctx.render("job_detail/changed.html", {"id": job_id, "text": text}, info, status=status)
 
 
-def _describe_state(state: str) -> str:
+def describe_state(state: str) -> str:
+    """Explains why an action was refused."""
     return f"The job's state is now {state_label(state)}. Nothing was changed."
 
 

@@ -8,7 +8,7 @@ from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import Attempt, Job, JobError, JobState, LogLine
 from leaseforge.model.limits import MAX_LOG_LINES
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge_console.filters import duration, plural, relative
+from leaseforge_console.filters import duration, plural, relative, wait_label
 
 FAILURES = {"failed": "failed", "timeout": "timed out"}
 """Outcomes that use up an attempt."""
@@ -32,6 +32,8 @@ _REASONS = {
     "bad_payload": "The payload is invalid.",
     "bad_result": "The task ran, but its result cannot be stored.",
     "result_too_large": "The task ran, but its result is too large.",
+    "step_failed": "A step failed, and the task did not handle it. A retry runs this step again.",
+    "bad_step": "The task broke a rule of steps. Fix it and retry: finished steps stay.",
     "payload_missing": "The payload is missing.",
     "record_missing": "The job's record is missing.",
     "record_of_wrong_type": "The job's record is damaged.",
@@ -84,7 +86,9 @@ def list_events(
     other_lines = [line for line in log if line.fence not in fences]
     last_fence = job.lease.fence if job.lease else max(fences | {line.fence for line in log}, default=0)
     earlier_lines = [line for line in other_lines if not last_run or line.fence != last_fence]
-    if earlier_lines or (job.history and job.history[0].number > 1):
+    # An attempt that ends at a wait has a number, but no entry.
+    has_gap = not job.has_steps or job.failures + job.earlier_failures > len(job.history)
+    if earlier_lines or (has_gap and job.history and job.history[0].number > 1):
         events.append(Event(None, "paused", "Earlier attempts", "Their details are not kept.", log=earlier_lines))
     events += _attempts(job, log, max_attempts(job, defaults), stop_states or {})
     if last_run:
@@ -103,9 +107,9 @@ def list_events(
 def _attempts(
     job: Job, log: Sequence[LogLine], limit: int | None, stop_states: Mapping[int, StopState]
 ) -> Iterator[Event]:
-    """Numbers the failures since the last manual retry, and shows a repeated error once."""
+    """Numbers the failures since the last manual retry or stored step, and shows a repeated error once."""
     counted = [each for each in job.history if each.outcome in FAILURES and each.number > job.attempts_base]
-    numbers = {each.fence: job.failures - index for index, each in enumerate(reversed(counted))}
+    numbers = {each.fence: max(job.failures - index, 0) for index, each in enumerate(reversed(counted))}
     previous, tracebacks = None, {last_traceback(job)}
     is_retry_pending = job.replays > 0
     retried = Event(None, "retrying", "Retried manually")
@@ -160,6 +164,8 @@ def _status(job: Job, now: datetime) -> Event | None:
         return Event(job.finished_at, "cancelled", "Cancelled", job.reason or "")
     if job.waits_for == "batch" and job.members:
         return Event(None, "scheduled", f"Waits for {plural(job.members.open, 'job')}")
+    if label := wait_label(job.waits_for, job.due_at, now):
+        return Event(None, "scheduled", label, f"At the step “{job.step}”. The job holds no slot.")
     if job.waits_for == "key":
         return Event(None, "scheduled", f"Waits for its key {job.key}")
     if job.state is JobState.READY:

@@ -8,14 +8,16 @@ from typing import Any
 from litestar import Response, get, post
 from litestar.di import NamedDependency
 from litestar.exceptions import NotFoundException
-from litestar.params import FromPath
+from litestar.params import FromPath, FromQuery
 
 from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.core.queries.jobs import get_job, get_job_log
+from leaseforge.core.queries.steps import get_step, list_steps
 from leaseforge.features.search.family import get_family
 from leaseforge.features.workers.task_info import task_defaults_call
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.steps import MAX_STEPS, Step
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
@@ -32,9 +34,10 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import jobs as actions
+from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.leases import describe_leases
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import JobReader
+from leaseforge_control.jobs.reader import JobReader, step_value
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -53,20 +56,24 @@ async def _load(store: Store, snapshot: Snapshot, job_id: str) -> JobData:
         group=await store.run(get_error_group(job.queue, group)) if group else None,
         defaults=await store.run(task_defaults_call(job.type)),
         lease=leases[0] if leases else None,
+        steps=(await store.run(list_steps(job_id, queue=job.queue, limit=MAX_STEPS))).items if job.has_steps else (),
     )
 
 
-def _build_for(identity: Identity, snapshot: Snapshot, data: JobData) -> JobPage:
-    return build_page(snapshot, replace(data, job=limit_job(identity, data.job)))
+def _build_for(identity: Identity, snapshot: Snapshot, data: JobData, step_offset: int | None = None) -> JobPage:
+    return build_page(snapshot, replace(data, job=limit_job(identity, data.job)), step_offset)
 
 
 @get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
 async def show_job(
-    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+    ctx: NamedDependency[RequestContext],
+    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str],
+    steps: FromQuery[int | None] = None,
 ) -> Response[Any]:
-    """Shows a job. A job that only the Postgres journal still has gets no live updates."""
+    """Shows a job, with its steps from the offset `steps` on. A job that only the journal has gets no live updates."""
     info = PageInfo(f"Job {job_id[:8]}", "jobs")
-    build = partial(_build_for, ctx.identity)
+    build = partial(_build_for, ctx.identity, step_offset=steps)
     try:
         return await ctx.render_live("job_detail/show.html", LivePage(Topic(_load, (job_id,)), info, build))
     except JobNotFound:
@@ -95,30 +102,44 @@ async def download_payload(
 
 @get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
 async def download_result(
-    identity: NamedDependency[Identity], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+    ctx: NamedDependency[RequestContext],
+    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str],
+    step: FromQuery[int | None] = None,
 ) -> Response[bytes]:
-    """Sends the whole result, masked."""
-    return await _download(identity, await job_reader.get_job(job_id, with_deleted=True), "result")
+    """Sends the whole result of the job or of a step, masked."""
+    job = await job_reader.get_job(job_id, with_deleted=True)
+    if step is not None:
+        job = _with_value_of(job, await ctx.store.run(get_step(job_id, step, queue=job.queue)))
+    return await _download(ctx.identity, job, "result")
 
 
 @get("/jobs/{job_id:str}/reveal", **confirms(catalog.JOB_REVEAL))
 async def confirm_reveal(
-    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+    ctx: NamedDependency[RequestContext],
+    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str],
+    step: FromQuery[int | None] = None,
 ) -> Response[str]:
     """Asks for a reason."""
-    page = {"job": await job_reader.get_job(job_id, with_deleted=True), "reason": "", "error": ""}
+    page = {"job": await job_reader.get_job(job_id, with_deleted=True), "step": step, "reason": "", "error": ""}
     return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL)
 
 
 @post("/jobs/{job_id:str}/reveal", **performs(catalog.JOB_REVEAL))
 async def reveal_job(
-    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
+    ctx: NamedDependency[RequestContext],
+    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str],
+    step: FromQuery[int | None] = None,
 ) -> Response[Any]:
-    """Shows payload and result unmasked, or sends one of them as a file."""
+    """Shows payload and result unmasked, or the value of a step. Can also send one of them as a file."""
     form = await ctx.form()
     reason, part = form.text("reason"), form.text("download")
     job = await actions.reveal_job(ctx.action, job_reader, job_id, with_deleted=True)
-    page: dict[str, object] = {"job": job, "reason": reason}
+    if step is not None:
+        job = _with_value_of(job, await reveal_step(ctx.action, job_id, step))
+    page: dict[str, object] = {"job": job, "step": step, "reason": reason}
     if not re.search(VISIBLE_CHARACTER, reason) or len(reason) > MAX_REASON:
         page["error"] = f"Enter a reason of up to {MAX_REASON} characters."
         return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL, status=422)
@@ -129,6 +150,11 @@ async def reveal_job(
     page["contents"] = await run_sized(content_size(job), format_contents, job, reveal=True)
     page["audit_link"] = ctx.audit_link()
     return await ctx.render("job_detail/revealed.html", page, _REVEAL)
+
+
+def _with_value_of(job: Job, step: Step) -> Job:
+    """The job with a step's value as its only content, so that it is shown like a result."""
+    return replace(job, payload=None, result=step_value(step))
 
 
 async def _download(identity: Identity, job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:

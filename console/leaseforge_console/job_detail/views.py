@@ -10,12 +10,14 @@ from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobState, LogLine
 from leaseforge.model.query import JobQuery
 from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.steps import Step
 from leaseforge.model.trace_context import TraceContext, is_traceparent
 from leaseforge.model.validation import JSON
 from leaseforge_console import payloads
 from leaseforge_console.filters import clock, day, duration, exact, plural, relative, state_label, when
 from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
+from leaseforge_console.steps.views import StepList, list_rows
 from leaseforge_console.workers.views import Worker
 from leaseforge_control.jobs.leases import LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
@@ -39,6 +41,7 @@ class JobData:
     group: ErrorGroup | None = None
     defaults: RetryPolicy | None = None
     lease: LeaseInfo | None = None
+    steps: Sequence[Step] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +67,7 @@ class JobPage:
     frame: tuple[str, str] | None
     release_note: str
     warning: str
+    steps: StepList | None
     events: list[Event]
     related: RelatedJobs | None
     details: list[tuple[str, str]]
@@ -91,8 +95,8 @@ def format_contents(job: Job, *, reveal: bool = False) -> dict[str, payloads.Sho
     return {name: show(content, content_type) for name, content, content_type in parts if content is not None}
 
 
-def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
-    """Builds the page in the user's time zone."""
+def build_page(snapshot: Snapshot, data: JobData, step_offset: int | None = None) -> JobPage:
+    """Builds the page in the user's time zone. Without `step_offset` it has the newest steps."""
     job, now = data.job, snapshot.now
     traceback = last_traceback(job)
     releases = {worker.release for worker in snapshot.workers_of(job.queue) if job.type in worker.types}
@@ -106,6 +110,7 @@ def build_page(snapshot: Snapshot, data: JobData) -> JobPage:
         warning=find_blocker(snapshot, job.queue, job.type)
         if job.state is JobState.READY
         else explain_hold(snapshot, job),
+        steps=list_rows(job, data.steps, now, step_offset) if data.steps else None,
         events=list_events(job, data.log, now, data.defaults, find_stop_states(job, snapshot)),
         related=place_related(job, data.family, now) if data.family else None,
         details=list_details(job, now, data.defaults),

@@ -32,6 +32,7 @@ from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.overview import views
+from leaseforge_console.steps.waits import count_approvals
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -48,6 +49,7 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
     compositions = await cache.get(("overview waiting", *names), lambda: store.run(plan), ttl_s=10)
     return views.OverviewData(
         seconds=seconds,
+        approvals=await count_approvals(store, snapshot, cache),
         queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),
         throughput=await store.run(get_throughput(seconds=length, step=step)),
         last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),

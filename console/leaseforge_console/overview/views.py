@@ -82,6 +82,7 @@ class OverviewData:
     compositions: Sequence[Composition | None]
     releases: list[Release]
     types: Sequence[TypeTrend]
+    approvals: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,7 @@ class OverviewPage:
     totals: Mapping[JobState, int]
     workers: int
     slots: int
+    approvals: int
 
 
 def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity, offset: int) -> OverviewPage:
@@ -125,6 +127,7 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
         chart=finished_chart(data.throughput, data.last_week, data.releases),
         types=data.types[:MAX_TYPES],
         totals={state: snapshot.total(state) for state in _STATES},
+        approvals=data.approvals,
         workers=len(workers),
         slots=sum(worker.slots for worker in workers),
     )

@@ -32,6 +32,7 @@ from leaseforge_console.context import RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.queues import action_routes, views
+from leaseforge_console.steps.waits import count_waits
 from leaseforge_console.tables import TableQuery
 from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.poller import Topic
@@ -94,6 +95,7 @@ async def _load_queue(store: Store, snapshot: Snapshot, name: str, seconds: int)
     info = _find_queue(snapshot, name)
     return views.QueueData(
         row=views.queue_row(info, snapshot),
+        waits=await store.run(count_waits(info)),
         rate=(await store.run(get_rates([name])))[0],
         last_day=await store.run(get_throughput(seconds=86_400, step=BucketSize.HOUR, queue=name)),
         waiting=(await store.run(get_waiting([name], seconds=seconds, step=step)))[0],

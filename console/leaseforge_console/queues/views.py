@@ -13,6 +13,7 @@ from leaseforge.model.query import Term
 from leaseforge_console.charts import Chart, Drawing, Series, chart
 from leaseforge_console.filters import NOTHING, duration
 from leaseforge_console.queues.settings import SETTINGS
+from leaseforge_console.steps.waits import QueueWaits
 from leaseforge_console.tables import Column, Table, TablePage
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_control.incidents.model import Incident
@@ -168,6 +169,7 @@ class QueueData:
     """The live data of one queue."""
 
     row: QueueRow
+    waits: QueueWaits
     rate: Rate
     last_day: Throughput
     waiting: Waiting

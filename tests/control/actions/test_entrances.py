@@ -31,7 +31,7 @@ from tests.control.actions.limited import audit_entry, check_refusal, create_tok
 BULK = "jobs:write dlq:write delayed:write"
 JOB, QUEUE, SCHEDULE = "/jobs/{job_id}", "/queues/{queue}", "/schedules/{schedule}"
 OPERATION, INCIDENT, WORKER = "/operations/{operation_id}", "/incidents/{incident_id}", "/workers/{worker_id}"
-USER, ALERT = "/users/{username}", "/alerts/rules/{alert}"
+USER, ALERT, STEP = "/users/{username}", "/alerts/rules/{alert}", JOB + "/steps/{number}"
 OWN_SESSION, OWN_TOKEN = "/account/sessions/{session_id}/end", "/account/tokens/{token_id}/revoke"
 
 
@@ -75,6 +75,10 @@ TABLE = [
     Row("job.reveal", "payloads:reveal", f"{JOB}/reveal", "POST /api/jobs/*/reveal", {"reason": "a ticket"}),
     Row("job.inspect", "jobs:write", f"{JOB}/stack", "POST /api/leases/*/stack"),
     Row("job.restart", "jobs:write", f"{JOB}/restart", "POST /api/leases/*/restart"),
+    Row("job.decide", "jobs:approve", f"{STEP}/decision", "POST /api/jobs/*/steps/*/decision", {"approved": True}),
+    Row("job.skip", "jobs:write", f"{STEP}/skip", "POST /api/jobs/*/steps/*/skip"),
+    Row("job.signal", "jobs:write", f"{STEP}/signal"),
+    Row("job.signal", "jobs:write jobs:enqueue", "", "POST /api/jobs/*/signals", {"name": ...}, f"{STEP}/signal"),
     Row("dlq.retry", "dlq:write", "", "POST /api/dlq/*/retry,POST /dlq/*/retry", like=f"{JOB}/retry"),
     Row("dlq.delete", "dlq:write", "", "DELETE /api/dlq/*", like=f"{JOB}/retry"),
     Row("dlq.purge", "dlq:write", "", "POST /api/dlq/purge", like="/resume-schedules", queue="*"),

@@ -46,6 +46,7 @@ SHOW_CONTENT = [
     "/api/jobs",
     "/api/jobs/{job_id}",
     "/api/jobs/{job_id}/family",
+    "/api/jobs/{job_id}/steps/{number}",
     "/api/queues/{name}/composition",
     "/api/queues/{name}/jobs",
     "/api/schedules/{schedule}",
@@ -58,6 +59,7 @@ SHOW_CONTENT = [
     "/console/jobs/{job_id}/panel",
     "/console/jobs/{job_id}/payload",
     "/console/jobs/{job_id}/result",
+    "/console/jobs/{job_id}/steps/{number}",
     "/console/leases",
     "/console/queues/{queue}",
     "/console/schedules/{schedule}",
@@ -66,6 +68,7 @@ SHOW_CONTENT = [
 ]
 SHOW_NO_CONTENT = [
     "/api/alerts",
+    "/api/approvals",
     "/api/audit",
     "/api/audit/export",
     "/api/auth/me",
@@ -76,6 +79,7 @@ SHOW_NO_CONTENT = [
     "/api/incidents",
     "/api/jobs/search-fields",
     "/api/jobs/{job_id}/log",
+    "/api/jobs/{job_id}/steps",
     "/api/leases",
     "/api/metrics/history",
     "/api/metrics/releases",
@@ -106,6 +110,7 @@ SHOW_NO_CONTENT = [
     "/console/alerts",
     "/console/api",
     "/console/api/openapi.json",
+    "/console/approvals",
     "/console/audit",
     "/console/audit/export",
     "/console/dead",
@@ -175,6 +180,7 @@ async def subjects(store, app, redis_url):
         await visitor.post("/console/login", username="root", password=PASSWORD)
         made.remember(redis_url, visitor)
     names = {"name": "ready", "queue": "ready", "schedule": "daily", "operation_id": "op", "username": "dora"}
+    names["number"] = "1"
     return made, names | {"job_id": job.id, "incident_id": incident.id, "worker_id": "w%2F13", "alert": "on-call"}
 
 

@@ -1,0 +1,199 @@
+"""One step of a job, the answers to its wait, and the list of open approvals."""
+
+from collections.abc import Awaitable
+from dataclasses import replace
+from typing import Annotated, Any
+
+from litestar import Response, get, post
+from litestar.di import NamedDependency
+from litestar.params import FromPath, FromQuery, QueryParameter
+from msgspec import Struct
+
+from leaseforge.core.queries.jobs import Page, get_job, get_job_summary
+from leaseforge.core.queries.steps import MAX_APPROVALS, get_step, list_approvals, list_steps
+from leaseforge.model.errors import BadInput
+from leaseforge.model.jobs import ENDED, Job, ResultCode
+from leaseforge.model.steps import MAX_STEPS, OpenApproval, SignalConflict, SignalTooLate, Step, StepKind, StepNotFound
+from leaseforge.model.typed_text import trim
+from leaseforge.model.validation import JSON
+from leaseforge.store.async_store import Store
+from leaseforge_api.action_access import confirms, performs
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_console import payloads
+from leaseforge_console.context import RequestContext
+from leaseforge_console.forms import FromForm, by_field
+from leaseforge_console.job_detail.action_routes import describe_state, render_unavailable, run_action
+from leaseforge_console.job_detail.json_text import find_json_error
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.leases.views import find_unstopped
+from leaseforge_console.live import LivePage
+from leaseforge_console.paths import HOME
+from leaseforge_console.steps.views import PAGE_SIZE, describe_step, is_open
+from leaseforge_console.tables import offset_pager, range_text
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions import steps as actions
+from leaseforge_control.jobs.offload import run_sized
+from leaseforge_control.jobs.reader import step_value
+from leaseforge_control.live.poller import Topic
+from leaseforge_control.live.snapshot import Snapshot
+
+_STEP = "/jobs/{job_id:str}/steps/{number:int}"
+_INFO = PageInfo("Step", "jobs")
+
+
+class DecisionForm(Struct, frozen=True):
+    """The answer to an approval. The audit log reads `reason` itself."""
+
+    approved: bool
+
+
+@get(_STEP, **permission(Permission.JOBS_READ))
+async def show_step(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
+) -> Response[str]:
+    """Shows a step with its value, error or children."""
+    job, step = await _read_step(ctx, job_id, number)
+    value = step_value(step) if step.kind is not StepKind.APPROVAL else None
+    shown = await run_sized(len(value), payloads.show, value, JSON) if value else None
+    snapshot = await ctx.snapshot()
+    page = {"job": job, "row": describe_step(job, step, snapshot.now), "value": shown}
+    return await ctx.render_dialog("steps/show.html", page, _INFO, snapshot)
+
+
+@get(f"{_STEP}/decision", **confirms(catalog.STEP_DECIDE))
+async def confirm_decision(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int], approved: FromQuery[bool] = True
+) -> Response[str]:
+    """Repeats the question and asks for a reason."""
+    return await _confirm(ctx, job_id, number, "decision", StepKind.APPROVAL, approved=approved)
+
+
+@post(f"{_STEP}/decision", **performs(catalog.STEP_DECIDE))
+async def decide(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int], data: FromForm[DecisionForm]
+) -> Response[Any]:
+    """Approves or rejects."""
+    action = actions.decide_step(ctx.action, job_id, number, approved=data.approved)
+    return await _answer(ctx, job_id, action, "Approved." if data.approved else "Rejected.")
+
+
+@get(f"{_STEP}/signal", **confirms(catalog.STEP_SIGNAL))
+async def confirm_signal(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
+) -> Response[str]:
+    """Asks for the value."""
+    return await _confirm(ctx, job_id, number, "signal", StepKind.SIGNAL)
+
+
+@post(f"{_STEP}/signal", **performs(catalog.STEP_SIGNAL))
+async def send_signal(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
+) -> Response[Any]:
+    """Sends the signal. After an error in the value, the dialog keeps what was typed."""
+    form = await ctx.form()
+    text = form.lines("value")
+    value = trim(text) or "null"
+    if not (error := str(find_json_error(value) or "")):
+        try:
+            action = actions.signal_job(ctx.action, job_id, form.text("name"), value.encode())
+            return await _answer(ctx, job_id, action, "Signal sent.")
+        except BadInput as problem:
+            error = " ".join(by_field(problem).values())
+    typed = {"text": text, "error": error, "reason": form.text("reason")}
+    return await _confirm(ctx, job_id, number, "signal", StepKind.SIGNAL, status=422, **typed)
+
+
+@get(f"{_STEP}/skip", **confirms(catalog.STEP_SKIP))
+async def confirm_skip(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
+) -> Response[str]:
+    """Explains what the task gets."""
+    return await _confirm(ctx, job_id, number, "skip")
+
+
+@post(f"{_STEP}/skip", **performs(catalog.STEP_SKIP))
+async def skip(ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
+    """Ends the wait now."""
+    return await _answer(ctx, job_id, actions.skip_step(ctx.action, job_id, number), "Wait skipped.")
+
+
+@get(f"{_STEP}/retry", **confirms(catalog.JOB_REQUEUE))
+async def confirm_retry_from(
+    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
+) -> Response[str]:
+    """Lists the steps that run again. The form goes to the job's own retry or requeue."""
+    job = await ctx.store.run(get_job(job_id))
+    if job.state not in ENDED:
+        return await render_unavailable(ctx, job_id, describe_state(job.state))
+    steps = (await ctx.store.run(list_steps(job_id, queue=job.queue, limit=MAX_STEPS))).items
+    again = [step for step in steps if step.number >= number]
+    if not again or again[0].number != number:
+        raise StepNotFound(job_id, number)
+    is_still_running = find_unstopped(job, await ctx.snapshot())
+    page = {"job": job, "again": again, "kept": len(steps) - len(again), "is_still_running": is_still_running}
+    return await ctx.render_dialog("steps/confirm_retry.html", page, _INFO)
+
+
+async def _load_approvals(store: Store, _snapshot: Snapshot, queue: str, offset: int) -> Page[OpenApproval]:
+    return await store.run(list_approvals(queue or None, offset=offset, limit=PAGE_SIZE))
+
+
+@get("/approvals", **permission(Permission.JOBS_READ))
+async def show_approvals(
+    ctx: NamedDependency[RequestContext],
+    queue: FromQuery[str] = "",
+    offset: Annotated[int, QueryParameter(ge=0, lt=MAX_APPROVALS)] = 0,
+) -> Response[Any]:
+    """Lists the jobs that wait for a person, the nearest deadline first."""
+
+    def build(_snapshot: Snapshot, found: Page[OpenApproval]) -> dict[str, object]:
+        path = f"/approvals?queue={queue}" if queue else "/approvals"
+        pager = offset_pager(path, offset, PAGE_SIZE, min(found.total, MAX_APPROVALS), "approval")
+        text = range_text(offset, len(found.items), found.total, "approval")
+        return {"approvals": found.items, "queue": queue, "pager": replace(pager, text=text)}
+
+    page = LivePage(Topic(_load_approvals, (queue, offset)), PageInfo("Approvals", "delayed"), build)
+    return await ctx.render_live("steps/approvals.html", page)
+
+
+async def _read_step(ctx: RequestContext, job_id: str, number: int) -> tuple[Job, Step]:
+    job = await ctx.store.run(get_job_summary(job_id, with_deleted=True))
+    return job, await ctx.store.run(get_step(job_id, number, queue=job.queue))
+
+
+async def _confirm(
+    ctx: RequestContext, job_id: str, number: int, verb: str, kind: str = "", *, status: int = 200, **more: object
+) -> Response[str]:
+    """Shows the dialog for an open wait, or says what has become of it."""
+    job, step = await _read_step(ctx, job_id, number)
+    if step.kind is StepKind.RUN or kind not in ("", step.kind):
+        raise StepNotFound(job_id, number, kind or "wait")
+    snapshot = await ctx.snapshot()
+    if not is_open(job, step, snapshot.now):
+        note = payloads.visible(describe_step(job, step, snapshot.now).note)
+        return await render_unavailable(ctx, job_id, f"The job no longer waits at this step. {note}")
+    page = {"job": job, "step": step, "verb": verb, "text": "", "error": "", "reason": "", **more}
+    return await ctx.render_dialog("steps/confirm.html", page, _INFO, snapshot, status=status)
+
+
+async def _answer(ctx: RequestContext, job_id: str, action: Awaitable[ResultCode], message: str) -> Response[Any]:
+    try:
+        return await run_action(ctx, job_id, action, message)
+    except SignalConflict:
+        return ctx.refuse(f"{HOME}/jobs/{job_id}", "This step already has another answer. Nothing was changed.")
+    except SignalTooLate:
+        return ctx.refuse(f"{HOME}/jobs/{job_id}", "The job no longer waits at this step. Nothing was changed.")
+
+
+routes = [
+    show_step,
+    confirm_decision,
+    decide,
+    confirm_signal,
+    send_signal,
+    confirm_skip,
+    skip,
+    confirm_retry_from,
+    show_approvals,
+]

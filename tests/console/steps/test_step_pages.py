@@ -1,0 +1,191 @@
+"""The steps on a job's page, the answers to a wait, and waiting jobs on other pages."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.steps import decide_step, skip_step
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.model.steps import MAX_STEPS, Step, StepError, StepKind, StepState
+from leaseforge_console.steps.views import StepRow, place_bars
+from tests.console.browsing import words
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import pass_deadline, save, start, start_children, steps_of, suspend
+
+MARKUP = "<i>x</i>"
+
+
+@pytest.fixture
+def queue(redis_url):
+    with LiveQueue(redis_url) as opened:
+        yield opened
+
+
+def waiting(queue, kind, name="wait", **wait):
+    """The id and the page of a job that has finished step 1 and waits at step 2."""
+    job = start(queue)
+    save(queue, job, "charge", b'{"receipt": "r-17", "api_key": "hunter2"}')
+    suspend(queue, job, kind, name, **wait)
+    return job.id, f"/console/jobs/{job.id}"
+
+
+def test_a_long_wait_is_cut_and_parallel_steps_overlap():
+    now = datetime(2026, 1, 1, tzinfo=UTC)
+
+    def row(kind, start_s, end_s):
+        times = (now + timedelta(seconds=start_s), now + timedelta(seconds=end_s))
+        return StepRow(Step(1, kind, "", StepState.DONE, now), "", "", *times)
+
+    rows = [row(StepKind.RUN, 0, 3), row(StepKind.RUN, 1, 2), row(StepKind.SLEEP, 3, 903), row(StepKind.RUN, 903, 905)]
+
+    bars = [(round(bar.start * 7), round(bar.end * 7), bar.is_cut) for bar in place_bars(rows)]
+    assert bars == [(0, 3, False), (1, 2, False), (3, 5, True), (5, 7, False)]
+    assert place_bars([row(StepKind.RUN, 0, 0)])[0].end == 0
+
+
+@pytest.mark.parametrize(
+    ("kind", "label", "answers"),
+    [
+        (StepKind.APPROVAL, "Waits for approval", "Approve… Reject…"),
+        (StepKind.SIGNAL, "Waits for a signal", "Send signal… Skip…"),
+        (StepKind.SLEEP, "Sleeps until", "Skip…"),
+    ],
+)
+async def test_a_wait_is_named_everywhere_and_its_answers_replace_run_now(
+    operator, viewer, queue, kind, label, answers
+):
+    job_id, page = waiting(queue, kind)
+
+    for path in (page, f"{page}/panel", "/console/jobs", "/console/delayed"):
+        assert label in await operator.text(path), path
+    text = await operator.text(page)
+    assert (answers in text, "Run now" in text, "Move…" in text) == (True, False, False)
+    assert "…" not in (await viewer.text(page)).partition("Steps")[2].partition("History")[0]
+    assert "1 job waits at a step" in await operator.text(f"/console/queues/{queue.name}")
+    assert ("1 job waits for approval" in await operator.text("/console")) is (kind is StepKind.APPROVAL)
+    assert (job_id in (await viewer.get("/console/approvals")).text) is (kind is StepKind.APPROVAL)
+
+
+async def test_names_questions_and_reasons_stay_text(admin, queue):
+    job_id, page = waiting(queue, StepKind.APPROVAL, f"name {MARKUP}", question=f"question {MARKUP}\u202e")
+    paths = [page, f"{page}/steps/2", f"{page}/steps/2/decision", "/console/approvals", "/console/delayed"]
+    pages = [(await admin.get(path)).text for path in paths]
+    decided = await admin.submit(f"{page}/steps/2/decision?approved=false", reason=f"reason {MARKUP}")
+    queue.run(cancel_job(job_id, action_id="one"))
+    pages += [decided.text, *[(await admin.get(path)).text for path in (f"{page}/steps/2/retry", "/console/audit")]]
+
+    for text in pages:
+        assert (f"name {MARKUP}" in words(text), MARKUP in text, "\u202e" in text) == (True, False, False)
+    assert f"Rejected by admin: reason {MARKUP}" in words(decided.text)
+    assert f"rejected job {job_id[:8]}… of work in line at step “name {MARKUP}”" in words(pages[-1])
+
+
+async def test_a_late_decision_changes_nothing_and_says_so(operator, queue):
+    job_id, page = waiting(queue, StepKind.APPROVAL)
+    await operator.get(f"{page}/steps/2/decision")
+    queue.run(decide_step(job_id, 2, approved=False, by="anna"))
+
+    await operator.post(f"{page}/steps/2/decision", approved="true")
+
+    assert "already has another answer" in await operator.text(page)
+    assert "no longer waits at this step. Rejected by anna" in await operator.text(f"{page}/steps/2/decision")
+
+
+async def test_a_signal_that_is_not_json_stays_in_its_dialog(operator, queue):
+    job_id, page = waiting(queue, StepKind.SIGNAL)
+
+    for typed, error in (("{parcel", "line 1, column 2"), (f'"{"x" * 262_144}"', "at most 262,144 bytes")):
+        refused = await operator.submit(f"{page}/steps/2/signal", value=typed)
+        assert (refused.status_code, error in refused.text, typed in words(refused.text)) == (422, True, True)
+    sent = await operator.submit(f"{page}/steps/2/signal", value=' {"parcel": 7}\r\n')
+
+    assert "Signal received" in words(sent.text)
+    assert steps_of(queue, job_id)["wait"].value == b'{"parcel": 7}'
+
+
+@pytest.mark.parametrize(
+    ("end", "note"),
+    [
+        (lambda queue, job_id: queue.run(skip_step(job_id, 2)), "Skipped by an operator"),
+        (lambda queue, job_id: queue.run(cancel_job(job_id, action_id="one")), "The job is cancelled"),
+        (pass_deadline, "The wait is over"),
+    ],
+    ids=["skipped", "cancelled", "due"],
+)
+async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
+    job_id, page = waiting(queue, StepKind.APPROVAL)
+    end(queue, job_id)
+
+    text = await operator.text(page)
+
+    assert (note in text, "Approve…" in text) == (True, False)
+
+
+async def test_a_value_is_shown_downloaded_and_revealed_like_a_result(admin, viewer, queue):
+    _, page = waiting(queue, StepKind.SLEEP)
+
+    for path in (f"{page}/steps/1", f"{page}/result?step=1"):
+        text = (await admin.get(path)).text
+        assert ("r-17" in text, "hunter2" in text) == (True, False)
+        assert "r-17" not in (await viewer.get(path)).text
+    revealed = await admin.submit(f"{page}/reveal?step=1", f"{page}/reveal?step=1", reason="ticket")
+
+    assert "hunter2" in revealed.text
+
+
+async def test_children_are_counted_and_linked_with_failures_first(operator, queue):
+    parent = start(queue)
+    completed, dead, _ = start_children(queue, parent, [queue.name] * 3)
+    queue.settle(queue.claim_one(), Outcome.COMPLETE)
+    queue.settle(queue.claim_one(), Outcome.FAIL, max_attempts=1, error_kind="OSError", error_message="no paper")
+
+    dialog = (await operator.get(f"/console/jobs/{parent.id}/steps/1")).text
+
+    assert "1 of 3 jobs completed, 1 failed" in await operator.text(f"/console/jobs/{parent.id}")
+    assert dialog.index(f"/jobs/{dead}") < dialog.index("OSError: no paper") < dialog.index(f"/jobs/{completed}")
+
+
+async def test_a_retry_from_a_step_lists_what_runs_again(operator, queue):
+    job = start(queue, payload={"order": 7})
+    for name, result in (("charge", b"1"), ("pack", b"2"), ("ship", StepError("OSError", "no courier"))):
+        save(queue, job, name, result)
+    queue.settle(job, Outcome.FAIL, permanent="step_failed")
+    page = f"/console/jobs/{job.id}"
+    assert "A step failed, and the task did not handle it" in await operator.text(page)
+    assert "Finished steps stay" in await operator.text(f"{page}/edit")
+    assert "2 steps run again pack ship" in await operator.text(f"{page}/steps/2/retry")
+
+    await operator.submit(f"{page}/steps/2/retry", f"{page}/retry")
+
+    assert list(steps_of(queue, job.id)) == ["charge"]
+    assert "state is now waiting" in await operator.text(f"{page}/steps/1/retry")
+
+
+async def test_history_numbers_only_the_failures_of_the_current_step(operator, queue):
+    job = start(queue)
+    suspend(queue, job, StepKind.SLEEP, duration_ms=0)
+    for step in ("", "", "charge"):
+        queue.make_due(job.id)
+        job = queue.claim_one()
+        if step:
+            save(queue, job, step)
+        queue.settle(job, Outcome.FAIL, max_attempts=5, delay_ms=3_600_000, error_kind="OSError", error_message="down")
+
+    text = await operator.text(f"/console/jobs/{job.id}")
+
+    assert (text.count("Attempt failed"), text.count("Attempt 1 "), "Earlier attempts" in text) == (2, 1, False)
+    assert "Retries in" in text.partition("Steps")[2].partition("History")[0]
+
+
+async def test_a_thousand_steps_have_pages_and_the_newest_come_first(operator, queue):
+    job = start(queue)
+    for number in range(1, MAX_STEPS + 1):
+        save(queue, job, f"page-{number}.")
+    page = f"/console/jobs/{job.id}"
+
+    newest, first = await operator.get(page), await operator.text(f"{page}?steps=0")
+
+    assert ("951 to 1,000 of 1,000 steps" in newest.text, "?steps=900" in newest.text) == (True, True)
+    assert ("Running since" in newest.text, "Running since" in first) == (True, False)
+    assert ("page-50." in first, "page-51." in first) == (True, False)

@@ -161,6 +161,16 @@ def test_retry_is_no_error_while_attempts_are_left(tasks: Any, redis_url: str, s
     assert len(errors) == ends.count("FAILED")  # Django mails these to ADMINS
 
 
+def test_wait_at_a_step_is_no_failure(tasks: Any, redis_url: str, statuses: list[str]) -> None:
+    result = tasks.use_steps.enqueue()
+
+    run_jobs(redis_url)
+
+    result.refresh()
+    assert (statuses[2::2], result.return_value) == (["READY", "FAILED", "SUCCESSFUL"], 1)
+    assert [error.exception_class for error in result.errors] == [ZeroDivisionError]
+
+
 def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_url: str, statuses: list[str]) -> None:
     job_id = tasks.fail_once.enqueue().id
 

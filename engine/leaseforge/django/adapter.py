@@ -24,6 +24,7 @@ from leaseforge.tasks.context import Context, Interrupted
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import PermanentFailure, TaskError
+from leaseforge.tasks.step_runner import StepExit
 
 _adapters: dict[Callable[..., Any], "Adapter"] = {}
 
@@ -111,7 +112,9 @@ class Adapter:
         context = [TaskContext(task_result=result)] if result.task.takes_context else []
         try:
             value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
-        except BaseException as error:
+        except BaseException as raised:
+            steps = ctx._run.steps
+            error = raised if steps is None else steps.error or raised
             if self._is_postponed(ctx, error):
                 _send_finished(result, status=TaskResultStatus.READY, finished_at=None)
             else:
@@ -125,14 +128,16 @@ class Adapter:
         if isinstance(error, Retry):
             policy = RetryPolicy().with_options(self.task.options).with_options(ctx.job.options)
             return not (error.counts and 0 < policy.max_attempts <= ctx.job.failures + 1)
-        return isinstance(error, Interrupted) and error.reason in ("shutdown", "lease_lost")
+        if isinstance(error, Interrupted):
+            return error.reason in ("shutdown", "lease_lost")
+        return isinstance(error, StepExit)
 
 
 def _send_failed(result: JobResult, error: BaseException) -> None:
     # Django logs each failed attempt as an error. The worker reports the last one, with the job's id.
     sentry.ignore_loggers("django.tasks", "django_tasks")
     path = f"{type(error).__module__}.{type(error).__qualname__}"
-    failure = compat.TaskError(exception_class_path=path, traceback=traceback.format_exc())
+    failure = compat.TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(error)))
     _send_finished(result, status=TaskResultStatus.FAILED, errors=[*result.errors, failure])
 
 

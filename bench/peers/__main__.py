@@ -2,21 +2,28 @@
 
 import os
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
-from statistics import median
+from typing import Any
 
 import click
 
 from bench.harness.measuring import Figures
-from bench.harness.server import WorkloadFailed, bench_server
+from bench.harness.server import Bench, WorkloadFailed, bench_server
+from bench.peers.headline import (
+    HEADLINES,
+    Application,
+    Headline,
+    leaseforge_application,
+    other_applications,
+    run_headline,
+)
 from bench.peers.peers import Peer, dbos, leaseforge, other_queues, start_programs
+from bench.peers.tables import Rounds, print_costs, print_rates
 from bench.peers.workloads import STEP_WORKLOADS, WORKLOADS, Runner, Workload
 from tests.engine.features.journal.postgres import PostgresServer
-
-Rounds = dict[str, list[Figures]]
-"""The results of one workload: the figures of each round, by the name of the peer."""
 
 _FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path)
 
@@ -29,7 +36,9 @@ _FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=
 @click.option("--scale", type=click.FloatRange(0.001, 100), default=1.0, help="Multiplies the number of jobs.")
 @click.option("--processes", type=click.IntRange(1, 64), default=1, help="Worker processes.")
 @click.option("--padding", type=click.IntRange(0, 100_000), default=0, help="Bytes to add to each payload.")
-@click.option("--append-only", is_flag=True, help="Write the append-only file and sync it every second.")
+@click.option(
+    "--append-only", is_flag=True, help="Write the append-only file in all rows, not only the headlines."
+)
 @click.option("--server", help="Server program, such as redis-server. The default is that of `leaseforge dev`.")
 @click.option("--environment", type=_FOLDER, default=".venv/peers", help="Where `make bench-peers` installs the peers.")
 def main(
@@ -47,12 +56,9 @@ def main(
     """Compare Leaseforge with other job queues and print Markdown tables."""
     known = other_queues(environment)
     selected = _select_names(names, [*known, "dbos"])
-    workloads, step_workloads = (
-        [workload for workload in group if not only or any(text in workload.name for text in only)]
-        for group in (WORKLOADS, STEP_WORKLOADS)
-    )
-    if not workloads and not step_workloads:
-        choices = "; ".join(workload.name for workload in (*WORKLOADS, *STEP_WORKLOADS))
+    headlines, workloads, step_workloads = (_select(group, only) for group in (HEADLINES, WORKLOADS, STEP_WORKLOADS))
+    if not (headlines or workloads or step_workloads):
+        choices = "; ".join(row.name for row in (*HEADLINES, *WORKLOADS, *STEP_WORKLOADS))
         raise click.UsageError(f"--only must match one of: {choices}")
     with bench_server(server) as bench:
 
@@ -66,9 +72,13 @@ def main(
                 ]
 
         click.echo(f"{bench.name}, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}, rounds: {rounds}")
+        if headlines:
+            bench.raw.config_set("appendfsync", "everysec", "appendonly", "yes")
+            others = other_applications(environment)
+            ours = [leaseforge_application(), *([leaseforge_application("before", before)] if before else [])]
+            _compare_headlines(bench, headlines, ours + [others[n] for n in selected if n in others], scale, rounds)
         if workloads:
-            if append_only:
-                bench.raw.config_set("appendfsync", "everysec", "appendonly", "yes")
+            bench.raw.config_set("appendfsync", "everysec", "appendonly", "yes" if append_only else "no")
             queues = [known[name] for name in selected if name in known]
             with start_runners(*([leaseforge("before", before)] if before else []), *queues) as runners:
                 _compare_queues(workloads, runners, rounds)
@@ -78,9 +88,14 @@ def main(
                 closing(PostgresServer(fsync=True)) as postgres,
                 start_runners(dbos(environment, postgres.dsn())) as runners,
             ):
-                _compare_steps(step_workloads, runners, rounds)
-        elif not workloads:
+                results = {workload.name: _run_workload(workload, runners, rounds) for workload in step_workloads}
+                print_rates("jobs/s, each write synced to disk", results, "DBOS")
+        elif not (headlines or workloads):
             raise click.UsageError("the workloads with steps need --peers dbos")
+
+
+def _select(rows: Sequence[Any], only: Sequence[str]) -> list[Any]:
+    return [row for row in rows if not only or any(text in row.name for text in only)]
 
 
 def _select_names(names: str, known: Sequence[str]) -> Sequence[str]:
@@ -90,72 +105,46 @@ def _select_names(names: str, known: Sequence[str]) -> Sequence[str]:
     return selected
 
 
+def _compare_headlines(
+    bench: Bench, headlines: Sequence[Headline], applications: Sequence[Application], scale: float, rounds: int
+) -> None:
+    results = {
+        row.name: _run_rounds(
+            row.name, {app.name: partial(run_headline, bench, app, row, scale) for app in applications}, rounds
+        )
+        for row in headlines
+    }
+    print_rates("jobs/s, own worker commands", results, "BullMQ")
+
+
 def _compare_queues(workloads: Sequence[Workload], runners: Sequence[Runner], rounds: int) -> None:
     results: dict[str, Rounds] = {}
     sizes = {runner.peer.name: runner.measure_job_size() for runner in runners}
     try:
         for workload in workloads:
-            results[workload.name] = _run_rounds(workload, runners, rounds)
+            results[workload.name] = _run_workload(workload, runners, rounds)
     finally:
-        _print_tables(results, sizes)
+        print_rates("jobs/s", results, "BullMQ")
+        print_costs(results, sizes)
 
 
-def _compare_steps(workloads: Sequence[Workload], runners: Sequence[Runner], rounds: int) -> None:
-    names = [runner.peer.name for runner in runners]
-    rows = []
-    for workload in workloads:
-        results = _run_rounds(workload, runners, rounds)
-        rows.append([workload.name, *_medians(results, names, "{per_second:,.0f}"), _ratio(results, "DBOS")])
-    _print_table(["jobs/s, each write synced to disk", *names, "ratio to DBOS (min-max)"], *rows)
+def _run_workload(workload: Workload, runners: Sequence[Runner], rounds: int) -> Rounds:
+    able = [runner for runner in runners if workload.feature in (None, *runner.peer.features)]
+    return _run_rounds(workload.name, {runner.peer.name: partial(runner.run, workload) for runner in able}, rounds)
 
 
-def _run_rounds(workload: Workload, runners: Sequence[Runner], rounds: int) -> Rounds:
-    runners = [runner for runner in runners if workload.feature in (None, *runner.peer.features)]
-    results: Rounds = {runner.peer.name: [] for runner in runners}
+def _run_rounds(workload: str, runs: Mapping[str, Callable[[], Figures]], rounds: int) -> Rounds:
+    results: Rounds = {name: [] for name in runs}
     for number in range(rounds):
         # Alternate the order, so that no peer always runs first.
-        for runner in runners[::-1] if number % 2 else runners:
-            label, started = f"{workload.name}: {runner.peer.name}", time.monotonic()
+        for name in reversed(results) if number % 2 else results:
+            label, started = f"{workload}: {name}", time.monotonic()
             try:
-                results[runner.peer.name].append(runner.run(workload))
+                results[name].append(runs[name]())
             except WorkloadFailed as error:
                 raise click.ClickException(f"{label}: {error}") from error
             click.echo(f"{label} took {time.monotonic() - started:.1f} s", err=True)
     return results
-
-
-def _print_tables(results: Mapping[str, Rounds], sizes: Mapping[str, float]) -> None:
-    names = list(sizes)
-    rates = [["jobs/s", *names, "ratio to BullMQ (min-max)"]]
-    costs = [["CPU us a job: Redis + process", *names]]
-    for workload, rounds in results.items():
-        if "p50_ms" in rounds["Leaseforge"][0]:
-            rates.append([f"{workload}, p50 / p99 ms", *_medians(rounds, names, "{p50_ms:.1f} / {p99_ms:.1f}"), ""])
-        else:
-            rates.append([workload, *_medians(rounds, names, "{per_second:,.0f}"), _ratio(rounds, "BullMQ")])
-            costs.append([workload, *_medians(rounds, names, "{redis_us:,.0f} + {process_us:,.0f}")])
-    costs.append(["bytes a waiting job", *(f"{size:,.0f}" for size in sizes.values())])
-    _print_table(*rates)
-    _print_table(*costs)
-
-
-def _print_table(head: Sequence[str], *rows: Sequence[str]) -> None:
-    click.echo()
-    for row in (head, ["---"] * len(head), *rows):
-        click.echo(f"| {' | '.join(row)} |")
-
-
-def _medians(rounds: Rounds, names: Sequence[str], template: str) -> list[str]:
-    medians = {name: {key: median(run[key] for run in runs) for key in runs[0]} for name, runs in rounds.items()}
-    return [template.format_map(medians[name]) if name in medians else "" for name in names]
-
-
-def _ratio(rounds: Rounds, peer: str) -> str:
-    if peer not in rounds:
-        return ""
-    pairs = zip(rounds["Leaseforge"], rounds[peer], strict=True)
-    ratios = [ours["per_second"] / theirs["per_second"] for ours, theirs in pairs]
-    return f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})"
 
 
 if __name__ == "__main__":

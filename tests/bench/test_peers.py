@@ -12,13 +12,23 @@ from bench.peers.workloads import check_runs
 
 
 def test_comparison_prints_a_row_for_each_selected_workload(tmp_path: Path) -> None:
-    options = ["--peers=", "--rounds=1", "--scale=0.005", "--only=enqueue", "--only=fail", f"--environment={tmp_path}"]
+    options = ["--peers=", "--rounds=1", "--scale=0.005", "--only=enqueue,", "--only=fail", f"--environment={tmp_path}"]
 
     result = CliRunner().invoke(main, options, catch_exceptions=False)
 
     assert result.exit_code == 0, result.output
     rows = re.findall(r"^\| (.+) \| [\d,]+ \+ [\d,]+ \|$", result.stdout, re.MULTILINE)
     assert rows == ["enqueue, one by one", "enqueue, 64 callers", "enqueue, in bulk", "fail, retry, fail"]
+
+
+def test_headlines_run_the_worker_command(tmp_path):
+    options = ["--peers=", "--rounds=1", "--scale=0.002", "--only=8 threads", "--only=to result"]
+
+    result = CliRunner().invoke(main, [*options, f"--environment={tmp_path}"], catch_exceptions=False)
+
+    assert result.exit_code == 0, result.output
+    assert re.search(r"^\| empty tasks, 8 threads \| [\d,]+ \|$", result.stdout, re.MULTILINE)
+    assert re.search(r"^\| enqueue to result, p50 / p99 ms \| [\d.]+ / [\d.]+ \|$", result.stdout, re.MULTILINE)
 
 
 @pytest.mark.parametrize(("numbers", "message"), [([0, 2], "job 1 ran 0 times"), ([0, 1, 1], "job 1 ran 2 times")])

@@ -1,0 +1,20 @@
+"""Dramatiq. Only `answer` stores its result."""
+
+import dramatiq
+from dramatiq.brokers.redis import RedisBroker
+from dramatiq.results import Results
+from dramatiq.results.backends import RedisBackend
+
+from bench.peers.apps import common
+from bench.peers.programs.protocol import Payload
+
+_broker = RedisBroker(url=common.URL)
+_broker.add_middleware(Results(backend=RedisBackend(url=common.URL)))
+dramatiq.set_broker(_broker)
+send = dramatiq.actor(common.work).send
+_answer = dramatiq.actor(store_results=True)(common.answer)
+
+
+def call(payload: Payload) -> object:
+    """Enqueues a job and returns its result."""
+    return _answer.send(payload).get_result(block=True)

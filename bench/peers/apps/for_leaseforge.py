@@ -1,0 +1,31 @@
+"""Leaseforge. The tasks take the context, so that `--before` can run them with an earlier release."""
+
+import os
+
+from bench.peers.apps import common
+from bench.peers.programs.protocol import Payload
+from leaseforge import Client, Context, task
+
+_client = Client(common.URL)
+
+
+@task(isolate=os.environ["BENCH_POOL"] == "processes")
+def work(_ctx: Context, payload: Payload) -> None:
+    """Runs in a thread or in a child process."""
+    common.work(payload)
+
+
+@task
+def answer(_ctx: Context, payload: Payload) -> Payload:
+    """Returns a result."""
+    return common.answer(payload)
+
+
+def send(payload: Payload) -> None:
+    """Enqueues a job."""
+    _client.enqueue(work, payload)
+
+
+def call(payload: Payload) -> object:
+    """Enqueues a job and returns its result."""
+    return _client.result(_client.enqueue(answer, payload))

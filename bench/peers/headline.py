@@ -1,0 +1,155 @@
+"""The headline workloads: each queue's own worker command with its default logging, and plain functions as tasks."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from bench.harness.measuring import Figures, percentile, wait_until
+from bench.harness.processes import checkout_environment
+from bench.harness.server import Bench, WorkloadFailed
+from bench.peers.peers import Peer, Program, start_programs
+from bench.peers.programs.protocol import Command
+from bench.peers.workloads import check_runs
+from tests.support.leaseforge_processes import ROOT
+
+_PADDING = 172
+"""Makes a payload of about 200 bytes."""
+_WARM_UP_JOBS = 5
+_APPS = "bench.peers.apps"
+
+
+@dataclass(frozen=True, slots=True)
+class Headline:
+    """A workload. `pool` is threads or processes. Without `slots` it measures enqueueing."""
+
+    name: str
+    jobs: int
+    slots: int = 0
+    pool: str = "threads"
+    wait_s: float = 0
+    has_results: bool = False
+
+
+HEADLINES = (
+    Headline("single enqueues", 5000),
+    Headline("empty tasks, 8 threads", 20_000, slots=8),
+    Headline("tasks that wait 10 ms, 64 threads", 10_000, slots=64, wait_s=0.01),
+    Headline("empty tasks, 2 processes", 10_000, slots=2, pool="processes"),
+    Headline("enqueue to result", 300, slots=8, has_results=True),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Application:
+    """The producer and the worker command of a queue. Slower queues run only a `share` of the jobs."""
+
+    name: str
+    producer: list[str]
+    worker: Callable[[Headline], list[str]]
+    share: float = 1.0
+    env: Mapping[str, str] = field(default_factory=dict)
+
+
+def leaseforge_application(name: str = "Leaseforge", checkout: Path | None = None) -> Application:
+    """Returns Leaseforge, with the code of another checkout if given."""
+    app = f"{_APPS}.for_leaseforge"
+    worker = [sys.executable, "-m", "leaseforge_cli", "worker", app, "--metrics-addr=off"]
+    return Application(
+        name,
+        [sys.executable, "-m", _APPS, app],
+        lambda row: [*worker, f"--concurrency={row.slots}"],
+        env=checkout_environment(checkout),
+    )
+
+
+def other_applications(environment: Path) -> dict[str, Application]:
+    """Returns the other queues, from the environment that `make bench-peers` installs."""
+
+    def python(name: str, share: float, command: Callable[[Headline], str]) -> Application:
+        program, app = str(environment / "bin/python"), f"{_APPS}.for_{name.lower()}"
+        return Application(
+            name, [program, "-m", _APPS, app], lambda row: [program, "-m", *command(row).format(app).split()], share
+        )
+
+    def dramatiq(row: Headline) -> str:
+        processes, threads = (1, row.slots) if row.pool == "threads" else (row.slots, 1)
+        return f"dramatiq {{}} --processes={processes} --threads={threads}"
+
+    def huey(row: Headline) -> str:
+        return f"huey.bin.huey_consumer {{}}.huey -w {row.slots} -k {'thread' if row.pool == 'threads' else 'process'}"
+
+    def celery(row: Headline) -> str:
+        return f"celery -A {{}} worker -c {row.slots} -P {'threads' if row.pool == 'threads' else 'prefork'}"
+
+    node = ["node", "bench/peers/apps/for_bullmq.js"]
+    node_path = {"NODE_PATH": str(environment / "node_modules")}
+    applications = [
+        Application("BullMQ", node, lambda row: [*node, "worker", row.pool, str(row.slots)], env=node_path),
+        python("Dramatiq", 0.3, dramatiq),
+        python("Huey", 0.3, huey),
+        python("Celery", 0.1, celery),
+    ]
+    return {application.name.lower(): application for application in applications}
+
+
+def run_headline(bench: Bench, application: Application, row: Headline, scale: float) -> Figures:
+    """Runs a workload with new processes on an empty server. Raises WorkloadFailed."""
+    runs = bench.folder / "runs"
+    runs.write_bytes(b"")
+    bench.raw.flushall()
+    env = {
+        **application.env,
+        "BENCH_URL": bench.url,
+        "LEASEFORGE_REDIS_URL": bench.url,
+        "BENCH_RUNS": str(runs),
+        "BENCH_POOL": row.pool,
+        "BENCH_WAIT_S": str(row.wait_s),
+    }
+    jobs = Command("one_by_one", max(10, round(row.jobs * scale * application.share)), padding=_PADDING)
+    with start_programs([Peer(application.name, application.producer, (), env=env)], bench.url) as [producer]:
+        if not row.slots:
+            producer.call(Command(jobs.name, _WARM_UP_JOBS))
+            return {"per_second": jobs.jobs / producer.call(jobs)["seconds"]}
+        if not row.has_results:
+            producer.call(jobs)
+        with _start_worker(application.worker(row), env, bench.folder / "worker.log") as check:
+            return _wait_for_results(producer, jobs) if row.has_results else _drain(runs, jobs.jobs, check)
+
+
+def _wait_for_results(producer: Program, jobs: Command) -> Figures:
+    producer.call(Command("results", _WARM_UP_JOBS))
+    waits_ms = [wait * 1000 for wait in producer.call(Command("results", jobs.jobs, padding=_PADDING))["waits"]]
+    return {"p50_ms": percentile(waits_ms, 50), "p99_ms": percentile(waits_ms, 99)}
+
+
+def _drain(runs: Path, jobs: int, check: Callable[[], None]) -> Figures:
+    wait_until(lambda: runs.read_bytes().count(b"\n"), jobs, description="tasks have run", check=check)
+    numbers, times = zip(*(line.split() for line in runs.read_text().splitlines()), strict=True)
+    check_runs(list(map(int, numbers)), jobs, attempts=1)
+    return {"per_second": jobs / (max(map(float, times)) - min(map(float, times)))}
+
+
+@contextmanager
+def _start_worker(argv: list[str], env: Mapping[str, str], log: Path) -> Iterator[Callable[[], None]]:
+    """Runs a worker command that logs to a file. Yields a function that raises WorkloadFailed if it has ended."""
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(
+            argv, stdout=output, stderr=output, cwd=ROOT, env={**os.environ, **env}, start_new_session=True
+        ) as worker,
+    ):
+
+        def check() -> None:
+            if worker.poll() is not None:
+                raise WorkloadFailed(f"the worker has ended: {log.read_text()[-2000:]}")
+
+        try:
+            yield check
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(worker.pid, signal.SIGKILL)

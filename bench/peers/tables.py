@@ -1,0 +1,57 @@
+"""Prints the results as Markdown tables."""
+
+from collections.abc import Mapping, Sequence
+from statistics import median
+
+import click
+
+from bench.harness.measuring import Figures
+
+Rounds = dict[str, list[Figures]]
+"""The results of one workload: the figures of each round, by the name of the peer."""
+
+
+def print_rates(title: str, results: Mapping[str, Rounds], rival: str) -> None:
+    """Prints rates and waits, with the ratios of Leaseforge to `before` and to `rival` if they ran."""
+    names = list(dict.fromkeys(name for rounds in results.values() for name in rounds))
+    compared = [name for name in ("before", rival) if name in names]
+    rows = []
+    for workload, rounds in results.items():
+        if "p50_ms" in rounds["Leaseforge"][0]:
+            waits = _medians(rounds, names, "{p50_ms:.1f} / {p99_ms:.1f}")
+            rows.append([f"{workload}, p50 / p99 ms", *waits, *[""] * len(compared)])
+        else:
+            rates = _medians(rounds, names, "{per_second:,.0f}")
+            rows.append([workload, *rates, *(_ratio(rounds, name) for name in compared)])
+    _print_table([title, *names, *(f"ratio to {name} (min-max)" for name in compared)], *rows)
+
+
+def print_costs(results: Mapping[str, Rounds], sizes: Mapping[str, float]) -> None:
+    """Prints the CPU time and the memory of a job."""
+    names = list(sizes)
+    rows = [
+        [workload, *_medians(rounds, names, "{redis_us:,.0f} + {process_us:,.0f}")]
+        for workload, rounds in results.items()
+        if "redis_us" in rounds["Leaseforge"][0]
+    ]
+    rows.append(["bytes a waiting job", *(f"{size:,.0f}" for size in sizes.values())])
+    _print_table(["CPU us a job: Redis + process", *names], *rows)
+
+
+def _print_table(head: Sequence[str], *rows: Sequence[str]) -> None:
+    click.echo()
+    for row in (head, ["---"] * len(head), *rows):
+        click.echo(f"| {' | '.join(row)} |")
+
+
+def _medians(rounds: Rounds, names: Sequence[str], template: str) -> list[str]:
+    medians = {name: {key: median(run[key] for run in runs) for key in runs[0]} for name, runs in rounds.items()}
+    return [template.format_map(medians[name]) if name in medians else "" for name in names]
+
+
+def _ratio(rounds: Rounds, peer: str) -> str:
+    if peer not in rounds:
+        return ""
+    pairs = zip(rounds["Leaseforge"], rounds[peer], strict=True)
+    ratios = [ours["per_second"] / theirs["per_second"] for ours, theirs in pairs]
+    return f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})"

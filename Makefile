@@ -121,6 +121,7 @@ browser: .venv/.installed-dev
 	$(BIN)/python -m venv $(@D)
 	$(@D)/bin/pip install --quiet --requirement bench/peers/requirements.txt
 	$(@D)/bin/pip install --quiet --upgrade --no-deps --target $(@D)/older-redis --requirement bench/peers/older-redis.txt
+	$(@D)/bin/pip install --quiet --upgrade --target $(@D)/dbos --requirement bench/peers/dbos.txt
 	cp bench/peers/package.json $(@D)
 	npm install --silent --prefix $(@D)
 	@touch $@

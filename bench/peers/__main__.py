@@ -36,9 +36,7 @@ _FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True, path_type=
 @click.option("--scale", type=click.FloatRange(0.001, 100), default=1.0, help="Multiplies the number of jobs.")
 @click.option("--processes", type=click.IntRange(1, 64), default=1, help="Worker processes.")
 @click.option("--padding", type=click.IntRange(0, 100_000), default=0, help="Bytes to add to each payload.")
-@click.option(
-    "--append-only", is_flag=True, help="Write the append-only file in all rows, not only the headlines."
-)
+@click.option("--append-only", is_flag=True, help="Write the append-only file in all rows, not only the headlines.")
 @click.option("--server", help="Server program, such as redis-server. The default is that of `leaseforge dev`.")
 @click.option("--environment", type=_FOLDER, default=".venv/peers", help="Where `make bench-peers` installs the peers.")
 def main(

@@ -87,7 +87,9 @@ def other_queues(environment: Path) -> dict[str, Peer]:
 def dbos(environment: Path, postgres_url: str) -> Peer:
     """Returns DBOS, which runs only the workloads with steps."""
     argv = (environment / "bin/python", "-m", "bench.peers.programs.with_dbos")
-    return Peer("DBOS", argv, (), share=0.25, env={"POSTGRES_URL": postgres_url})
+    return Peer(
+        "DBOS", argv, (), share=0.25, env={"POSTGRES_URL": postgres_url, "PYTHONPATH": str(environment / "dbos")}
+    )
 
 
 @dataclass(frozen=True, slots=True)

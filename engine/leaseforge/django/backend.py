@@ -79,7 +79,7 @@ class Backend(BaseTaskBackend):
         job_id, created_at = self.client.run(_enqueue(job))
         if job_id != job.id:  # the option `unique` found an earlier job
             with suppress(JobNotFound):
-                created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at
+                created_at = self.client.job(JobRef(job_id, job.queue, created=False)).created_at or created_at
         object.__setattr__(result, "id", job_id)
         object.__setattr__(result, "enqueued_at", to_django_time(created_at))
         signals.task_enqueued.send(type(self), task_result=result)

@@ -118,9 +118,9 @@ async def run_task_async(
     job = _build_job(task, payload, options)
     lease_s = 0.0 if lease_at_risk else _LEASE_S
     recorder, memory = _Recorder(), MemorySteps(steps or {})
-    registry = Registry([job.task.copy(isolation=None)], app=App(middleware=[recorder, *middleware]))
     progress = ProgressBuffer()  # of all attempts
-    async with share_async_connections():
+    async with share_async_connections():  # around the registry, whose handlers keep the connections
+        registry = Registry([job.task.copy(isolation=None)], app=App(middleware=[recorder, *middleware]))
         while True:
             claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
             claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)

@@ -1,14 +1,16 @@
-"""Steps with real processes: no finished step runs again, and no accepted signal is lost."""
+"""Steps under faults: no finished step runs again, and no accepted signal is lost."""
 
 import signal
 from collections import Counter
 
-from leaseforge import Client, JobState
+from leaseforge import AsyncSteps, Client, JobState, task
 from tests.faults.workers import log_lines, metric
 from tests.support.leaseforge_processes import start_worker
-from tests.support.waiting import eventually_sync
+from tests.support.proxy import calls_of, first_tries, proxied
+from tests.support.waiting import eventually, eventually_sync
 from tests.worker import step_tasks as tasks
 from tests.worker.step_tasks import notes
+from tests.worker.workers import a_worker, all_ended, ended, enqueue
 
 
 def start(processes, url, *, lease_s=1, wait=True):
@@ -78,3 +80,49 @@ def test_killed_redis_loses_no_step_and_no_signal(processes, faulty_server, tmp_
         assert [client.result(job, timeout=90) for job in jobs] == [job.id for job in jobs]
         assert {client.job(job).state for job in jobs} == {JobState.COMPLETED}
     assert list(Counter(notes(file)).values()) == [1] * 24
+
+
+async def test_lost_replies_repeat_no_step(store, redis_url):
+    runs = Counter()
+
+    @task
+    async def counted(number: int) -> None:
+        steps = AsyncSteps()
+        await steps.run("before", runs.update, [(number, "before")])
+        await steps.sleep("nap", 0)
+        await steps.run("after", runs.update, [(number, "after")])
+
+    is_save, is_load = calls_of("save_step"), calls_of("load_steps")
+    with proxied(redis_url) as (proxy, url):
+        proxy.loses = first_tries(lambda request: is_save(request) or is_load(request))
+        await enqueue(store, *map(counted.job, range(3)))
+        async with a_worker(url, counted):
+            assert await all_ended(store, 3) == {"completed": 3}
+
+    assert proxy.lost >= 3
+    assert list(runs.values()) == [1] * 6
+
+
+async def test_step_that_cannot_be_stored_ends_with_its_attempt(store, redis_url):
+    seen = []
+
+    def cut_off():
+        proxy.refuse = True
+        proxy.cut()
+
+    @task(timeout=0.5, max_attempts=1)
+    async def unlucky() -> None:
+        try:
+            await AsyncSteps().run("last", cut_off)
+            seen.append("stored")
+        finally:
+            seen.append("ended")
+
+    with proxied(redis_url) as (proxy, url):
+        [job_id] = await enqueue(store, unlucky.job())
+        async with a_worker(url, unlucky, lease_s=30):
+            await eventually(lambda: seen, within_s=20)
+            proxy.refuse = False
+
+            assert (await ended(store, job_id, within_s=30)).error.kind == "timeout"
+    assert seen == ["ended"]

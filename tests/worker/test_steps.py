@@ -9,7 +9,6 @@ import pytest
 from leaseforge import AsyncClient, AsyncSteps, Client, JobState, Steps, StepTimeout, Worker, task
 from leaseforge.model.errors import ScriptFault
 from leaseforge_worker.loops import step_sender
-from tests.support.proxy import calls_of, first_tries, proxied
 from tests.support.waiting import eventually
 from tests.worker import step_tasks as tasks
 from tests.worker.step_tasks import notes
@@ -135,27 +134,6 @@ async def test_step_that_returns_because_of_a_timeout_is_not_stored(store, redis
         job = await client.enqueue(polite)
         assert (await ended(store, job.id)).error.kind == "timeout"
     assert await client.steps(job) == []
-
-
-async def test_lost_replies_repeat_no_step(store, redis_url, client):
-    runs = Counter()
-
-    @task
-    async def counted(number: int) -> None:
-        steps = AsyncSteps()
-        await steps.run("before", runs.update, [(number, "before")])
-        await steps.sleep("nap", 0)
-        await steps.run("after", runs.update, [(number, "after")])
-
-    is_save, is_load = calls_of("save_step"), calls_of("load_steps")
-    with proxied(redis_url) as (proxy, url):
-        proxy.loses = first_tries(lambda request: is_save(request) or is_load(request))
-        await client.enqueue_many(map(counted.job, range(3)))
-        async with a_worker(url, counted):
-            assert await all_ended(store, 3) == {"completed": 3}
-
-    assert proxy.lost >= 3
-    assert list(runs.values()) == [1] * 6
 
 
 async def test_broken_call_fails_only_its_own_attempt(store, redis_url, client, monkeypatch):

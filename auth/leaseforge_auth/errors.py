@@ -63,7 +63,7 @@ class QueueNotPermitted(NotPermitted):
 
     def __init__(self, queue: str, allowed: Sequence[str]) -> None:
         subject = "all queues" if queue == "*" else f"the queue {queue}"
-        super().__init__(f"access to {subject}, and yours is limited to {', '.join(allowed) or 'no queue'}")
+        super().__init__(f"access to {subject} (your queues: {', '.join(allowed) or 'none'})")
         self.queue = queue
 
 

@@ -95,7 +95,7 @@ class RequestContext:
         """Audits a refusal that the page shows beside a field, and returns its text."""
         await self.request.app.state.audit_refusal(error, self.request.scope)
         subject = "all queues" if error.queue == ALL_QUEUES else error.queue
-        return f"You have no access to {subject}. Your queues: {', '.join(self.identity.queues or ())}."
+        return f"You have no access to {subject} (your queues: {', '.join(self.identity.queues or ())})."
 
     def audit_link(self) -> Link | None:
         """The link to the audit entry of this request, if the user may read it."""

@@ -23,7 +23,7 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     admin.page.get_by_role("button", name="Create user").click()
     mila = visit("/account", login=("mila", admin.page.locator("#secret").inner_text()))
     page, main = mila.page, mila.page.locator("main")
-    expect(main).to_contain_text(f"Changes and payloads are limited to {queue}.")
+    expect(main).to_contain_text(f"Outside {queue} this account changes nothing")
 
     mila.open(f"/jobs/{own_job}")
     expect(page.locator("#payload")).to_contain_text("ada")
@@ -33,7 +33,7 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     mila.expect_message(f"Paused {queue}.")
 
     mila.open(f"/queues/{other}")
-    expect(main).to_contain_text(f"Actions here need access to {other}.")
+    expect(main).to_contain_text(f"Actions here need access to {other}")
     expect(page.get_by_role("link", name="Pause…")).to_have_count(0)
     mila.open(f"/jobs/{other_job}")
     expect(page.locator("#payload")).to_contain_text(f"You have no access to payloads in {other}.")
@@ -42,7 +42,7 @@ def test_an_operator_of_one_queue_only_reads_the_others(
     mila.open(f"/jobs/new?queue={other}&type=echo")
     with mila.watch.expecting(403):
         page.get_by_role("button", name="Create job").click()
-        expect(main).to_contain_text(f"You have no access to {other}. Your queues: {queue}.")
+        expect(main).to_contain_text(f"You have no access to {other} (your queues: {queue}).")
 
     mila.open("/account/tokens/new")
     page.get_by_role("textbox", name="Name").fill("mailer")

@@ -25,10 +25,10 @@ def test_a_new_user_logs_in_and_loses_permissions_at_once(
 
     with dora.watch.expecting(401):
         admin.open("/users/dora")
-        admin.page.get_by_role("link", name="Change roles…").click()
+        admin.page.get_by_role("link", name="Change roles and queues…").click()
         admin.page.get_by_label("operator").uncheck()
         admin.page.get_by_label("viewer").check()
-        admin.page.get_by_role("button", name="Save roles").click()
+        admin.page.get_by_role("button", name="Save", exact=True).click()
         expect(dora.heading()).to_have_text("Sign in to Leaseforge")
     dora.log_in("dora", password)
     expect(dora.heading()).to_contain_text(queue)

@@ -181,12 +181,11 @@ def _check_permission(identity: Identity, opt: Mapping[str, Any], method: str) -
     """Refuses callers without the declared permission. A route without a declaration refuses everyone."""
     if opt.get(route_access.LOGGED_IN) and identity.kind == "api_token":
         raise NotPermitted("a login, not an API token")
-    if opt.get(route_access.ANY_IDENTITY):
-        return
+    is_open = opt.get(route_access.ANY_IDENTITY)
     accepted: tuple[Permission, ...] = opt.get(route_access.PERMISSION, ())
-    if identity.permissions.isdisjoint(accepted):
+    if not is_open and identity.permissions.isdisjoint(accepted):
         raise NotPermitted(" or ".join(accepted) or "a permission that no role has")
-    if identity.queues is not None and not opt.get(route_access.CHECKS_QUEUES, method in csrf.SAFE_METHODS):
+    if identity.queues is not None and not opt.get(route_access.CHECKS_QUEUES, is_open or method in csrf.SAFE_METHODS):
         identity.require_queues(ALL_QUEUES)
 
 

@@ -68,10 +68,12 @@ async def list_jobs(
         query = await ctx.store.run(resolve_query(parse_query(f"{q} {add}")))
         if add:
             return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
-        query = await limit_search(ctx.store, ctx.identity, query)
         if is_search(query):
+            limited = await limit_search(ctx.store, ctx.identity, query)
             snapshot = await ctx.snapshot()
-            page = JobsPage(query, saved, await load_jobs(ctx.store, snapshot, query, cursor))
+            # Links keep the typed query. A prefix can stand for more queues than fit into an address.
+            found = replace(await load_jobs(ctx.store, snapshot, limited, cursor), query=query)
+            page = JobsPage(query, saved, found, is_limited=limited != query)
             return await ctx.render("jobs/index.html", page, INFO, snapshot)
         live_page = LivePage(Topic(load_jobs, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
         return await ctx.render_live("jobs/index.html", live_page)

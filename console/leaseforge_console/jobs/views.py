@@ -98,6 +98,8 @@ class JobsPage:
     jobs: JobList | None = None
     typed: str = ""
     error: str = ""
+    is_limited: bool = False
+    """True if the search left out the queues that the user has no access to."""
     export_limits: tuple[int, int] = (MAX_JOBS, MAX_JOBS_WITH_PAYLOADS)
 
     @property

@@ -79,6 +79,8 @@ class UserPage:
         granted = set(permissions_of(self.user.roles))
         if Permission.JOBS_READ in granted:
             granted.discard(Permission.JOBS_READ_OWN)
+        if self.user.queues is not None:
+            granted.discard(Permission.WORKERS_WRITE)
         subjects: dict[str, list[str]] = {}
         for name, (subject, verbs) in PERMISSIONS.items():
             if name in granted:

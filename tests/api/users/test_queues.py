@@ -74,7 +74,7 @@ async def test_a_token_never_has_more_queues_than_its_creator(client, admin, ada
     inherited, narrower = await create_token(client, login), await create_token(client, login, queues=["shop.eu*"])
     for wider in ("billing", "shop*", "mail*"):
         refused = await create_token(client, login, queues=["mail", wider])
-        assert (refused.status_code, f"the queue {wider}," in refused.json()["detail"]) == (403, True)
+        assert (refused.status_code, f"the queue {wider} " in refused.json()["detail"]) == (403, True)
 
     await client.patch("/api/users/ada", json={"queues": None}, headers=admin)
 

@@ -40,112 +40,30 @@ SECRET = "zq4711"
 """In payloads, results and search fields of all furnished queues. Callers here are limited to `mail` and `shop.*`."""
 OWN = ["mail", "shop.*"]
 
-SHOW_CONTENT = [
-    "/api/delayed",
-    "/api/dlq",
-    "/api/jobs",
-    "/api/jobs/{job_id}",
-    "/api/jobs/{job_id}/family",
-    "/api/jobs/{job_id}/steps/{number}",
-    "/api/queues/{name}/composition",
-    "/api/queues/{name}/jobs",
-    "/api/schedules/{schedule}",
-    "/dlq",
-    "/jobs/{job_id}",
-    "/console",
-    "/console/delayed",
-    "/console/jobs",
-    "/console/jobs/{job_id}",
-    "/console/jobs/{job_id}/panel",
-    "/console/jobs/{job_id}/payload",
-    "/console/jobs/{job_id}/result",
-    "/console/jobs/{job_id}/steps/{number}",
-    "/console/leases",
-    "/console/queues/{queue}",
-    "/console/schedules/{schedule}",
-    "/console/search",
-    "/console/search/options",
-]
-SHOW_NO_CONTENT = [
-    "/api/alerts",
-    "/api/approvals",
-    "/api/audit",
-    "/api/audit/export",
-    "/api/auth/me",
-    "/api/bulk",
-    "/api/bulk/{operation_id}",
-    "/api/dlq/groups",
-    "/api/events",
-    "/api/incidents",
-    "/api/jobs/search-fields",
-    "/api/jobs/{job_id}/log",
-    "/api/jobs/{job_id}/steps",
-    "/api/leases",
-    "/api/metrics/history",
-    "/api/metrics/releases",
-    "/api/metrics/throughput",
-    "/api/metrics/trends",
-    "/api/metrics/types",
-    "/api/openapi.json",
-    "/api/queues",
-    "/api/queues/{name}",
-    "/api/queues/{name}/held-keys",
-    "/api/schedule-preview",
-    "/api/schedules",
-    "/api/sessions",
-    "/api/system/health",
-    "/api/system/stats",
-    "/api/system/version",
-    "/api/tokens",
-    "/api/users",
-    "/api/users/{username}",
-    "/api/users/{username}/sessions",
-    "/api/workers",
-    "/api/workers/{worker_id}",
-    "/console/account",
-    "/console/account/logout",
-    "/console/account/password",
-    "/console/account/tokens/new",
-    "/console/account/tokens/{token_id}/revoke",
-    "/console/alerts",
-    "/console/api",
-    "/console/api/openapi.json",
-    "/console/approvals",
-    "/console/audit",
-    "/console/audit/export",
-    "/console/dead",
-    "/console/dead/jobs",
-    "/console/dead/purge",
-    "/console/dead/{job_id}/delete",
-    "/console/delayed/{job_id}/cancel",
-    "/console/dlq",
-    "/console/export/dead.csv",
-    "/console/export/dead.jsonl",
-    "/console/export/delayed.csv",
-    "/console/export/delayed.jsonl",
-    "/console/failed",
-    "/console/find",
-    "/console/incidents",
-    "/console/jobs/suggestions",
-    "/console/live",
-    "/console/metrics",
-    "/console/metrics/types.csv",
-    "/console/operations",
-    "/console/operations/{operation_id}",
-    "/console/palette",
-    "/console/queues",
-    "/console/schedule-preview",
-    "/console/schedules",
-    "/console/system",
-    "/console/time-zone",
-    "/console/tokens",
-    "/console/users",
-    "/console/users/{username}",
-    "/console/views",
-    "/console/views/new",
-    "/console/workers",
-    "/console/workers/{worker_id}",
-]
+SHOW_CONTENT = """
+    /api/delayed /api/dlq /api/jobs /api/jobs/{job_id} /api/jobs/{job_id}/family /api/jobs/{job_id}/steps/{number}
+    /api/queues/{name}/composition /api/queues/{name}/jobs /api/schedules/{schedule} /dlq /jobs/{job_id}
+    /console /console/delayed /console/jobs /console/jobs/{job_id} /console/jobs/{job_id}/panel
+    /console/jobs/{job_id}/payload /console/jobs/{job_id}/result /console/jobs/{job_id}/steps/{number} /console/leases
+    /console/queues/{queue} /console/schedules/{schedule} /console/search /console/search/options
+"""
+SHOW_NO_CONTENT = """
+    /api/alerts /api/approvals /api/audit /api/audit/export /api/auth/me /api/bulk /api/bulk/{operation_id}
+    /api/dlq/groups /api/events /api/incidents /api/jobs/search-fields /api/jobs/{job_id}/log /api/jobs/{job_id}/steps
+    /api/leases /api/metrics/history /api/metrics/releases /api/metrics/throughput /api/metrics/trends
+    /api/metrics/types /api/openapi.json /api/queues /api/queues/{name} /api/queues/{name}/held-keys
+    /api/schedule-preview /api/schedules /api/sessions /api/system/health /api/system/stats /api/system/version
+    /api/tokens /api/users /api/users/{username} /api/users/{username}/sessions /api/workers /api/workers/{worker_id}
+    /console/account /console/account/logout /console/account/password /console/account/tokens/new
+    /console/account/tokens/{token_id}/revoke /console/alerts /console/api /console/api/openapi.json /console/approvals
+    /console/audit /console/audit/export /console/dead /console/dead/jobs /console/dead/purge
+    /console/dead/{job_id}/delete /console/delayed/{job_id}/cancel /console/dlq /console/export/dead.csv
+    /console/export/dead.jsonl /console/export/delayed.csv /console/export/delayed.jsonl /console/failed /console/find
+    /console/incidents /console/jobs/suggestions /console/live /console/metrics /console/metrics/types.csv
+    /console/operations /console/operations/{operation_id} /console/palette /console/queues /console/schedule-preview
+    /console/schedules /console/system /console/time-zone /console/tokens /console/users /console/users/{username}
+    /console/views /console/views/new /console/workers /console/workers/{worker_id}
+"""
 NEED_POSTGRES = ["/api/jobs/history", "/console/jobs/history"]
 """They show jobs with the same code as the other lists."""
 DIALOGS_FOR_ANY_QUEUE = ["/console/jobs/new", "/console/new-schedule"]
@@ -207,8 +125,9 @@ def address(route, names):
 
 def test_every_route_is_classified():
     changes = [route for route in CLOSED if route not in READS + DIALOGS]
+    classified = (SHOW_CONTENT + SHOW_NO_CONTENT).split() + NEED_POSTGRES
 
-    assert sorted(route.template for route in READS) == sorted(SHOW_CONTENT + SHOW_NO_CONTENT + NEED_POSTGRES)
+    assert sorted(route.template for route in READS) == sorted(classified)
     assert [str(route) for route in changes if not route.opt.get(ANY_IDENTITY)] == [], "add a rule to the catalog"
 
 
@@ -226,7 +145,7 @@ async def test_no_route_shows_content_of_other_queues(root, subjects, store, red
                     await check_refusal(store, answer, "completed", "payload.read")
             limit_root(redis_url, None)
             unlimited = await root.client.get(path, headers=root.bearers[0])
-            assert (SECRET in unlimited.text) is (route.template in SHOW_CONTENT)
+            assert (SECRET in unlimited.text) is (route.template in SHOW_CONTENT.split())
             if not route.template.endswith(("/payload", "/result")) and route.is_console:
                 assert answer.status_code == unlimited.status_code
 
@@ -290,6 +209,7 @@ async def test_a_search_by_field_covers_only_the_callers_queues(text, root, stor
     for path in ("/console/jobs", "/console/delayed", "/console/search/options", "/console/export/jobs.csv"):
         page = (await root.get(f"{path}?q={text}")).text
         assert set(re.findall(r"(?:jobs/|\n)([0-9a-f-]{36})", page)) == (set() if "delayed" in path else {job_id})
+    assert "Searched only your queues" in await root.text(f"/console/jobs?q={text}")
     await check_refusal(store, await root.get(f"/console/jobs?q=queue:ready {text}"), "ready")
     assert not re.search(r"\d\d+ jobs", words((await root.get(f"/console/jobs/suggestions?add={text}")).text))
 

@@ -23,6 +23,7 @@ PERMISSIONS: dict[Permission, tuple[str, str]] = {
     Permission.JOBS_READ_OWN: ("Jobs", "view own"),
     Permission.JOBS_ENQUEUE: ("Jobs", "enqueue"),
     Permission.JOBS_WRITE: ("Jobs", "retry, requeue, cancel, delete"),
+    Permission.JOBS_APPROVE: ("Jobs", "approve, reject"),
     Permission.PAYLOADS_READ: ("Payloads", "view with secrets masked"),
     Permission.PAYLOADS_REVEAL: ("Payloads", "reveal masked values"),
     Permission.DELAYED_READ: ("Scheduled jobs", "view"),

@@ -14,6 +14,7 @@ def test_the_demo_has_a_failure_a_flood_and_a_job_that_hangs(visit, tmp_path):
         expect(failing).to_contain_text("24 jobs failed", timeout=60_000)
         expect(page.locator("main")).to_contain_text("have customer:acme", timeout=60_000)
         expect(stuck).to_be_visible(timeout=60_000)
+        expect(page.locator("main")).to_contain_text("1 job waits for approval")
 
         failing.get_by_role("button", name="Retry…").click()
         console.dialog.get_by_label("Retry all").check()

@@ -1,4 +1,4 @@
-"""Runs the demo shop of `leaseforge dev`: steady orders, a schedule, a batch, and three problems to solve.
+"""Runs the demo shop of `leaseforge dev`: steady orders, a schedule, a batch, an approval, and three problems.
 
 A bank does not answer, one customer floods the webhooks, and an export hangs.
 """
@@ -52,7 +52,7 @@ async def run_demo_load(store: Store) -> None:
 
 
 def open_shop() -> Plan[None]:
-    """Sets up the queues, and starts the schedule, the batch and the three problems."""
+    """Sets up the queues, and starts the schedule, the batch, the large order and the three problems."""
     yield from configure_queue(shop.call_webhook.queue, {"rate": 1})
     yield from configure_queue(shop.export_orders.queue, {"stuck_after_ms": 20_000})
     export = shop.export_orders.job(shop.Export("hamburg"), created_by=CREATOR)
@@ -60,6 +60,8 @@ def open_shop() -> Plan[None]:
     hanging = shop.export_orders.job(shop.Export("lisbon", is_unreachable=True), created_by=CREATOR)
     yield from enqueue_jobs([export, hanging, *(_webhook("acme", "product.updated") for _ in range(FLOOD))])
     yield from take_orders(FAILING_ORDERS, bank=shop.FAULTY_BANK)
+    large = shop.Order(FIRST_ORDER - 1, "globex", "12400.00", "southbank", _card_token())
+    yield from enqueue_jobs([shop.fulfil_large_order.job(large, created_by=CREATOR)])
     mails = [
         shop.send_mail.job({"customer": random.choice(_CUSTOMERS), "template": "newsletter"}, delay=3 * number)
         for number in range(40)
@@ -77,7 +79,7 @@ def take_orders(count: int, *, bank: str = "southbank") -> Plan[None]:
     jobs: list[NewJob[Any]] = []
     for number in range(first, first + count):
         customer, amount = random.choice(_CUSTOMERS), f"{random.randrange(9, 240)}.50"
-        order = shop.Order(number, customer, amount, bank, card_token=f"tok_{random.getrandbits(48):012x}")
+        order = shop.Order(number, customer, amount, bank, _card_token())
         jobs.append(shop.place_order.job(order, created_by=CREATOR))
         if number % 4 == 0:
             jobs.append(_webhook(customer, "order.placed"))
@@ -96,6 +98,10 @@ def close_shop() -> Plan[None]:
                 page = yield from list_jobs(queue.name, state, offset=offset, limit=limits.MAX_PAGE)
                 ids += [job.id for job in page.items if job.type in types]
         yield from Pipeline([cancel_call(queue.name, job_id, action_id="close-shop") for job_id in ids])
+
+
+def _card_token() -> str:
+    return f"tok_{random.getrandbits(48):012x}"
 
 
 def _webhook(customer: str, event: str) -> NewJob[None]:

@@ -5,11 +5,12 @@ All names start with `shop`, so that they cannot meet the tasks and queues of a 
 
 import asyncio
 import random
+from datetime import timedelta
 from typing import Any
 
 import msgspec
 
-from leaseforge import Context, task
+from leaseforge import AsyncSteps, Context, task
 
 FAULTY_BANK = "northbank"
 
@@ -69,6 +70,30 @@ async def send_mail(_ctx: Context, _mail: dict[str, Any]) -> None:
     await _work(0.2)
 
 
+@task(name="shop.fulfil_large_order", queue="shop-wholesale", search=["order", "customer"])
+async def fulfil_large_order(ctx: Context, order: Order) -> str:
+    """Asks a person before it ships. A restart or a wait repeats no finished step."""
+    steps = AsyncSteps(ctx)
+    await steps.run("reserve stock", _call_service, {"pallets": 3})
+    await steps.run("check credit", _call_service, {"rating": "B", "limit": "10000.00"})
+    question = f"Ship order {order.order} to {order.customer} for {order.amount} EUR?"
+    if not await steps.approval("ask a manager", question, timeout=timedelta(days=2)):
+        await steps.run("release stock", _call_service, {"pallets": 3})
+        return "declined"
+    await steps.run("charge card", _call_service, {"amount": order.amount, "card_token": order.card_token})
+    await steps.map("print labels", [print_label.job(order.order, pallet) for pallet in (1, 2, 3)])
+    await steps.sleep("before the invoice", timedelta(days=3))
+    await steps.run("send invoice", _call_service, {"invoice": f"INV-{order.order}"})
+    return "shipped"
+
+
+@task(name="shop.print_label", queue="shop-wholesale", search=["order"])
+async def print_label(order: int, pallet: int) -> str:
+    """Prints the label of one pallet."""
+    await _work(0.3)
+    return f"{order}-{pallet}.pdf"
+
+
 @task(name="shop.report_newsletter", queue="shop-mail")
 async def report_newsletter(ctx: Context) -> str:
     """Runs when all mails of the newsletter have ended."""
@@ -97,8 +122,22 @@ async def _send_part(*, is_lost: bool) -> None:
     await reply.wait()  # has no timeout
 
 
+async def _call_service(reply: dict[str, Any]) -> dict[str, Any]:
+    await _work(0.3)
+    return reply
+
+
 async def _work(seconds: float) -> None:
     await asyncio.sleep(seconds * random.uniform(0.5, 1.5))
 
 
-TASKS = (place_order, charge_card, send_mail, report_newsletter, call_webhook, export_orders)
+TASKS = (
+    place_order,
+    charge_card,
+    fulfil_large_order,
+    print_label,
+    send_mail,
+    report_newsletter,
+    call_webhook,
+    export_orders,
+)

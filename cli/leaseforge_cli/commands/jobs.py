@@ -8,6 +8,7 @@ import click
 from leaseforge.features.bulk.model import BulkAction
 from leaseforge.model import limits
 from leaseforge.model.jobs import JobState
+from leaseforge.model.steps import StepKind
 from leaseforge_cli.api_client.bulk import print_result, run_bulk_operation
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.output import (
@@ -37,7 +38,7 @@ COLUMNS: Columns = {
     "id": lambda job: job["id"],
     "queue": lambda job: job["queue"],
     "type": lambda job: job["type"],
-    "status": lambda job: job["status"],
+    "status": lambda job: job["status"] + (f" ({job['waits_for']})" if job.get("waits_for") in tuple(StepKind) else ""),
     "attempts": lambda job: job["attempts"],
     "created": lambda job: ago(job["created_at"]),
     "error": lambda job: error_text(job),

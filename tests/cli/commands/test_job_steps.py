@@ -15,6 +15,7 @@ def test_steps_are_listed_and_a_signal_is_sent(run, api):
         save(queue, job, "charge", b'{"password": "hunter2"}')
         suspend(queue, job, StepKind.SIGNAL, "picked up")
 
+    assert "scheduled (signal)" in run("jobs", "list", "--queue", queue.name).out
     _, charge, wait = run("jobs", "steps", job.id).out.splitlines()
     assert charge.split() == ["1", "charge", "run", "done", "5ms", "-"]
     assert wait.split()[:5] == ["2", "picked", "up", "signal", "waiting"]

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
 from leaseforge.core.transitions.steps import decide_step, skip_step
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.steps import MAX_STEPS, Step, StepError, StepKind, StepState
@@ -109,9 +109,10 @@ async def test_a_signal_that_is_not_json_stays_in_its_dialog(operator, queue):
     [
         (lambda queue, job_id: queue.run(skip_step(job_id, 2)), "Skipped by an operator"),
         (lambda queue, job_id: queue.run(cancel_job(job_id, action_id="one")), "The job is cancelled"),
+        (lambda queue, job_id: queue.run(delete_job(job_id)), "The job is deleted"),
         (pass_deadline, "The wait is over"),
     ],
-    ids=["skipped", "cancelled", "due"],
+    ids=["skipped", "cancelled", "deleted", "due"],
 )
 async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
     job_id, page = waiting(queue, StepKind.APPROVAL)
@@ -120,6 +121,18 @@ async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
     text = await operator.text(page)
 
     assert (note in text, "Approve…" in text) == (True, False)
+    assert "No open approvals" in await operator.text("/console/approvals")
+
+
+async def test_a_step_that_the_task_no_longer_reaches_is_marked(operator, queue):
+    job = start(queue)
+    for name in ("old name", "new name"):
+        save(queue, job, name)
+    queue.settle(job, Outcome.COMPLETE, unused_steps=(1,))
+
+    text = await operator.text(f"/console/jobs/{job.id}")
+
+    assert ("old name unused" in text, "new name unused" in text) == (True, False)
 
 
 async def test_a_value_is_shown_downloaded_and_revealed_like_a_result(admin, viewer, queue):

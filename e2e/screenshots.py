@@ -1,6 +1,6 @@
 """Takes the pictures that README.md and docs/console.md show: `make screenshots`.
 
-The overview, Leases and Delayed show the demo of `make run`. The others need a week of sample data.
+The overview, Leases, Delayed and the steps show the demo of `make run`. The others need a week of sample data.
 Compresses the pictures if pngquant is installed.
 """
 
@@ -56,6 +56,11 @@ def take_demo_tour(console: Console) -> None:
 
     console.open("/delayed")
     save(page, "delayed", height=740)
+
+    console.open("/approvals")
+    page.locator("#approvals a.row").click()
+    page.get_by_role("link", name="Approve…").wait_for()
+    save(page, "steps", height=640)
 
 
 def take_tour(console: Console, failed_job: str) -> None:

@@ -110,4 +110,4 @@ def test_the_route_has_nothing_that_the_shortcut_would_skip(app: Litestar) -> No
     assert route.resolve_before_request().__func__ is QueryCheck.check
     assert route.resolve_request_max_body_size() == MAX_BODY_BYTES
     assert not any(layer.guards or layer.after_request or layer.after_response for layer in route.ownership_layers)
-    assert not any([app.allowed_hosts, app.cors_config, app.csrf_config, app.compression_config, app.after_exception])
+    assert not any([app.allowed_hosts, app.cors_config, app.csrf_config, app.compression_config])

@@ -12,6 +12,7 @@ from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
 from leaseforge.client.plans import check_timeout, enqueue_checked
 from leaseforge.client.sync_client import Client
+from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.times import Seconds
@@ -71,8 +72,17 @@ _clients: dict[str | None, _Clients] = {}
 _inherited: list[_Clients] = []
 
 
+def _chosen_url() -> str | None:
+    return urls.chosen_url() or running_attempt.get((None, None))[1]
+
+
+def _advise_on_url(error: StoreUnavailable) -> None:
+    if not _chosen_url() and not urls.has_url_variable():
+        error.add_note("No Redis is configured. Start `leaseforge dev` in this folder, or set LEASEFORGE_REDIS_URL.")
+
+
 def _current_clients() -> _Clients:
-    chosen = urls.chosen_url() or running_attempt.get((None, None))[1]
+    chosen = _chosen_url()
     if (clients := _clients.get(chosen)) is None:
         url = chosen or urls.find_redis_url()
         clients = _clients.setdefault(chosen, _Clients(url, _timeout, Client(url, timeout=_timeout)))
@@ -132,7 +142,11 @@ class DefaultEnqueuer:
         client = _current_clients().sync
         if deferral is not None and deferral.defer(partial(client.enqueue, job)):
             return JobRef(job.id, job.queue, True, job.task)
-        return client.run(enqueue_checked(job))
+        try:
+            return client.run(enqueue_checked(job))
+        except StoreUnavailable as error:
+            _advise_on_url(error)
+            raise
 
     async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""
@@ -140,7 +154,11 @@ class DefaultEnqueuer:
         if deferral is not None and await deferral.adefer(partial(clients.sync.enqueue, job)):
             return JobRef(job.id, job.queue, True, job.task)
         client = await clients.of_running_loop()
-        return await client.enqueue(job)
+        try:
+            return await client.enqueue(job)
+        except StoreUnavailable as error:
+            _advise_on_url(error)
+            raise
 
     def result(self, job: JobRef[Result], timeout: Seconds | None) -> Result:
         """Waits for a job's result."""

@@ -19,6 +19,11 @@ def chosen_url() -> str | None:
     return test_url or configured_url
 
 
+def has_url_variable() -> bool:
+    """Returns whether the environment names a Redis."""
+    return bool(os.environ.get("LEASEFORGE_REDIS_URL") or os.environ.get("LEASEFORGE_REDIS_URL_FILE"))
+
+
 def find_redis_url() -> str:
     """Returns the chosen URL, or that of the environment or of `leaseforge dev` in this folder, or the default.
 
@@ -26,8 +31,8 @@ def find_redis_url() -> str:
     """
     if url := chosen_url():
         return url
-    is_set = os.environ.get("LEASEFORGE_REDIS_URL") or os.environ.get("LEASEFORGE_REDIS_URL_FILE")
     # The server need not be up: while `leaseforge dev` restarts, jobs must not go to another Redis.
-    if not is_set and os.path.isdir(DEV_REDIS_FOLDER):  # noqa: PTH112 - `is_dir` raises for another user's folder
+    # `Path.is_dir` would raise for another user's folder.
+    if not has_url_variable() and os.path.isdir(DEV_REDIS_FOLDER):  # noqa: PTH112
         return EmbeddedServer(DEV_REDIS_FOLDER).url
     return read_settings(EngineSettings, os.environ).redis_url

@@ -3,15 +3,26 @@
 import asyncio
 import gc
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date
 
 import pytest
 
-from leaseforge import BadInput, Client, Context, JobFailed, Worker, configure, current_context, default_client, task
+from leaseforge import (
+    BadInput,
+    Client,
+    Context,
+    JobFailed,
+    StoreUnavailable,
+    Worker,
+    configure,
+    current_context,
+    default_client,
+    task,
+)
 from leaseforge.client.default import redirect_to
-from leaseforge.client.url import find_redis_url
+from leaseforge.client.url import DEV_REDIS_FOLDER, find_redis_url
 
 
 @task
@@ -123,3 +134,24 @@ def test_a_test_url_comes_before_configure_and_that_before_the_environment(monke
     with pytest.raises(BadInput):
         configure(url="http://127.0.0.1:1")
     assert used() == ("2", "2")
+
+
+@pytest.mark.parametrize("enqueue", [note.enqueue, lambda text: asyncio.run(note.aenqueue(text))])
+@pytest.mark.parametrize("has_url", [False, True])
+def test_enqueue_without_redis_says_how_to_choose_one(
+    enqueue: Callable[[str], object],
+    has_url: bool,
+    tmp_path_factory: pytest.TempPathFactory,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(tmp_path_factory.mktemp("dev"))
+    DEV_REDIS_FOLDER.mkdir(parents=True)  # `leaseforge dev` has run here
+    monkeypatch.delenv("LEASEFORGE_REDIS_URL", raising=False)
+    if has_url:
+        monkeypatch.setenv("LEASEFORGE_REDIS_URL", find_redis_url())
+    configure(timeout=0.01)
+
+    with pytest.raises(StoreUnavailable) as raised:
+        enqueue("hello")
+
+    assert ("leaseforge dev" in "".join(getattr(raised.value, "__notes__", ()))) is not has_url

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -132,7 +133,7 @@ HOOKS = (
 def around(registry: Registry, name: str) -> list[str]:
     seen: list[str] = []
     call: Any = registry.handler(name)
-    call(seen, None)
+    call(SimpleNamespace(append=seen.append, _run=SimpleNamespace(steps=None)), None)
     return seen
 
 
@@ -201,3 +202,13 @@ def test_tasks_that_join_an_authors_later_are_left_alone(write: Write, tmp_path:
     assert set(registry.names()) == {"t", *(one.name for one in DEMO)}
     with pytest.raises(TaskError, match="cannot await"):
         Registry(DEMO, app=registry.app)
+
+
+def test_task_below_another_decorator_causes_a_warning(write: Write, tmp_path: Path) -> None:
+    logged = "import functools\ndef logged(f): return functools.wraps(f)(lambda: f())\n"
+    write("author_hidden.py", f"{GOOD}{logged}@logged\n@task\ndef hidden(): ...\nalias = logged(two)\n")
+
+    with pytest.warns(UserWarning, match="task 'hidden' .* put @task above") as caught:
+        load_tasks(["author_hidden"], folder=tmp_path)
+
+    assert len(caught) == 1

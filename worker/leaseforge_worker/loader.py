@@ -1,8 +1,10 @@
 """Imports the modules of a program and collects their tasks and their App."""
 
 import importlib
+import inspect
 import sys
 import traceback
+import warnings
 from collections.abc import Sequence
 from operator import attrgetter
 from pathlib import Path
@@ -128,11 +130,20 @@ def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
             raise LoadError(f"'{target}' is not a task or a list of tasks: {advice}")
         return tasks
     tasks = [value for value in vars(module).values() if isinstance(value, Task)]
+    _warn_about_hidden_tasks(module)
     if not tasks and not _apps_of(module) and not compat.middleware_of(module):
         if module.__name__ in _DJANGO_MODULES:
             raise LoadError("no tasks found: define them in tasks.py of an app in INSTALLED_APPS")
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
     return tasks
+
+
+def _warn_about_hidden_tasks(module: ModuleType) -> None:
+    """A decorator above `@task` replaces the task with its wrapper, which the worker does not run."""
+    for name, value in list(vars(module).items()):
+        if inspect.isfunction(value) and isinstance(inner := inspect.unwrap(value), Task) and inner.__name__ == name:
+            message = f"task '{inner.name}' in {module.__name__} is not loaded: put @task above all other decorators"
+            warnings.warn(message, stacklevel=1)
 
 
 def _apps_of(module: ModuleType) -> dict[App, str]:

@@ -1,6 +1,5 @@
 """Turns the options of the public API, with durations in seconds, into checked jobs."""
 
-import difflib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Unpack
@@ -8,6 +7,7 @@ from typing import Any, Unpack
 from leaseforge import compat
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.hints import CELERY_OPTIONS, similar_name
 from leaseforge.model.jobs import JobOptions, NewJob, to_ms
 from leaseforge.model.validation import new_job, plain_job
 
@@ -77,11 +77,11 @@ def _to_argument(option: str, value: Any) -> dict[str, Any]:
     """Returns an option as a keyword argument of `new_job`. None leaves the default."""
     known = JobOptions.__annotations__
     if option not in known:
-        similar = difflib.get_close_matches(option, known, n=1)
-        unit = ", in seconds" if similar and similar[0] in _DURATIONS else ""
         advice = "pass the task's data to task.enqueue(...) or task.job(...), or as one positional payload"
-        if similar:
-            advice = f"did you mean {similar[0]}{unit}?"
+        if option in CELERY_OPTIONS:
+            advice = CELERY_OPTIONS[option]
+        elif similar := similar_name(option, known):
+            advice = f"did you mean {similar}{', in seconds' if similar in _DURATIONS else ''}?"
         raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
     if value is None:
         return {}

@@ -14,6 +14,7 @@ import msgspec
 import msgspec.inspect
 
 _MASKED_SECRET = "'**********'"  # noqa: S105 -- Pydantic writes this in place of a secret
+_SUPPORTED_TYPES = "JSON types, a dataclass, a TypedDict, a msgspec.Struct or a Pydantic model"
 _PLAIN_TYPES = frozenset({str, int, float, bool, type(None)})
 _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 # Decimals, because two different numbers can give the same float.
@@ -47,7 +48,7 @@ def dump_model(value: Any) -> Any:
     if isinstance(value, PurePath):
         return str(value)
     if not _is_model(type(value)):
-        raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
+        raise TypeError(f"{type(value).__name__} is not supported: use an id, {_SUPPORTED_TYPES}")
     # Field names, because a field can have different aliases for reading and writing.
     fields = value.model_dump(mode="json", by_alias=False, round_trip=True)
     if _MASKED_SECRET in repr(fields) and f"{_MASKED_SECRET})" in repr(value.model_dump()):
@@ -176,10 +177,7 @@ def decoder(annotation: Any) -> Callable[[bytes], Any]:
         if _is_model(cls):
             cls.model_rebuild()
         elif cls is not object and not _is_path(cls):
-            raise TypeError(
-                f"{getattr(cls, '__name__', cls)} is not supported: "
-                "use JSON types, a dataclass, a TypedDict, a msgspec.Struct or a Pydantic model"
-            )
+            raise TypeError(f"{getattr(cls, '__name__', cls)} is not supported: use {_SUPPORTED_TYPES}")
     return msgspec.json.Decoder(annotation, dec_hook=_load_model).decode
 
 

@@ -16,10 +16,12 @@ from leaseforge.model.redaction import is_secret, redacted_text
 from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.middleware import Handler
-from leaseforge.tasks.signatures import POSITIONAL
+from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation
 
 Arguments = dict[str, Any]
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+_OPTIONS = (*JobOptions.__annotations__, "countdown", "eta")
+"""With the two of Celery that callers pass most often."""
 _SIMPLE = frozenset({str, int, float, bool})
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
@@ -101,7 +103,7 @@ class ArgumentsCodec(Codec):
         reason = str(error.__cause__)
         if reason.startswith("Expected `object`") and " - at " not in reason:
             reason = "pass them to its method job(...) or enqueue(...), or as a dictionary"
-        if any(reason.endswith(f"unknown field `{option}`") for option in JobOptions.__annotations__):
+        if any(reason.endswith(f"unknown field `{option}`") for option in _OPTIONS):
             reason += ". Pass job options to using()"
         for name, problem in self._unsupported.items():
             if f"unknown field `{name}`" in reason:
@@ -132,6 +134,8 @@ class ArgumentsCodec(Codec):
         try:
             annotation = self._resolve(parameter.annotation, f"the annotation of `{name}`")
         except TaskError as error:
+            if default is Parameter.empty and has_context_annotation(parameter):
+                raise TaskError(f"{error}. For the job's context, remove `{name}` and call current_context()") from None
             if default is Parameter.empty:
                 raise
             self._unsupported[name] = error

@@ -2,14 +2,16 @@
 
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import Any
 
 import msgspec
 
+from leaseforge import compat
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.job_request import JobOptions
 from leaseforge.model.validation import encode_payload
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.middleware import Handler
@@ -53,6 +55,9 @@ class Codec(ABC):
 
     @abstractmethod
     def _create_decoder(self) -> Callable[[bytes], Any]: ...
+
+    def check_options(self, options: Container[str]) -> None:  # noqa: B027
+        """Raises BadInput if a call without a payload has it among the options."""
 
     def check_received(self, sent: object, received: object) -> None:  # noqa: B027
         """Raises BadInput if the decoded payload has lost something of the caller's."""
@@ -127,6 +132,12 @@ class PayloadCodec(Codec):
     def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
         """See Codec."""
         return key
+
+    def check_options(self, options: Container[str]) -> None:
+        """See Codec."""
+        name = self._parameter.name if self._parameter else ""
+        if name in options and name not in JobOptions.__annotations__ and name not in compat.JOB_OPTIONS:
+            raise BadInput([FieldProblem(name, "is the payload: pass it by position")])
 
     def default_payload(self) -> object:
         """Returns the parameter's default, because a stored null is a value if the annotation allows None."""

@@ -12,8 +12,9 @@ from typing import Any, Unpack
 
 from leaseforge import compat
 from leaseforge.model.errors import BadInput
+from leaseforge.model.hints import CELERY_OPTIONS, similar_name
 from leaseforge.model.job_options import named_job
-from leaseforge.model.job_request import Options, SharedOptions
+from leaseforge.model.job_request import JobOptions, Options, SharedOptions
 from leaseforge.model.jobs import to_ms
 from leaseforge.model.limits import MAX_TYPE_BYTES
 from leaseforge.model.payloads import to_plain
@@ -24,7 +25,7 @@ from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware, check_middleware
-from leaseforge.tasks.signatures import context_parameter, looks_like_data, read_signature
+from leaseforge.tasks.signatures import check_not_method, context_parameter, looks_like_data, read_signature
 
 _TASK_NAME = re.compile(r"[A-Za-z0-9._:/-]+", re.ASCII)
 _HELD_BY_TASK = {"key_limit", *vars(Options)}
@@ -87,7 +88,7 @@ def task(
     Raises TaskError if the name, an option or the signature is invalid.
     """
     if unknown := options.keys() - SharedOptions.__annotations__.keys():
-        raise TypeError(f"task() got an unexpected keyword argument {min(unknown)!r}")
+        raise _unknown_option(min(unknown))
     shared: dict[str, Any] = {option: value for option, value in options.items() if value is not None}
 
     def register(function: Callable[..., Any]) -> AnyTask:
@@ -95,7 +96,8 @@ def task(
         if not inspect.isroutine(function) and not isinstance(function, partial):
             raise TaskError(f"@task must decorate a function, not {function!r}")
         if not _TASK_NAME.fullmatch(task_name) or len(task_name) > MAX_TYPE_BYTES:
-            raise TaskError(f"task name {task_name!r} must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -")
+            advice = ". Name it with @task(name=...)" if name is None else ""
+            raise TaskError(f"task name {task_name!r} must be 1 to {MAX_TYPE_BYTES} of A-Z a-z 0-9 . _ : / -{advice}")
         _check_not_redefined(task_name, function)
         example_key = task_name if key is None or callable(key) else key  # only a string can be checked now
         example_unique = task_name if unique is None or callable(unique) else unique
@@ -129,14 +131,26 @@ def task(
     return register if function is None else register(function)
 
 
-def _takes_context(name: str, function: Callable[..., Any], context: object) -> bool:
+def _unknown_option(option: str) -> TypeError:
+    known = [p.name for p in inspect.signature(task).parameters.values() if p.kind is p.KEYWORD_ONLY]
+    advice = CELERY_OPTIONS.get(option)
+    if option in JobOptions.__annotations__:
+        advice = "pass it to using() when you enqueue"
+    elif advice is None and (similar := similar_name(option, [*known, *SharedOptions.__annotations__])):
+        advice = f"did you mean {similar}?"
+    return TypeError(f"task() got an unexpected keyword argument {option!r}{f': {advice}' if advice else ''}")
+
+
+def _takes_context(name: str, function: Any, context: object) -> bool:
     """Returns the option `context`, or else what the first parameter suggests. Warns if that looks like a mistake."""
     if isinstance(context, bool):
         return context
     if context is not None:
         raise TaskError(f"task '{name}': context must be True or False, not {context!r}")
     try:
-        parameter = context_parameter(read_signature(function))
+        signature = read_signature(function if callable(function) else function.__func__)  # a classmethod
+        if (parameter := context_parameter(signature)) is None:
+            check_not_method(signature)
     except TypeError as error:
         raise TaskError(f"task '{name}' {error}") from None
     if parameter is not None and looks_like_data(parameter):

@@ -13,6 +13,7 @@ from leaseforge import compat
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.hints import CELERY_TASK_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_options import job_from_options
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
@@ -174,6 +175,7 @@ class Task(Generic[In, Out]):
     def create_job(self, payload: object, options: JobOptions) -> NewJob[Out]:
         """Creates a job for either kind of task. The payload of a `FunctionTask` is a dictionary of its arguments."""
         if payload is NO_PAYLOAD:
+            self.codec.check_options(options)
             payload = None if "payload" in options else self.codec.default_payload()  # `payload=` is an old spelling
         elif payload is not None and self.takes_context and not self.takes_payload:
             raise BadInput([FieldProblem("payload", f"must be left out: task '{self.name}' takes none")])
@@ -249,6 +251,9 @@ class Task(Generic[In, Out]):
         return payloads.result_decoder(resolve_annotation(self.function, self.codec.signature.return_annotation))
 
 
+explain_missing_attributes(Task, CELERY_TASK_ATTRIBUTES)
+
+
 class FunctionTask(Task[Any, Out], Generic[P, Out]):
     """A task with ordinary arguments. Its methods take these arguments; `using` takes the options."""
 
@@ -311,9 +316,8 @@ def build_job(
     if isinstance(target, Enum):
         return job_from_options(target.value, payload, options, default_queue)
     if not isinstance(target, NewJob):
-        raise BadInput(
-            [FieldProblem("task", f"must be a function with @task or its name, not {type(target).__name__}")]
-        )
+        kind = f"{type(target).__module__}.{type(target).__name__}".removeprefix("builtins.")
+        raise BadInput([FieldProblem("task", f"must be a function with @task of Leaseforge or its name, not {kind}")])
     if payload is not None or options:
         raise BadInput([FieldProblem("job", "is complete: pass the payload and options when you create it")])
     return check_job(target)  # the caller may have changed it

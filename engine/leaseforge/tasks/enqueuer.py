@@ -4,6 +4,7 @@ from functools import cache
 from pkgutil import resolve_name
 from typing import Protocol, TypeVar, cast
 
+from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_request import JobRef, NewJob, Out
 from leaseforge.model.times import Seconds
 
@@ -40,6 +41,9 @@ class JobHandle(JobRef[Out]):
     async def aresult(self, timeout: Seconds | None = None) -> Out:  # noqa: ASYNC109
         """`result` for asyncio."""
         return await _enqueuer().aresult(self, timeout)
+
+
+explain_missing_attributes(JobHandle, CELERY_RESULT_ATTRIBUTES)
 
 
 def enqueue_job(job: NewJob[Result]) -> JobHandle[Result]:

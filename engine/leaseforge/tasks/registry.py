@@ -6,7 +6,7 @@ from typing import Any, Final
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.current import running_attempt
-from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.django_connections import with_async_connections, with_connections
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
@@ -42,6 +42,8 @@ class Registry:
         Raises TaskError if another task has the name, if the payload annotation cannot be resolved, or if a `def` task
         has `async def` hooks.
         """
+        if not isinstance(task, Task):
+            raise TaskError(f"{task!r} is not a task: put @task above all other decorators of the function")
         task = task.original
         existing = self._tasks.get(task.name)
         if existing is task:

@@ -29,8 +29,20 @@ def context_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
     first = next(iter(signature.parameters.values()), None)
     if first is None or first.kind not in POSITIONAL:
         return None
-    # Compares text, because a module may import Context for type checkers only.
-    return first if _CONTEXT_NAME.search(first.name) or re.search(r"\bContext\b", str(first.annotation)) else None
+    return first if _CONTEXT_NAME.search(first.name) or has_context_annotation(first) else None
+
+
+def has_context_annotation(parameter: inspect.Parameter) -> bool:
+    """Compares text, because a module may import Context for type checkers only."""
+    return re.search(r"\bContext\b", str(parameter.annotation)) is not None
+
+
+def check_not_method(signature: inspect.Signature) -> None:
+    """Raises TypeError if the function expects an instance or a class, which no worker passes."""
+    if (first := next(iter(signature.parameters), None)) in ("self", "cls"):
+        raise TypeError(
+            f"must be a function, not a method. Remove `{first}`, and call current_context() for the running job"
+        )
 
 
 def looks_like_data(context: inspect.Parameter) -> bool:

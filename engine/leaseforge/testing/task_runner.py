@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
@@ -162,6 +163,8 @@ def _build_job(task: AnyTask | NewJob, payload: Any, options: JobOptions) -> New
         return job
     if payload is NO_PAYLOAD:
         payload = task.codec.default_payload()
+    elif not task.takes_context and not isinstance(payload, dict | bytes | None):
+        raise BadInput([FieldProblem("arguments", "must be part of a job: write run_task(task.job(...))")])
     merged = {"queue": task.queue, "priority": task.priority, **task.job_options, **options}
     job = named_job(task.name, payload, **merged)  # by name, so that a bad payload fails as it does in a worker
     return replace(job, payload=task.codec.without_unset_fields(payload, job.payload), task=task.original)
@@ -184,13 +187,11 @@ def run_task(*args: Any, **fields: Any) -> TaskResult:
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        event_loop = WorkerEventLoop()
-        try:
-            with share_connections():
-                return event_loop.run(run_task_async(*args, **fields))
-        finally:
-            event_loop.close()
-    raise RuntimeError("an event loop is already running: use `await run_task_async(...)`")
+        pass  # running the task here would chain its errors to this one
+    else:
+        raise RuntimeError("an event loop is already running: use `await run_task_async(...)`")
+    with closing(WorkerEventLoop()) as event_loop, share_connections():
+        return event_loop.run(run_task_async(*args, **fields))
 
 
 class _Recorder(Middleware):

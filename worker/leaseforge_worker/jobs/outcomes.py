@@ -258,7 +258,7 @@ def _encoded(result: Any) -> bytes:
         close = getattr(result, "close", None)
         if close is not None:
             close()  # else Python warns later about a coroutine that was never awaited
-        raise TypeError("the task returned something to await; make it an async def")
+        raise TypeError("the task returned something to await; make it and its decorators async def")
     return encode_json(result)
 
 

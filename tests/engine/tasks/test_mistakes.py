@@ -1,0 +1,99 @@
+"""Common mistakes, and habits from Celery: each error names the fix."""
+
+import functools
+from collections.abc import Callable
+from typing import Any
+from unittest.mock import create_autospec
+
+import pytest
+
+from leaseforge import BadInput, Context, JobHandle, TaskError, task
+from leaseforge.tasks.registry import Registry
+from leaseforge.testing import run_task
+
+
+def logged(function: Any) -> Any:
+    @functools.wraps(function)
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        return function(*args, **kwargs)
+
+    return wrapper
+
+
+def bound(self: object, url: str) -> None: ...
+
+
+def context_last(url: str, ctx: Context) -> None: ...
+
+
+async def divide(by: int) -> float:
+    return 1 / by
+
+
+class Report:
+    def build(self, month: int) -> int:
+        return month
+
+    @classmethod
+    def create(cls) -> None: ...
+
+
+any_task: Any = task  # type checkers find many of these mistakes too
+fetch = any_task(name="fetch")(lambda url: url)
+store = any_task(name="store")(lambda ctx, data: data)
+handle: Any = JobHandle("id", "default", True)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error", "fix"),
+    [
+        (lambda: fetch.delay("a"), AttributeError, "no attribute 'delay': use enqueue(...)"),
+        (lambda: fetch.using(delay=5).apply_async(), AttributeError, "using(delay=..., at=...).enqueue(...)"),
+        (lambda: store.s("a"), AttributeError, "use job(...)"),
+        (lambda: fetch.retry(), AttributeError, "raise leaseforge.Retry"),
+        (lambda: handle.get(), AttributeError, "use result(timeout=...)"),
+        (lambda: any_task(bind=True), TypeError, "'bind': remove it and `self`, and call current_context()"),
+        (lambda: any_task(max_retries=3), TypeError, "use max_attempts, which also counts the first attempt"),
+        (lambda: any_task(delay=5), TypeError, "pass it to using()"),
+        (lambda: any_task(qeue="mail"), TypeError, "did you mean queue?"),
+        (lambda: fetch.using(max_retries=3).job("a"), BadInput, "use max_attempts"),
+        (lambda: fetch.using(countdown=3).job("a"), BadInput, "use delay"),
+        (lambda: fetch.job("a", countdown=3), BadInput, "Pass job options to using()"),
+        (lambda: fetch.job(Report()), BadInput, "Report is not supported: use an id"),
+        (lambda: store.job(data=1), BadInput, "data: is the payload: pass it by position"),
+        (lambda: task(bound), TaskError, "Remove `self`"),
+        (lambda: task(Report.build), TaskError, "Remove `self`"),
+        (lambda: task(vars(Report)["create"]), TaskError, "Remove `cls`"),
+        (lambda: task(lambda: 1), TaskError, "@task(name=...)"),
+        (lambda: task(context_last).prepare(), TaskError, "remove `ctx` and call current_context()"),
+        (lambda: Registry([logged(fetch)]), TaskError, "put @task above all other decorators"),
+        (lambda: run_task(fetch, "a"), BadInput, "run_task(task.job(...))"),
+        (lambda: run_task(Report()), BadInput, f"not {__name__}.Report"),  # type: ignore[arg-type]
+    ],
+)
+def test_error_names_the_fix(mistake: Callable[[], object], error: type[Exception], fix: str) -> None:
+    with pytest.raises(error) as raised:
+        mistake()
+
+    assert fix in str(raised.value)
+
+
+def test_mock_of_a_task_refuses_the_names_of_celery() -> None:
+    mock = create_autospec(fetch)
+
+    assert (hasattr(mock, "enqueue"), hasattr(mock, "delay")) == (True, False)
+
+
+def test_bound_method_is_a_task() -> None:
+    assert run_task(task(Report().build).job(3)).result == 3
+
+
+def test_async_function_below_a_plain_decorator_names_the_decorator() -> None:
+    error = run_task(task(logged(divide)).job(1)).error
+
+    assert error is not None
+    assert "and its decorators" in error.message
+
+
+def test_traceback_in_a_test_has_only_the_error_of_the_task() -> None:
+    assert run_task(task(divide).job(0)).traceback.count("Traceback") == 1

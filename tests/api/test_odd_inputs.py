@@ -236,6 +236,7 @@ TAKES_NAME = [
 ]
 SCHEDULE_NAMES = [name for name in NAMES if re.fullmatch(r"[a-z./:]+", name) and name not in (".", "..")]
 _CHANGES = {"alert": "{}", "name": "{}", "username": '{"disabled": false}', "schedule": '{"every_seconds": 60}'}
+_REQUIRED = {"reprioritise": '{"priority": 1}', "signals": '{"name": "paid"}', "decision": '{"approved": true}'}
 # No such thing is what is said of an id that nothing can have, too; a name no queue can have is said to be wrong.
 MISSING = {
     "job_id": "job-not-found",
@@ -253,7 +254,7 @@ MISSING = {
 async def test_a_name_made_of_signs_leads_nowhere_else(
     route: Route, client: Client, admin: dict[str, str], kept: str
 ) -> None:
-    [*others, parameter] = [part[1:-1] for part in route.template.split("/") if part.startswith("{")]
+    [*others, parameter] = [name for name in re.findall(r"\{(\w+)\}", route.template) if name != "number"]
     assert parameter in MISSING or parameter in ("name", "schedule")
     for name in NAMES:
         encoded = "".join(f"%{byte:02X}" for byte in name.encode())
@@ -267,8 +268,7 @@ async def test_a_name_made_of_signs_leads_nowhere_else(
             if route.method in ("PATCH", "PUT")
             else None
         )
-        if route.template.endswith("/reprioritise"):
-            body = '{"priority": 1}'
+        body = _REQUIRED.get(route.template.rpartition("/")[2], body)
         if route.template.startswith("/api/batches"):
             body = '{"jobs": []}'
         headers = admin | (JSON if body else {})

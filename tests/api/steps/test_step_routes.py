@@ -170,6 +170,17 @@ async def test_an_answer_after_the_deadline_is_too_late(client, admin, queue, ki
     assert outcome(await client.post(f"{path}/{end}", json=body, headers=admin)) == "too-late"
 
 
+async def test_a_number_that_no_step_can_have_is_not_found(client, admin, queue):
+    path = waiting(queue, StepKind.SLEEP)
+
+    for number in ("0", "-2", "9" * 30, "2.0", "two"):
+        responses = [
+            await client.get(f"{path}/steps/{number}", headers=admin),
+            await client.post(f"{path}/steps/{number}/skip", headers=admin),
+        ]
+        assert [response.status_code for response in responses] == [404, 404], number
+
+
 @pytest.mark.parametrize("route", ["/api/jobs/{}/retry", "/api/jobs/{}/requeue", "/api/dlq/{}/retry"])
 @pytest.mark.parametrize(
     ("from_step", "expected", "left"),

@@ -11,7 +11,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 from django.utils.safestring import mark_safe
 
-from leaseforge import JobFailed, JobState, Schedule, Task, TaskError, Worker
+from leaseforge import BadInput, JobFailed, JobState, Schedule, Task, TaskError, Worker
 from leaseforge.client.default import redirect_to
 from leaseforge.django import Backend, task_options
 from leaseforge.django.adapter import Adapter
@@ -110,6 +110,11 @@ def test_key_and_search_get_arguments_by_name(tasks: Any, backend: Backend, args
 
     [job] = backend.client.jobs("address:ada")
     assert (job.id, job.key, job.key_limit) == (result.id, key, 1)
+
+
+def test_missing_argument_of_a_key_is_named(tasks: Any) -> None:
+    with pytest.raises(BadInput, match="`page` is missing"):
+        tasks.reindex.enqueue()
 
 
 def test_debounced_calls_share_the_first_job(tasks: Any, backend: Backend) -> None:

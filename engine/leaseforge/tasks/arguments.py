@@ -87,7 +87,14 @@ class ArgumentsCodec(Codec):
                 f"has a key function with other parameters than its own: write key=lambda {example}: {example}"
             )
         names, defaults = [p.name for p in parameters], self._defaults
-        return lambda arguments: key(**{name: arguments.get(name, defaults.get(name, ())) for name in names})
+
+        def call(arguments: Arguments) -> Any:
+            for name in names:  # nothing has checked the arguments of a Django task
+                if name not in arguments and name not in defaults and name != self._var_args:
+                    raise self._bad_call(f"`{name}` is missing")
+            return key(**{name: arguments.get(name, defaults.get(name, ())) for name in names})
+
+        return call
 
     def check_received(self, sent: object, received: object) -> None:
         """Raises BadInput if bytes would arrive as base64 text, because no annotation decodes them."""

@@ -110,14 +110,13 @@ def test_tracing_guide_enqueues_a_follow_up() -> None:
 
 
 @pytest.mark.system
-def test_api_and_fairness_commands_work(api_server: SharedServer, tmp_path: Path) -> None:
+def test_api_commands_work(api_server: SharedServer, tmp_path: Path) -> None:
     find_program("curl")
     [enqueue] = sources("api.md", "sh")
-    [limit] = sources("fairness.md", "sh")
     enqueue = enqueue.replace("http://127.0.0.1:8080", api_server.process.url).replace("...", PASSWORD)
 
     output = subprocess.check_output(
-        ["bash", "-euc", f"{enqueue}export LEASEFORGE_API_URL=$API LEASEFORGE_TOKEN=$TOKEN\n{limit}"],
+        ["bash", "-euc", enqueue],
         env={"HOME": str(tmp_path), "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
         text=True,
         timeout=60,

@@ -192,7 +192,7 @@ def retry(job: JobRef | str, payload: object, from_step: int | str | None, actio
     body = None if payload is ... else encode_payload(payload)
     # Redis would get the search tags from the shorter payload.
     if body and isinstance(job, JobRef) and job.task and not job.task.search:
-        body = job.task.without_unset_fields(payload, body)
+        body = job.task.codec.without_unset_fields(payload, body)
     action = partial(job_actions.retry_job, payload=body, from_step=from_step, action_id=_or_random(action_id))
     return _try_action(job, action)
 

@@ -100,13 +100,16 @@ async def test_a_reference_selects_its_queue_if_two_jobs_share_an_id(client: Any
 
 
 async def test_a_retry_keeps_or_replaces_the_payload(client: Any, live_queue: LiveQueue) -> None:
-    job_id = live_queue.add(payload=[1])
+    @leaseforge.task(queue=live_queue.name)
+    def total(ctx: leaseforge.Context, numbers: list[int] | None) -> None: ...
+
+    ref = await client.enqueue(total, [1])
     cases: list[tuple[dict[str, Any], bytes]] = [({}, b"[1]"), ({"payload": [2]}, b"[2]"), ({"payload": None}, b"null")]
 
     for arguments, stored in cases:
-        live_queue.kill(job_id)
-        await client.retry(job_id, **arguments)
-        assert live_queue.job(job_id).payload == stored
+        live_queue.kill(ref.id)
+        await client.retry(ref, **arguments)
+        assert live_queue.job(ref.id).payload == stored
 
 
 async def test_jobs_are_listed_and_purged_by_state(client: Any, live_queue: LiveQueue) -> None:

@@ -6,7 +6,7 @@
 -- ARGV[1] id    text  the job
 -- ARGV[2] name  text  kind and name of the wait
 -- ARGV[3] value bytes JSON
--- returns answer (ok, conflict, too_late, refused, not_found), the earlier value if there is one
+-- returns answer (ok, conflict, too_late, is_approval, refused, not_found), the earlier value if there is one
 -- uses queue
 
 -- model/steps.py has the same number.
@@ -21,6 +21,9 @@ local function signal_job(K, A)
   local earlier = job.steps and read_step_value(job.id, (step and 'value:' or 'early:') .. name) or nil
   if job.state == 'completed' or job.state == 'cancelled' or (step and not earlier and not is_open(step)) then
     return { 'too_late', earlier }
+  end
+  if not step and job.step == 'approval' .. string.match(name, ':.*') then
+    return { 'is_approval' }
   end
   if earlier then
     return { 'conflict', earlier }

@@ -143,6 +143,9 @@ def _check_answer(answer: Answer, job_id: str, step: int | str, value: bytes, ki
             raise SignalConflict(job_id, step)
         case b"too_late":
             raise SignalTooLate(job_id, step)
+        case b"is_approval":
+            problem = f"{step!r} is an approval, which takes no signal: approve or reject it, as with `client.decide`"
+            raise BadInput([FieldProblem("name", problem)])
         case b"refused":
             raise TooManySignals(job_id)
     return read_result_code(result)

@@ -240,8 +240,8 @@ def test_a_signal_does_not_wake_a_rescheduled_job(live_queue: LiveQueue) -> None
 
 def test_the_first_decision_stands_and_a_signal_is_none(live_queue: LiveQueue) -> None:
     job_id = waiting(live_queue, StepKind.APPROVAL, question="Refund? password=hunter2")
-    live_queue.run(signal_job(job_id, "wait", b"true"))
-    assert live_queue.claim() == ()
+    with live_queue.unchanged(), pytest.raises(BadInput, match="is an approval"):
+        live_queue.run(signal_job(job_id, "wait", b"true"))
 
     answers = [live_queue.run(decide_step(job_id, step, approved=False, by="ada", reason="no")) for step in (1, "wait")]
 

@@ -80,6 +80,8 @@ def _describe(content: bytes, error: msgspec.DecodeError) -> str:
     position = re.search(r"\(byte (\d+)\)", str(error))
     near = content[int(position[1]) :][:20].decode(errors="ignore") if position else ""
     hint = '; replace typographic quotes with "' if "\u201c" in near else ""
+    if not hint and content[:1].isalpha():
+        hint = """; text needs double quotes, in a shell '"like this"'"""
     return f"is not JSON: {error}{f' at {near!r}' if near else ''}{hint}"
 
 

@@ -46,9 +46,10 @@ def test_a_secret_is_the_first_line(encoding, pipe):
         (b"\r\n", "is empty"),
         (b'"Zo\xeb"', "save it as UTF-8"),
         ("{\u201ca\u201d: 1}".encode(), "typographic quotes"),
+        (b"DHL-1", "text needs double quotes"),
         (b'"' + b"x" * (2**20 - 1) + b'"', "larger than 1 MiB"),
     ],
-    ids=["deep", "very deep", "NaN", "empty", "latin-1", "quotes", "large"],
+    ids=["deep", "very deep", "NaN", "empty", "latin-1", "quotes", "text", "large"],
 )
 def test_a_refused_payload_names_the_cause(content, cause, pipe):
     pipe(content)

@@ -166,8 +166,9 @@ def test_retry_is_no_error_while_attempts_are_left(tasks: Any, redis_url: str, s
     assert len(errors) == ends.count("FAILED")  # Django mails these to ADMINS
 
 
-def test_wait_at_a_step_is_no_failure(tasks: Any, redis_url: str, statuses: list[str]) -> None:
-    result = tasks.use_steps.enqueue()
+@pytest.mark.parametrize("name", ["use_steps", "await_steps"])
+def test_wait_at_a_step_is_no_failure(tasks: Any, redis_url: str, statuses: list[str], name: str) -> None:
+    result = getattr(tasks, name).enqueue()
 
     run_jobs(redis_url)
 

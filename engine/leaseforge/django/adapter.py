@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import Any
 
+from asgiref.sync import async_to_sync, iscoroutinefunction
 from django.utils import timezone
 
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
@@ -21,6 +22,7 @@ from leaseforge.model.retry_policy import Retry, RetryPolicy
 from leaseforge.observability import sentry
 from leaseforge.tasks.arguments import ArgumentsCodec
 from leaseforge.tasks.context import Context, Interrupted
+from leaseforge.tasks.current import run_state
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import PermanentFailure, TaskError
@@ -111,9 +113,12 @@ class Adapter:
         signals.task_started.send_robust(type(backend), task_result=result)
         context = [TaskContext(task_result=result)] if result.task.takes_context else []
         try:
-            value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
+            call = result.task.call
+            if iscoroutinefunction(result.task.func):
+                call = partial(async_to_sync(_await_task), ctx, result.task)
+            value = normalize_json(call(*context, *result.args, **result.kwargs))
         except BaseException as raised:
-            steps = ctx._run.steps
+            steps = run_state(ctx).steps
             error = raised if steps is None else steps.error or raised
             if self._is_postponed(ctx, error):
                 _send_finished(result, status=TaskResultStatus.READY, finished_at=None)
@@ -131,6 +136,16 @@ class Adapter:
         if isinstance(error, Interrupted):
             return error.reason in ("shutdown", "lease_lost")
         return isinstance(error, StepExit)
+
+
+async def _await_task(ctx: Context, django_task: DjangoTask, /, *args: Any, **kwargs: Any) -> Any:
+    """Awaits an `async def` task. Django gives it an event loop in another thread, so its steps must follow."""
+    steps = run_state(ctx).open_steps()
+    steps.move_to_event_loop()
+    try:
+        return await django_task.acall(*args, **kwargs)
+    finally:
+        await steps.finish()
 
 
 def _send_failed(result: JobResult, error: BaseException) -> None:

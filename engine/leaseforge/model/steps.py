@@ -164,7 +164,10 @@ class StepTimeout(StepFailed):
     """A wait has reached its deadline, or an operator has skipped it."""
 
     def __init__(self, step: str) -> None:
-        super().__init__(step, "StepTimeout", "the wait ended without an answer")
+        super().__init__(step, "StepTimeout", f"step {step!r} got no answer in time")
+
+    def __str__(self) -> str:
+        return self.message
 
 
 class StepNotFound(LeaseforgeError):

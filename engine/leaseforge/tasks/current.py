@@ -6,7 +6,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Literal, overload
 
 if TYPE_CHECKING:
-    from leaseforge.tasks.context import Context
+    from leaseforge.tasks.context import Context, RunState
 
 running_attempt: ContextVar[tuple[Context, str | None]] = ContextVar("running_attempt")
 """The context and the worker's Redis URL. Each attempt has its own context variables, so nothing resets this one."""
@@ -29,3 +29,8 @@ def current_context(*, required: bool = True) -> Context | None:
             "current_context(required=False). In another thread, pass the context as an argument"
         )
     return None if attempt is None else attempt[0]
+
+
+def run_state(ctx: Context) -> RunState:
+    """Returns the worker's side of a context. Only the engine may use it, so it is no member of Context."""
+    return ctx._run

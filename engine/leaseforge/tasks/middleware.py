@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from leaseforge.observability import log_events
+from leaseforge.tasks.current import run_state
 from leaseforge.tasks.errors import TaskError
 
 if TYPE_CHECKING:
@@ -131,12 +132,12 @@ def _wrap_sync(handler: Handler, middleware: Sequence[Middleware]) -> Handler:
 
 def _check_steps(ctx: Context) -> None:
     """If a step has ended the attempt, the task's result does not count, so `after` must not see it."""
-    if (steps := ctx._run.steps) is not None:
+    if (steps := run_state(ctx).steps) is not None:
         steps.check_end()
 
 
 def _error_for_hooks(ctx: Context, error: BaseException) -> BaseException:
-    return error if (steps := ctx._run.steps) is None else steps.error_for_hooks(error)
+    return error if (steps := run_state(ctx).steps) is None else steps.error_for_hooks(error)
 
 
 async def _await_if_needed(returned: object) -> None:

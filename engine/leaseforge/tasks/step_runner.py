@@ -12,11 +12,12 @@ import asyncio
 import os
 import threading
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
@@ -25,6 +26,7 @@ from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput, StoreError
 from leaseforge.model.jobs import NewJob, ResultCode, Seconds
 from leaseforge.model.steps import (
+    MAX_CHILDREN,
     MAX_STEPS,
     MAX_TOTAL_BYTES,
     Approval,
@@ -36,7 +38,6 @@ from leaseforge.model.steps import (
     StepTimeout,
     StoredSteps,
     Wait,
-    check_step_name,
 )
 from leaseforge.observability import tracing
 from leaseforge.tasks import step_values as values
@@ -121,9 +122,11 @@ class StepRunner:
 
     # The plans
 
-    def run(self, name: str, call: partial[Any]) -> StepPlan[Any]:
+    def run(self, name: str, function: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> StepPlan[Any]:
         """See Steps.run."""
-        return self._step(name, StepKind.RUN, lambda name: self._run_function(name, call))
+        return self._step(
+            name, StepKind.RUN, lambda name: self._run_function(name, values.bind(function, args, kwargs))
+        )
 
     def sleep(self, name: str, duration: Seconds | None, until: datetime | None) -> StepPlan[None]:
         """See Steps.sleep."""
@@ -137,7 +140,7 @@ class StepRunner:
         """See Steps.wait_for."""
 
         def plan(name: str) -> StepPlan[Any]:
-            decode = values.decoder(annotation)
+            decode = values.signal_decoder(annotation)
             step = yield from self._wait(name, lambda: values.signal(name, timeout))
             return values.decode_stored(decode, step.value)
 
@@ -157,23 +160,27 @@ class StepRunner:
     def map(
         self,
         name: str,
-        jobs: Sequence[NewJob],
+        jobs: Iterable[NewJob],
         timeout: Seconds,
         *,
         return_exceptions: bool = False,
         is_call: bool = False,
     ) -> StepPlan[list[Any]]:
         """See Steps.map and Steps.call."""
+        # Before the step starts, because a generator of jobs may use other steps.
+        listed = None if isinstance(jobs, NewJob) else list(islice(jobs, MAX_CHILDREN + 1))
 
         def plan(name: str) -> StepPlan[list[Any]]:
+            if listed is None:
+                raise BadStep("needs a list of jobs: for one job, use `call`")
             stored = yield from self._load()
-            if not jobs and (StepKind.CHILDREN, name) not in stored.steps:
+            if not listed and (StepKind.CHILDREN, name) not in stored.steps:
                 return []
             earlier = stored.earlier_children.get(name, ())
             step = yield from self._wait(
-                name, lambda: values.children(name, jobs, timeout, self._claim, earlier, is_call=is_call)
+                name, lambda: values.children(name, listed, timeout, self._claim, earlier, is_call=is_call)
             )
-            return values.child_results(step, jobs, return_exceptions=return_exceptions)
+            return values.child_results(step, listed, return_exceptions=return_exceptions)
 
         return self._step(name, StepKind.CHILDREN, plan)
 
@@ -184,7 +191,7 @@ class StepRunner:
                 self.check_end()
                 if self._run.cancelled or self._has_task_ended:
                     raise self._stop()
-                name = check_step_name(name)
+                name = values.check_name(name)
                 if name in self._reached:
                     raise BadStep("is used twice: in a loop, put the item or the counter into the name")
                 if self._is_waiting or (kind is not StepKind.RUN and (self._running or self._deciding)):
@@ -338,6 +345,10 @@ class StepRunner:
             await self._idle.wait()
 
     # Bad use, and the end of the attempt
+
+    def move_to_event_loop(self) -> None:
+        """Makes this thread the task's own, for a `def` handler that runs an `async def` task in another thread."""
+        self._thread, self._is_async = (os.getpid(), threading.get_ident()), True
 
     def check_caller(self, *, is_blocking: bool) -> None:
         """Ends the attempt if steps cannot be used from here."""

@@ -5,7 +5,7 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from typing import Any, get_args, get_origin
 
@@ -27,6 +27,7 @@ from leaseforge.model.steps import (
     StepFailed,
     StepKind,
     Wait,
+    check_step_name,
 )
 from leaseforge.model.text import truncate
 from leaseforge.model.times import to_ms
@@ -58,6 +59,24 @@ def bad_step(name: object, error: BadStep | BadInput) -> BadStep:
     return BadStep(f"step {truncate(repr(payloads.to_plain(name)), _SHOWN_NAME_BYTES)}{separator}{error}")
 
 
+def check_name(name: object) -> str:
+    """Returns the name of a step. Raises BadStep or BadInput."""
+    if not isinstance(payloads.to_plain(name), str):
+        raise BadStep('needs a name first, as in `steps.run("charge", charge_card, order)`')
+    return check_step_name(name)
+
+
+def bind(function: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> partial[Any]:
+    """Returns the call of a step's function."""
+    if callable(function):
+        return partial(function, *args, **kwargs)
+    if isinstance(function, NewJob):
+        raise BadStep("needs a function, not a job: use `call` to run a child job")
+    if inspect.iscoroutine(function):
+        function.close()
+    raise BadStep(f"needs a function, not {type(function).__name__}: write `run(name, f, x)`, not `run(name, f(x))`")
+
+
 def step_failed(name: str, error: StepError) -> StepFailed:
     """Returns the exception for a stored error."""
     return StepFailed(name, error.kind, error.message, frame=error.frame)
@@ -81,6 +100,13 @@ def result_decoder(function: Callable[..., Any]) -> Decode:
     except Exception as error:
         raise BadStep(f"has an unknown return annotation ({error}): import it at the top of the module") from None
     return decoder(get_args(annotation)[-1] if get_origin(annotation) in (Awaitable, Coroutine) else annotation)
+
+
+def signal_decoder(annotation: object) -> Decode:
+    """Returns the decoder for the second argument of `wait_for`."""
+    if isinstance(annotation, int | float | timedelta):
+        raise BadStep("has a duration in place of the signal's type: pass it as `timeout=`")
+    return decoder(annotation)
 
 
 def decoder(annotation: Any) -> Decode:
@@ -113,7 +139,9 @@ def encode_result(result: object) -> bytes:
     try:
         encoded = b"" if result is None else payloads.encode_json(result)
     except Exception as error:
-        raise BadStep(f"returned a value that is not JSON ({error}): return plain data or an id") from None
+        raise BadStep(
+            f"returned {type(result).__name__}, which is not JSON ({error}): return plain data or an id"
+        ) from None
     if len(encoded) > MAX_VALUE_BYTES:
         raise BadStep(f"returned {len(encoded):,} bytes, more than {MAX_VALUE_BYTES:,}: return an id, not a document")
     return encoded
@@ -151,8 +179,10 @@ def child_results(step: Step, jobs: Sequence[NewJob], *, return_exceptions: bool
 # New waits
 
 
-def sleep(name: str, duration: Seconds | None, until: object) -> Suspension:
+def sleep(name: str, duration: Seconds | datetime | None, until: object) -> Suspension:
     """Opens a sleep."""
+    if isinstance(duration, datetime):
+        raise BadStep("has a time in place of a duration: pass it as `until=`")
     if duration is not None and until is None:
         return Suspension(Wait(StepKind.SLEEP, name, _wait_ms(duration, "duration")))
     if duration is not None or until is None:

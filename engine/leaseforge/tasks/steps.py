@@ -9,14 +9,13 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from datetime import datetime, timedelta
 from functools import partial
-from itertools import islice
 from queue import Empty, SimpleQueue
 from typing import Any, Literal, ParamSpec, TypeVar, cast, overload
 
 from leaseforge.model.jobs import NewJob, Seconds
-from leaseforge.model.steps import DEFAULT_WAIT_MS, MAX_CHILDREN, Approval, StepFailed
+from leaseforge.model.steps import DEFAULT_WAIT_MS, Approval, StepFailed
 from leaseforge.tasks.context import Context
-from leaseforge.tasks.current import current_context
+from leaseforge.tasks.current import current_context, run_state
 from leaseforge.tasks.step_runner import StepExit, StepPlan, StepReply, StepRequest
 
 P = ParamSpec("P")
@@ -35,14 +34,14 @@ class Steps:
     """
 
     def __init__(self, ctx: Context | None = None) -> None:
-        self._runner = (ctx or current_context())._run.open_steps()
+        self._runner = run_state(ctx or current_context()).open_steps()
 
     def run(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls the function, unless the step has finished. Returns the result, decoded to the return annotation.
 
         If the function raises, the attempt fails and is retried. Raises StepFailed if no retry is left.
         """
-        return cast("T", self._drive(self._runner.run(name, partial(function, *args, **kwargs))))
+        return cast("T", self._drive(self._runner.run(name, function, args, kwargs)))
 
     def sleep(self, name: str, duration: Seconds | None = None, *, until: datetime | None = None) -> None:
         """Waits for a duration, or until a time."""
@@ -80,8 +79,7 @@ class Steps:
         Raises StepTimeout, or StepFailed if a child did not complete. `return_exceptions` puts these StepFailed errors
         into the list instead.
         """
-        children = list(islice(jobs, MAX_CHILDREN + 1))
-        return self._drive(self._runner.map(name, children, timeout, return_exceptions=return_exceptions))
+        return self._drive(self._runner.map(name, jobs, timeout, return_exceptions=return_exceptions))
 
     def _drive(self, plan: StepPlan[T]) -> T:
         self._runner.check_caller(is_blocking=True)
@@ -112,7 +110,7 @@ class AsyncSteps:
     """`Steps` for `async def` tasks. Calls of `run` may be parallel, for example with `asyncio.gather`."""
 
     def __init__(self, ctx: Context | None = None) -> None:
-        self._runner = (ctx or current_context())._run.open_steps()
+        self._runner = run_state(ctx or current_context()).open_steps()
 
     @overload
     async def run(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
@@ -120,7 +118,7 @@ class AsyncSteps:
     async def run(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
     async def run(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """See `Steps.run`. A `def` function runs in a thread, so that it does not block other jobs."""
-        return await self._drive(self._runner.run(name, partial(function, *args, **kwargs)))
+        return await self._drive(self._runner.run(name, function, args, kwargs))
 
     async def sleep(self, name: str, duration: Seconds | None = None, *, until: datetime | None = None) -> None:
         """See `Steps.sleep`."""
@@ -154,8 +152,7 @@ class AsyncSteps:
         self, name: str, jobs: Iterable[NewJob[Any]], *, timeout: Seconds = _TIMEOUT, return_exceptions: bool = False
     ) -> list[Any]:
         """See `Steps.map`."""
-        children = list(islice(jobs, MAX_CHILDREN + 1))
-        return await self._drive(self._runner.map(name, children, timeout, return_exceptions=return_exceptions))
+        return await self._drive(self._runner.map(name, jobs, timeout, return_exceptions=return_exceptions))
 
     async def _drive(self, plan: StepPlan[T]) -> T:
         self._runner.check_caller(is_blocking=False)

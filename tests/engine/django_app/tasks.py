@@ -7,7 +7,7 @@ import django
 from django.core.exceptions import PermissionDenied
 from django.utils.safestring import mark_safe
 
-from leaseforge import Retry, Schedule, Steps
+from leaseforge import AsyncSteps, Retry, Schedule, Steps
 from leaseforge.django import task_options
 from leaseforge.django.compat import TaskContext
 
@@ -73,6 +73,13 @@ def use_steps(context: TaskContext) -> float:
     steps = Steps()
     steps.sleep("pause", 3600)
     return steps.run("divide", lambda: 1 / (context.attempt - 2))
+
+
+@task(takes_context=True)
+async def await_steps(context: TaskContext) -> float:
+    steps = AsyncSteps()
+    await steps.sleep("pause", 3600)
+    return await steps.run("divide", lambda: 1 / (context.attempt - 2))
 
 
 @task_options(schedule=Schedule("0 3 1 1 *"), timeout=60)

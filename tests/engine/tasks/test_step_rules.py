@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import threading
 import uuid
 from dataclasses import dataclass
@@ -194,18 +195,25 @@ BAD_USES = [
     (lambda steps: steps.run("a", lambda: swallow(lambda: current_context().enqueue("b"))), "enqueues a follow-up"),
     (lambda steps: in_thread(lambda: steps.run("a", int)), "own thread"),
     (lambda steps: steps.run("a", pay_later, 1), "use AsyncSteps"),
-    (lambda steps: steps.run("a", lambda: object()), "not JSON"),
+    (lambda steps: steps.run("a", pay(1)), "needs a function, not Payment"),
+    (lambda steps: steps.run("a", double.job(1)), "use `call`"),
+    (lambda steps: steps.run(pay, 1), "needs a name first"),
+    (lambda steps: steps.sleep(60), "needs a name first"),
+    (lambda steps: steps.run("a", lambda: [object()]), "returned list, which is not JSON"),
     (lambda steps: steps.run("a", lambda: "x" * 300_000), "return an id"),
     (lambda steps: steps.run("a", unknown_type), "import it"),
     (lambda steps: steps.run("a", unsupported_type), "Thread is not supported"),
     (lambda steps: steps.sleep("a"), "either a duration"),
     (lambda steps: steps.sleep("a", "1h"), "number of seconds"),
+    (lambda steps: steps.sleep("a", datetime(2030, 1, 1)), "until="),
+    (lambda steps: steps.wait_for("a", timedelta(days=1)), "timeout="),
     (lambda steps: steps.sleep("a", until=datetime(2030, 1, 1)), "time zone"),
     (lambda steps: steps.sleep("a", timedelta(days=366)), "365 days"),
     (lambda steps: steps.wait_for("a", timeout=None), "365 days"),
     (lambda steps: steps.wait_for("text", int), "does not fit its type"),
     (lambda steps: steps.approval("a", "?" * 1025), "1,024 bytes"),
     (lambda steps: steps.call("a", double), "your_task.job"),
+    (lambda steps: steps.map("a", double.job(1)), "needs a list of jobs"),
     (lambda steps: steps.call("a", double.using(id=str(uuid.uuid4())).job(1)), "leave them out"),
     (lambda steps: steps.call("a", double.using(unique="one").job(1)), "leave them out"),
     (lambda steps: steps.call("a", double.using(idempotency_key="one").job(1)), "leave them out"),
@@ -248,6 +256,22 @@ def test_async_task_cannot_block_its_event_loop_with_steps():
         Steps().run("a", int)
 
     assert "use AsyncSteps" in run(body).error.message
+
+
+def test_coroutine_in_place_of_its_function_is_bad_use_and_never_runs():
+    coroutine = pay_later(1)
+
+    async def body(steps):
+        await steps.run("a", coroutine)
+
+    assert "needs a function, not coroutine" in run(body).error.message
+    assert inspect.getcoroutinestate(coroutine) == inspect.CORO_CLOSED
+
+
+def test_uncaught_timeout_names_its_wait():
+    outcome = run(lambda steps: steps.wait_for("picked up"), steps={"picked up": StepTimeout})
+
+    assert outcome.error.message == str(outcome.exception) == "step 'picked up' got no answer in time"
 
 
 async def gather(*calls):

@@ -105,10 +105,11 @@ def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
     kinds = [incident.kind for incident in snapshot.unmuted_incidents]
     new, late, blocked = snapshot.new_failures, kinds.count("schedule_late"), kinds.count("schedule_blocked")
     stuck = sum(incident.count or 0 for incident in snapshot.unmuted_incidents if incident.kind == "job_stuck")
+    held = sum(queue.held for queue in snapshot.queues)
     return {
         "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
         "leases": Count(stuck, "stuck", is_bad=True) if stuck else Count(snapshot.total(JobState.RUNNING)),
-        "delayed": Count(snapshot.total(JobState.SCHEDULED) + snapshot.total(JobState.RETRYING)),
+        "delayed": Count(snapshot.total(JobState.SCHEDULED) + snapshot.total(JobState.RETRYING) - held),
         "schedules": Count(late, "late", is_bad=True) if late else Count(blocked, "blocked", is_bad=True),
         "system": Count(kinds.count("memory_high"), "low on memory", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),

@@ -66,8 +66,9 @@ async def list_delayed(
     """Lists the delayed jobs that match `q`. `seconds` is the range of the chart."""
     search, seconds = q.strip(), seconds if seconds in RANGES else 0
 
-    def build(_snapshot: Snapshot, data: _Data) -> DelayedPage:
-        return DelayedPage(search, seconds, *data)
+    def build(snapshot: Snapshot, data: _Data) -> DelayedPage:
+        held = sum(queue.held for queue in snapshot.queues if data[0].query.allows("queue", queue.name))
+        return DelayedPage(search, seconds, *data, held)
 
     try:
         query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)

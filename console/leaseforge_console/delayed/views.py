@@ -37,6 +37,8 @@ class DelayedPage:
     jobs: JobList | None = None
     due: DueTimes | None = None
     approvals: int = 0
+    held: int = 0
+    """Jobs that wait for their key. The sidebar and the queues count them as waiting."""
     error: str = ""
 
     def path(self, **changes: str | int) -> str:

@@ -1,5 +1,6 @@
 """An operator pauses one key, and the pages explain it."""
 
+import re
 from urllib.parse import quote
 
 import pytest
@@ -9,6 +10,7 @@ from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import exchange_call
+from leaseforge.features.statistics.history import sample_waiting_call
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.validation import new_job
 from tests.api.support import worker_report
@@ -74,3 +76,18 @@ async def test_pages_explain_the_rate_of_a_key(viewer, store, job_id):
     assert "Limits per key hold back 19 jobs: each key may start 0.01/s" in text
     assert "Rate per key 0.01/s reached" in text
     assert f"The key {KEY} may start 0.01/s." in await viewer.text(f"/console/jobs/{job_id}")
+
+
+async def test_held_jobs_count_as_waiting_and_not_as_delayed(viewer, store, job_id):
+    await store.run(enqueue_jobs([new_job("echo", queue="mail", delay_ms=3_600_000) for _ in range(3)]))
+    await store.run(pause_queue("mail", key=KEY))
+
+    queue, delayed = await viewer.text(PAGE), await viewer.text("/console/delayed")
+
+    assert re.findall(r"(?:Delayed|Scheduled) \d+", queue) == ["Delayed 3", "Scheduled 3"]
+    assert "23 jobs, 20 of them waiting for their key" in delayed
+    assert await store.run(sample_waiting_call("mail")) == 20
+
+
+async def test_retention_does_not_break_between_number_and_unit(viewer, job_id):
+    assert '<span class="nowrap">for 90 d</span>' in (await viewer.get(PAGE)).text

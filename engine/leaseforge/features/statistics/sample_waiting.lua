@@ -1,6 +1,6 @@
 -- sample_waiting: records the highest number of waiting jobs in the current bucket of each size
 --
--- One hash holds 100 buckets, so that Redis stores it compactly.
+-- Ready and held jobs count as waiting. One hash holds 100 buckets, so that Redis stores it compactly.
 --
 -- keys guard, ready
 -- ARGV[1...] step int | kept_buckets int
@@ -8,7 +8,7 @@
 -- flags allow-oom
 -- uses queue
 local function sample_waiting(K, A)
-  local waiting = redis.call('ZCARD', K.ready)
+  local waiting = redis.call('ZCARD', K.ready) + int_or_zero(read_meta().held)
   for i = 1, #A, 2 do
     local step = tonumber(A[i])
     local bucket = math.floor(NOW / 1000 / step)

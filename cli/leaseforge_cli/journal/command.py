@@ -122,6 +122,7 @@ def status(as_json: bool) -> int:
                 "behind_seconds": state.behind_s,
                 "copied_at": state.copied_at,
                 "error": state.error,
+                "pending_migrations": state.pending_migrations,
                 "queues": waiting,
             }
         )
@@ -133,6 +134,7 @@ def status(as_json: bool) -> int:
                 "behind": f"{duration(state.behind_s)}, {count_of(state.waiting, 'change')}",
                 "last copy": state.copied_at,
                 "postgres": state.error or "ok",
+                "tables": "old: run `leaseforge journal migrate`" if state.pending_migrations else "",
             }
         )
         _print_queues(waiting)

@@ -1,5 +1,6 @@
 """`leaseforge journal`, from the first setup to the restored jobs."""
 
+import asyncio
 import json
 import signal
 import sys
@@ -12,6 +13,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run
+from tests.engine.features.journal.conftest import execute
 from tests.support import eventually_sync, free_port
 from tests.support.processes import StartProcess
 from tests.support.raw_client import raw_client
@@ -29,6 +31,18 @@ def test_setting_it_up_takes_two_commands(run: Run) -> None:
     assert steps[1].out == "the tables are up to date\n"
     assert "refuse new jobs at 1,000,000 changes" in steps[3].out
     assert steps[5].out.startswith("journal   off\n")
+
+
+def test_status_names_a_migration_that_only_new_features_need(run: Run, pg_dsn: str) -> None:
+    run("journal", "migrate")
+    current = run("journal", "status")
+    asyncio.run(execute(pg_dsn, "DELETE FROM leaseforge.migrations WHERE name = '0002_steps'"))
+
+    old = run("journal", "status")
+
+    assert "migrate" not in current.out
+    assert (old.code, "run `leaseforge journal migrate`" in old.out) == (ExitCode.OK, True)
+    assert run("journal", "status", "--json").json()["pending_migrations"] == ["0002_steps"]
 
 
 @pytest.mark.usefixtures("pg_dsn")

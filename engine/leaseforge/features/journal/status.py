@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from leaseforge.features.journal.changes import journal_state
-from leaseforge.features.journal.migrate import check_schema
+from leaseforge.features.journal.migrate import check_schema, list_pending
 from leaseforge.features.journal.postgres import connect
 from leaseforge.features.journal.tables import Coverage, Cursor, read_copied_at, read_cursors
 from leaseforge.model.errors import JournalUnavailable
@@ -39,6 +39,8 @@ class JournalStatus:
     """When jobs were last written to Postgres."""
     error: str
     """Why Postgres cannot be used, and what to do; empty if it works."""
+    pending_migrations: tuple[str, ...] = ()
+    """Migrations that only some jobs need. Copying stops at the first such job."""
 
     @property
     def waiting(self) -> int:
@@ -60,15 +62,17 @@ async def journal_status(store: Store, dsn: str) -> JournalStatus:
     cursors: dict[str, Cursor] = {}
     copied_at = None
     error = ""
+    pending: list[str] = []
     try:
         async with connect(dsn) as connection:
             await check_schema(connection)
             cursors = await read_cursors(connection)
             copied_at = await read_copied_at(connection)
+        pending = await list_pending(dsn)
     except JournalUnavailable as failure:
         error = str(failure)
     lost = {cursor.queue for cursor in cursors.values() if cursor.coverage is Coverage.LOST}
     queues = {queue.queue: QueueStatus(queue.waiting, queue.age_s, queue.queue in lost) for queue in state.queues}
     for name in lost - queues.keys():
         queues[name] = QueueStatus(0, 0.0, has_lost_jobs=True)
-    return JournalStatus(state.is_on, state.when_full, state.max_entries, queues, copied_at, error)
+    return JournalStatus(state.is_on, state.when_full, state.max_entries, queues, copied_at, error, tuple(pending))

@@ -1,6 +1,9 @@
-"""Steps work for Redis users that still have the rules of the last release."""
+"""Redis users that still have the rules of the last release."""
+
+import pytest
 
 from leaseforge import Client
+from leaseforge.model.errors import ScriptFault
 from leaseforge.model.steps import StepKind
 from leaseforge.store.sync_store import connect_sync
 from tests.releases.dumps import FOLDER
@@ -34,3 +37,19 @@ def test_steps_need_no_new_key_or_command(redis_url):
                 assert [step.state for step in reader.steps(asking.id)] == ["done"]
         finally:
             queue.raw.acl_deluser(*(rules[0] for rules in users))
+
+
+def test_rule_that_a_script_misses_names_the_fix(redis_url):
+    lines = (FOLDER / "f5f4e919" / "redis-users.acl").read_text().splitlines()
+    [rules] = [line.split()[1:] for line in lines if line.startswith("user leaseforge-producer ")]
+    with LiveQueue(redis_url) as queue:
+        queue.raw.execute_command("ACL", "SETUSER", *rules, "nopass")
+        try:
+            with Client(redis_url.replace("//", "//leaseforge-producer:any@")) as producer:
+                producer.set_limits("mail", key_rate=1)
+                producer.pause("mail", key="acme")
+                producer.enqueue("echo", queue="mail", key="acme")
+                with pytest.raises(ScriptFault, match="apply the output of `leaseforge acl`"):
+                    producer.resume("mail", key="acme")
+        finally:
+            queue.raw.acl_deluser(rules[0])

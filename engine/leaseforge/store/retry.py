@@ -74,6 +74,8 @@ _CERTIFICATE_ADVICE = {
     "certificate required": "It requires a client certificate. Add certfile=FILE and keyfile=FILE to the URL",
 }
 _UNREADABLE_FILE = re.compile(r"no_certificate_or_crl_found|pem lib|:\d+\. no such file")
+# The words of Redis 7.0, and those of later versions.
+_SCRIPT_DENIED = re.compile("The user executing the script can't|ACL failure in script")
 
 
 def advise_on_certificate(error: Exception) -> str | None:
@@ -103,6 +105,8 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         return StoreUnavailable(f"Redis is not available: {error}. {advice}")
     if is_retryable(error):
         return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
+    if _SCRIPT_DENIED.search(str(error)):
+        return ScriptFault(f"The Redis user lacks a permission: apply the output of `leaseforge acl`. {error}")
     return ScriptFault(str(error))
 
 

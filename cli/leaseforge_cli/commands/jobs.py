@@ -88,6 +88,7 @@ def show(id: str, as_json: bool) -> None:
         return
     history = job.pop("history", [])
     job["error"] = error_text(job)
+    is_withheld = not {"payload", "payload_base64"} & job.keys() and job.pop("payload_masked", False)
     hidden_if_zero = (
         "failures",
         "recoveries",
@@ -101,6 +102,8 @@ def show(id: str, as_json: bool) -> None:
     if history:
         click.echo("")
         print_table(history, ATTEMPT_COLUMNS)
+    if is_withheld:
+        click.echo("You may not read the payload and the result of this job.", err=True)
     if job.get("stop_state") == "may_still_run":
         click.echo("An ended attempt may still be running. Stop its worker to end it.", err=True)
 

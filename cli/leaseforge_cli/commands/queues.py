@@ -231,6 +231,10 @@ def _act(name: str, key: str | None, verb: str, reason: str | None, *, as_json: 
         print_json(queue)
     elif key is not None:
         click.echo(f"the key {key} of {queue['name']} is {'paused' if verb == 'pause' else 'not paused'}")
+        # Any key can be paused, so only the count shows a typo.
+        for paused in queue["paused_keys"]:
+            if paused["key"] == key:
+                click.echo(f"it holds back {count_of(paused['held'], 'job')}", err=True)
     else:
         click.echo(f"{queue['name']} is {'paused' if queue['paused'] else 'running'}")
 

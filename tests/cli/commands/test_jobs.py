@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from functools import partial
 
+import httpx
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_jobs
@@ -31,6 +32,18 @@ def test_a_job_is_shown_with_its_failed_attempts(run: Run, api_store: SyncStore)
     assert any(field[0] == "attempt" for field in fields if field)
     assert "ValueError: no such address" in shown.out
     assert run("jobs", "show", job_id, "--json").json()["history"][0]["outcome"] == "failed"
+
+
+def test_show_says_that_the_caller_may_not_read_the_payload(run, api, api_store, monkeypatch):
+    job_id = kill(api_store, "cli.foreign")
+    body = {"name": "cli-foreign", "role": "operator", "queues": ["cli.own"]}
+    made = httpx.post(f"{api.url}/api/tokens", json=body, headers={"Authorization": f"Bearer {api.token}"})
+    monkeypatch.setenv("LEASEFORGE_TOKEN", made.json()["token"])
+
+    shown = run("jobs", "show", job_id)
+
+    assert "payload" not in shown.out
+    assert shown.err == "You may not read the payload and the result of this job.\n"
 
 
 def test_an_abandoned_attempt_may_still_be_running_until_its_worker_is_gone(run, api_store):

@@ -117,7 +117,7 @@ def test_limits_are_set_kept_and_removed_before_the_first_job(run: Run) -> None:
     [
         ("", ExitCode.USAGE, "give at least one of --rate"),
         ("--rate 0", ExitCode.USAGE, "must be a number from 0.001"),
-        ("--rate nan", ExitCode.USAGE, "must be a number from 0.001"),
+        ("--rate nan", ExitCode.USAGE, "must be a number from 0.001 to 1,000,000, or off"),
         ("--max-running 1.5", ExitCode.USAGE, "must be a whole number from 1 to 1,000,000, or off"),
     ],
 )
@@ -144,6 +144,14 @@ def test_composition_marks_only_sampled_counts_as_estimates(run: Run, api_store:
     rows = run("queues", "composition", "cli.composition").out.splitlines()[1:]
 
     assert [" ".join(row.split()) for row in rows] == ["type echo 401 100%", "priority 0 about 401 100%"]
+
+
+def test_pausing_a_key_counts_its_jobs_so_that_a_typo_shows(run: Run, api_store: SyncStore) -> None:
+    api_store.run(enqueue_jobs([new_job("echo", queue="cli.typo", key="acme") for _ in range(2)]))
+
+    typo, right = (run("queues", "pause", "cli.typo", "--key", key) for key in ("Acme", "acme"))
+
+    assert (typo.err, right.err) == ("it holds back 0 jobs\n", "it holds back 2 jobs\n")
 
 
 def test_a_key_is_paused_resumed_and_given_a_rate(run: Run) -> None:

@@ -69,7 +69,7 @@ class Runner:
     async def expire(self, job: ClaimedJob) -> None:
         """Moves the clock to the job's next deadline, and waits until the worker has acted on it."""
         deadline = self.clock.now = job.deadline
-        self.attempts._deadlines._sweep()
+        self.attempts.stopper.deadlines._sweep()
         await eventually(lambda: job.ended or job.deadline != deadline)
 
     async def end(self, job: ClaimedJob) -> Settlement | None:

@@ -17,13 +17,13 @@ from leaseforge.model.jobs import JobState
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.validation import new_job
 from leaseforge_worker.demo.tasks import TASKS as DEMO
-from leaseforge_worker.running import attempt
+from leaseforge_worker.running import stopping
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, ended, enqueue, many, the_job, the_worker, until
 
 
 async def test_a_timed_out_thread_keeps_its_key_until_it_has_ended(store, redis_url, monkeypatch):
-    monkeypatch.setattr(attempt, "GRACE_S", 0.05)
+    monkeypatch.setattr(stopping, "GRACE_S", 0.05)
     steps = []
 
     @task(timeout=0.02, max_attempts=1)

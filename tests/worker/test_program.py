@@ -19,7 +19,7 @@ from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.background import BackgroundRunner
-from leaseforge_worker.running import attempt
+from leaseforge_worker.running import stopping
 from leaseforge_worker.running.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.settings import WorkerSettings, program_settings
 from leaseforge_worker.worker import OK, BaseWorker
@@ -183,7 +183,7 @@ def test_a_handler_on_the_workers_loop_is_told_that_it_cannot_wait_for_its_own_e
 def test_a_coroutine_that_does_not_end_does_not_hold_up_stop(
     client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(attempt, "SHORT_GRACE_S", 0.05)
+    monkeypatch.setattr(stopping, "SHORT_GRACE_S", 0.05)
     begun = threading.Event()
 
     @task

@@ -11,7 +11,7 @@ from leaseforge.observability import log_events
 from leaseforge_worker.job_runner import JobRunner
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
-from leaseforge_worker.running.attempt import SHORT_GRACE_S
+from leaseforge_worker.running.stopping import SHORT_GRACE_S
 from leaseforge_worker.runtime.periodic import end_tasks
 
 log = structlog.get_logger()
@@ -63,10 +63,10 @@ async def _stop_running(jobs: JobRunner) -> int:
     """Stops all running jobs and gives them back. Returns their number."""
     running = list(jobs.slots.running)
     for job in running:
-        jobs.attempts.stop(job, Stop.RELEASED)
+        jobs.attempts.stopper.stop(job, Stop.RELEASED)
     if not await _wait_until(lambda: not jobs.slots.running, SHORT_GRACE_S):
         for job in list(jobs.slots.running):
-            jobs.attempts.abandon(job)
+            jobs.attempts.stopper.abandon(job)
     return len(running)
 
 

@@ -148,7 +148,7 @@ class JobRunner:
         if self.slots.remove(job):
             self._settle_unstarted(job, Settlement(job.claim.id, job.claim.token, Outcome.CANCELLED))
         else:
-            self.attempts.stop(job, Stop.CANCELLED)
+            self.attempts.stopper.stop(job, Stop.CANCELLED)
 
     def stop_fenced(self, job: ClaimedJob, at: str = "renew") -> None:
         """Stops a job that another worker has claimed. Its result here does not count."""
@@ -160,7 +160,7 @@ class JobRunner:
         if self.slots.remove(job):
             job.ended = True
         else:
-            self.attempts.stop(job, Stop.FENCED)
+            self.attempts.stopper.stop(job, Stop.FENCED)
 
     def leases_renewed(self) -> None:
         """Starts the jobs that waited for the renewal, and stops renewing jobs that no code works on.
@@ -170,7 +170,7 @@ class JobRunner:
         self.slots.leases_renewed()
         self.attempts.start_waiting()
         self.slots.plan_next_claim()
-        self.attempts.check(self.slots.running)
+        self.attempts.stopper.check(self.slots.running)
         for job in [job for job in self.slots.running if job.ended]:
             self.slots.free(job)
             self.attempts.start_waiting()

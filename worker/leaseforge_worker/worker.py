@@ -230,7 +230,7 @@ class BaseWorker(BackgroundRunner):
         sweeper = self._create_sweeper(store, jobs.slots, registration, forwarder)
         waiter = WakeupWaiter(store=store, slots=jobs.slots, wake=jobs.wake, monitor=monitor)
         watchdog = self._watchdog = Watchdog(
-            attempts=jobs.attempts,
+            stopper=jobs.attempts.stopper,
             running=jobs.slots.running,
             stop_timeout_s=self._settings.stop_timeout_s,
             is_drain_over=lambda: self._drain_until is not None and self._drain_until <= time.monotonic(),
@@ -280,14 +280,14 @@ class BaseWorker(BackgroundRunner):
                 await _in_own_thread(registration.leave)
                 await _in_own_thread(jobs.recorder.dead_jobs.close)
                 jobs.close()
-        log.info(log_events.WORKER_STOPPED, worker=self.run_id, abandoned=jobs.attempts.abandoned)
+        log.info(log_events.WORKER_STOPPED, worker=self.run_id, abandoned=jobs.attempts.stopper.abandoned)
 
     def _create_registration(self, store: SyncStore, jobs: JobRunner) -> WorkerRegistration:
         slots, attempts = jobs.slots, jobs.attempts
         stacks = StackReporter(
             store=store,
             run_id=self.run_id,
-            jobs=lambda: [*slots.running, *attempts.abandoned_jobs],
+            jobs=lambda: [*slots.running, *attempts.stopper.abandoned_jobs],
             format_stack=attempts.format_stack,
         )
         return WorkerRegistration(
@@ -300,7 +300,7 @@ class BaseWorker(BackgroundRunner):
             period_s=self._settings.lease_s / 3,
             queues=lambda: slots.queues,
             running=lambda: list(slots.running),
-            abandoned=lambda: list(attempts.abandoned_jobs),
+            abandoned=lambda: list(attempts.stopper.abandoned_jobs),
             answer_stacks=stacks.answer,
             state=lambda: self.state,
             command=in_event_loop(partial(self._handle_command, slots)),
@@ -365,7 +365,7 @@ class BaseWorker(BackgroundRunner):
             buffered=jobs.slots.buffered,
             queues=tuple(jobs.slots.queues),
             held=len(jobs.claimed_jobs),
-            abandoned=jobs.attempts.abandoned,
+            abandoned=jobs.attempts.stopper.abandoned,
             children=jobs.attempts.children,
         )
 

@@ -26,7 +26,7 @@ from leaseforge import (
 )
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.testing import TaskNotCompleted, TaskResult, run_task, run_task_async, task_runner
-from leaseforge_worker.running import attempt
+from leaseforge_worker.running import stopping
 from tests.support import eventually_sync
 
 
@@ -141,7 +141,7 @@ def test_a_timeout_fails_the_attempt(kind: str, monkeypatch: pytest.MonkeyPatch)
 
 
 def test_a_coroutine_that_does_not_end_holds_up_no_test(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(attempt, "GRACE_S", 0.05)
+    monkeypatch.setattr(stopping, "GRACE_S", 0.05)
 
     @task(timeout=0.05)
     async def slow_to_end(ctx: Context) -> None:

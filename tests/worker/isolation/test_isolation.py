@@ -107,7 +107,7 @@ async def test_as_many_children_as_jobs_at_once_and_nothing_open_but_their_own(r
     assert str(tmp_path / "secret") not in open_there
     assert sum(what.startswith("socket:") for what in open_there) == 3
     for job in jobs:
-        runner.attempts.stop(job, Stop.CANCELLED)
+        runner.attempts.stopper.stop(job, Stop.CANCELLED)
         await runner.end(job)
     assert (await result(runner, "who"))["pid"] in pids
 
@@ -232,7 +232,7 @@ async def test_a_handler_that_listens_is_told_to_end_and_keeps_its_process(
     job = shared.start(name, quoted(tmp_path / "began"))
     [pid] = await noted(tmp_path / "began")
 
-    shared.attempts.stop(job, reason)
+    shared.attempts.stopper.stop(job, reason)
     settlement = await shared.end(job)
 
     expected = {
@@ -277,7 +277,7 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
     assert (settlement.error_kind, settlement.timed_out) == ("timeout", True)
     assert ("Interrupted: the task ran longer than its timeout" in settlement.traceback) == (name == "deaf")
     await eventually(lambda: not is_alive(pid))
-    assert (runner.attempts.abandoned, runner.slots_exhausted, runner.attempts.children) == (0, 0, 0)
+    assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.children) == (0, 0, 0)
 
 
 async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, tmp_path: Path) -> None:
@@ -286,7 +286,7 @@ async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, t
     runner.clock.now += 3600
 
     assert job.started_at == 0
-    runner.attempts.stop(job, Stop.RELEASED)
+    runner.attempts.stopper.stop(job, Stop.RELEASED)
     settlement = await runner.end(job)
 
     assert settlement is not None
@@ -304,7 +304,7 @@ async def test_what_a_handler_started_goes_with_its_process(running: Run, tmp_pa
     assert all(map(is_alive, pids))
 
     if how == "killed":
-        runner.attempts.stop(job, Stop.CANCELLED)
+        runner.attempts.stopper.stop(job, Stop.CANCELLED)
         await runner.expire(job)
         await runner.expire(job)
     else:
@@ -432,7 +432,7 @@ async def test_signals_that_a_terminal_or_a_service_manager_sends_to_all_are_for
 
     for number in (signal.SIGINT, signal.SIGTERM):
         os.kill(pid, number)
-    shared.attempts.stop(job, Stop.RELEASED)
+    shared.attempts.stopper.stop(job, Stop.RELEASED)
     settlement = await shared.end(job)
 
     assert (tmp_path / "began.stopped").exists()

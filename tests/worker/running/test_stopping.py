@@ -14,7 +14,7 @@ from leaseforge.model.jobs import Options
 from leaseforge.tasks.context import Context, Interrupted
 from leaseforge.tasks.decorator import task
 from leaseforge_worker.jobs.job import Stop
-from leaseforge_worker.running import attempt
+from leaseforge_worker.running import stopping
 from tests.support.waiting import eventually
 from tests.worker.runner import Runner
 
@@ -32,7 +32,7 @@ async def test_a_coroutine_over_its_time_is_cancelled_and_fails(running: Callabl
     assert settlement is not None
     assert (settlement.error_kind, settlement.timed_out, job.cancelled) == ("timeout", True, True)
     assert settlement.error_message == "still running after 20 ms"
-    assert runner.attempts.abandoned == 0
+    assert runner.attempts.stopper.abandoned == 0
 
 
 async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None:
@@ -95,7 +95,7 @@ async def test_a_thread_that_goes_on_is_interrupted_and_settled_after_its_cleanu
     runner = running(spins)
     job = runner.start("spins")
     await eventually(started.is_set)
-    runner.attempts.stop(job, stop)
+    runner.attempts.stopper.stop(job, stop)
     assert (job.cancelled, job.interrupted) == (True, False)
     await runner.expire(job)
     await eventually(lambda: reasons)
@@ -139,12 +139,12 @@ async def test_a_blocked_thread_is_abandoned_after_the_stop_timeout_and_interrup
     settlement = await runner.end(job)
 
     assert (settlement.timed_out, settlement.abandoned, runner.clock.now - job.started_at) == (True, True, 90)
-    assert runner.attempts.abandoned_jobs == {job}
+    assert runner.attempts.stopper.abandoned_jobs == {job}
     sys.setprofile(lambda *_: None)  # must not hang while the interruption waits
-    assert runner.attempts.abandoned == 1
+    assert runner.attempts.stopper.abandoned == 1
     sys.setprofile(None)
     release.set()
-    await eventually(lambda: runner.attempts.abandoned == 0)
+    await eventually(lambda: runner.attempts.stopper.abandoned == 0)
     assert steps == ["before"]
 
 
@@ -157,10 +157,10 @@ async def test_an_interruption_never_reaches_the_next_job_of_the_thread(running)
     runner = running(short, slots=1)
     for turns in range(0, 60_000, 300):
         stopped = runner.start("short", b"%d" % turns)
-        runner.attempts.stop(stopped, Stop.CANCELLED)
+        runner.attempts.stopper.stop(stopped, Stop.CANCELLED)
         time.sleep(0)
-        runner.clock.now += attempt.GRACE_S
-        runner.attempts._deadlines._sweep()
+        runner.clock.now += stopping.GRACE_S
+        runner.attempts.stopper.deadlines._sweep()
         while not stopped.ended:
             await asyncio.sleep(0)
         healthy = runner.start("short", b"0")
@@ -186,9 +186,9 @@ async def test_without_interrupt_a_thread_over_its_time_fails_at_once_and_goes_o
     settlement = await runner.end(job)
 
     assert (settlement.timed_out, settlement.abandoned) == (True, True)
-    assert (runner.attempts.abandoned, runner.slots_exhausted) == (1, 0)
+    assert (runner.attempts.stopper.abandoned, runner.slots_exhausted) == (1, 0)
     release.set()
-    await eventually(lambda: runner.attempts.abandoned == 0)
+    await eventually(lambda: runner.attempts.stopper.abandoned == 0)
     assert told.is_set()
     assert runner.ended == [job]
 
@@ -215,7 +215,7 @@ async def test_abandoned_threads_are_replaced_until_as_many_are_gone_as_there_ar
 
     assert (await runner.settlement("quick")).result == b'"done"'
     release.set()
-    await eventually(lambda: runner.attempts.abandoned == 0)
+    await eventually(lambda: runner.attempts.stopper.abandoned == 0)
 
 
 async def test_a_coroutine_that_will_not_end_is_abandoned_after_the_stop_timeout(running):
@@ -239,9 +239,9 @@ async def test_a_coroutine_that_will_not_end_is_abandoned_after_the_stop_timeout
 
     assert settlement is not None
     assert settlement.timed_out
-    assert runner.attempts.abandoned == 1
+    assert runner.attempts.stopper.abandoned == 1
     release.set()
-    await eventually(lambda: runner.attempts.abandoned == 0)
+    await eventually(lambda: runner.attempts.stopper.abandoned == 0)
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ async def test_a_stopped_coroutine_settles_by_the_reason(
     runner = running(forever)
     job = runner.start("forever")
     await eventually(lambda: job.entered)
-    runner.attempts.stop(job, reason)
+    runner.attempts.stopper.stop(job, reason)
     settlement = await runner.end(job)
 
     assert (settlement.outcome if settlement else None) == outcome
@@ -276,7 +276,7 @@ async def test_a_coroutine_stopped_before_its_first_step_settles_too(
 
     runner = running(never)
     job = runner.start("never")
-    runner.attempts.stop(job, reason)
+    runner.attempts.stopper.stop(job, reason)
     await runner.end(job)
     await asyncio.sleep(0)
 
@@ -294,9 +294,9 @@ async def test_losing_the_lease_overrides_every_other_reason(running: Callable[.
     runner = running(slow_to_stop)
     job = runner.start("slow_to_stop")
     await eventually(lambda: job.entered)
-    runner.attempts.stop(job, Stop.CANCELLED)
-    runner.attempts.stop(job, Stop.FENCED)
-    runner.attempts.stop(job, Stop.RELEASED)
+    runner.attempts.stopper.stop(job, Stop.CANCELLED)
+    runner.attempts.stopper.stop(job, Stop.FENCED)
+    runner.attempts.stopper.stop(job, Stop.RELEASED)
 
     assert await runner.end(job) is None
     assert job.stop is Stop.FENCED
@@ -313,7 +313,7 @@ async def test_an_error_while_stopping_does_not_charge_the_job(running: Callable
     runner = running(breaks)
     job = runner.start("breaks")
     await eventually(lambda: job.entered)
-    runner.attempts.stop(job, Stop.RELEASED)
+    runner.attempts.stopper.stop(job, Stop.RELEASED)
     settlement = await runner.end(job)
 
     assert settlement is not None
@@ -329,11 +329,11 @@ async def test_a_cancelled_thread_may_end_by_itself_and_its_result_counts(runnin
 
     runner = running(polite)
     job = runner.start("polite")
-    runner.attempts.stop(job, Stop.CANCELLED)
+    runner.attempts.stopper.stop(job, Stop.CANCELLED)
     settlement = await runner.end(job)
 
     assert settlement is not None
-    assert (settlement.outcome, runner.attempts.abandoned) == (Outcome.COMPLETE, 0)
+    assert (settlement.outcome, runner.attempts.stopper.abandoned) == (Outcome.COMPLETE, 0)
 
 
 async def test_a_blocked_thread_is_abandoned_when_the_worker_goes(running: Callable[..., Runner]) -> None:
@@ -345,7 +345,7 @@ async def test_a_blocked_thread_is_abandoned_when_the_worker_goes(running: Calla
 
     runner = running(blocks)
     job = runner.start("blocks")
-    runner.attempts.stop(job, Stop.RELEASED)
+    runner.attempts.stopper.stop(job, Stop.RELEASED)
     await runner.expire(job)
     await runner.expire(job)
     settlement = await runner.end(job)
@@ -353,4 +353,4 @@ async def test_a_blocked_thread_is_abandoned_when_the_worker_goes(running: Calla
     assert settlement is not None
     assert settlement.outcome is Outcome.RELEASE
     release.set()
-    await eventually(lambda: runner.attempts.abandoned == 0)
+    await eventually(lambda: runner.attempts.stopper.abandoned == 0)

@@ -146,6 +146,12 @@ class ClaimedJob(msgspec.Struct, eq=False):
         """True if there is progress that Redis has not confirmed."""
         return self.progress is not None and self.progress.has_unsent
 
+    def resume(self, end: "bytes | Failure | Suspension") -> None:
+        """Continues `attempt` with the encoded result, the failure or the wait."""
+        self.end = end
+        if self.attempt is not None:  # None: the handler ended while it was being started
+            next(self.attempt, None)
+
     def open_steps(self) -> "StepRunner":
         """See RunState."""
         if self.create_steps is None or self.ended:

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable, Collection
 
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
-from leaseforge_worker.running import attempt
+from leaseforge_worker.running import stopping
 from leaseforge_worker.runtime.event_loop import in_event_loop
 
 TICK_S = 1.0
@@ -24,14 +24,14 @@ class Watchdog:
     def __init__(
         self,
         *,
-        attempts: attempt.Attempts,
+        stopper: stopping.Stopper,
         running: Collection[ClaimedJob],
         stop_timeout_s: float,
         is_drain_over: Callable[[], bool],
         frozen: Callable[[list[ClaimedJob]], None],
         beat: Callable[[bool], None],
     ) -> None:
-        self._attempts = attempts
+        self._stopper = stopper
         self._running = running
         self._stop_timeout_s = stop_timeout_s
         self._is_drain_over = is_drain_over
@@ -75,11 +75,11 @@ class Watchdog:
         blocker = next((job for job in coroutines if job.task is current), None)
         suspects = coroutines if blocker is None else [blocker]  # a sub-task may belong to any of them
         is_drain_over = self._is_drain_over()
-        if not is_drain_over and not (suspects and all(map(self._attempts.reason_to_interrupt, suspects))):
+        if not is_drain_over and not (suspects and all(map(self._stopper.reason_to_interrupt, suspects))):
             self._overdue_s = 0.0
             return
         self._overdue_s += TICK_S
-        if blocker is not None and (is_drain_over or self._overdue_s >= attempt.GRACE_S):
-            self._attempts.interrupt_event_loop(blocker, self._attempts.reason_to_interrupt(blocker) or Stop.RELEASED)
-        if self._overdue_s > (TICK_S if is_drain_over else max(self._stop_timeout_s, attempt.GRACE_S)):
+        if blocker is not None and (is_drain_over or self._overdue_s >= stopping.GRACE_S):
+            self._stopper.interrupt_event_loop(blocker, self._stopper.reason_to_interrupt(blocker) or Stop.RELEASED)
+        if self._overdue_s > (TICK_S if is_drain_over else max(self._stop_timeout_s, stopping.GRACE_S)):
             self._frozen(suspects)

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
@@ -19,7 +19,6 @@ from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.registry import Registry
-from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
 from leaseforge_worker.isolation.protocol import Raised, Returned, Suspended
@@ -28,25 +27,18 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import end_with_steps
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.deadlines import Deadlines
 from leaseforge_worker.running.recycling import RecyclingLimits
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.running.steps import StepRequests, Submit
+from leaseforge_worker.running.stopping import Stopper
 from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
 from leaseforge_worker.runtime import forks, stacks
-from leaseforge_worker.runtime.event_loop import in_event_loop
-from leaseforge_worker.runtime.interrupts import interrupt_thread
-from leaseforge_worker.runtime.to_thread import running_job, spare_threads
+from leaseforge_worker.runtime.to_thread import running_job
 
 if TYPE_CHECKING:
     from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
-
-GRACE_S = 2.0
-"""After a stop request an attempt may end by itself for this long. Then it is interrupted."""
-SHORT_GRACE_S = 1.0
-"""The whole time to stop at the end of a drain, and for tasks with `interrupt=False`."""
 
 _with_options = lru_cache(256)(RetryPolicy.with_options)
 
@@ -54,7 +46,7 @@ _with_options = lru_cache(256)(RetryPolicy.with_options)
 class Attempts:
     """Runs the jobs that `slots` has admitted, and adds each ended attempt to `settlements` exactly once.
 
-    `slots_exhausted` is called when as many abandoned attempts still run as there are slots.
+    `stopper` ends attempts early, and gets `slots_exhausted` and `stop_timeout_s`.
     `is_published` tells whether another worker has the task for a job type. `submit_step` loads and saves steps.
     """
 
@@ -86,9 +78,7 @@ class Attempts:
         self._settlements = settlements
         self._limits = limits
         self._is_starting = False
-        self._slots_exhausted = slots_exhausted
         self._metrics = monitor.metrics
-        self._stop_timeout_s = stop_timeout_s
         self._is_published = is_published
         self._clock = monitor.clock
         self._release = release
@@ -99,7 +89,6 @@ class Attempts:
         self._fork_depth = forks.depth
         self._context = copy_context()
         self._threads = HandlerThreads(size=slots.count, loop=loop, deliver=self._from_thread)
-        self._deadlines = Deadlines(loop=loop, expired=self._expired)
         steps = StepRequests(tasks, submit_step)
         self._create_steps = steps.create_runner
         self._children = ChildPool(
@@ -110,16 +99,15 @@ class Attempts:
             send_step=steps.send,
             is_tracing=traces is not None,
         )
-        self._end_soon = in_event_loop(self._end)
-        self._wait_soon = in_event_loop(self._wait_for_end)
-        self._with_thread_calls: set[ClaimedJob] = set()
-        self.abandoned_jobs: set[ClaimedJob] = set()
-        """The attempts that were settled although their code still runs in this process."""
-
-    @property
-    def abandoned(self) -> int:
-        """Number of abandoned attempts that still run in this process."""
-        return len(self.abandoned_jobs)
+        self.stopper = Stopper(
+            tasks,
+            threads=self._threads,
+            children=self._children,
+            slot_count=slots.count,
+            slots_exhausted=slots_exhausted,
+            stop_timeout_s=stop_timeout_s,
+            clock=monitor.clock,
+        )
 
     @property
     def children(self) -> int:
@@ -185,7 +173,7 @@ class Attempts:
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
             job.error, job.end = error, outcomes.failure_from(error)
 
-        # Wait until the handler ends or is abandoned: see `_resume`.
+        # Wait until the handler ends or is abandoned: see `ClaimedJob.resume`.
         while job.end is None:
             yield
         job.ended = True
@@ -212,9 +200,9 @@ class Attempts:
         if traces is not None:
             traces.ended(job)
         if job.deadline:
-            self._deadlines.forget(job)
+            self.stopper.deadlines.forget(job)
         if job.thread_calls:
-            self._with_thread_calls.add(job)
+            self.stopper.with_thread_calls.add(job)
         if job.started_at:
             job.ended_at = self._clock()
             self._metrics.ran(claim.type, job.ended_at - job.started_at)
@@ -232,7 +220,7 @@ class Attempts:
         self._metrics.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
         if job.policy is not None and job.policy.timeout_ms is not None:
             job.deadline = job.started_at + job.policy.timeout_ms / 1000
-            self._deadlines.watch(job)
+            self.stopper.deadlines.watch(job)
         if self._verbose:
             log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
 
@@ -240,7 +228,7 @@ class Attempts:
 
     async def _fail_unknown_type(self, job: ClaimedJob) -> None:
         is_published = self._is_published is not None and await self._is_published(job.claim.type)
-        self._end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
+        self.stopper.end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
 
     async def _call_coroutine(self, job: ClaimedJob, task: AnyTask, context: Context, payload: Any) -> None:
         """Awaits a coroutine handler and reports its end."""
@@ -262,13 +250,13 @@ class Attempts:
                 await job.steps.finish()
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
         current_job.set(None)  # the worker's code goes on with the same context variables
-        self._end(job, end)
+        self.stopper.end(job, end)
 
     def _from_thread(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """A `def` handler has ended. Runs on the event loop."""
         if isinstance(end, BaseException):
             job.error, end = end, outcomes.failure_from(end, self._tasks.get(job.claim.type))
-        self._end(job, end)
+        self.stopper.end(job, end)
 
     def _in_child(self, job: ClaimedJob) -> None:
         """An isolated handler starts. Its timeout begins now, not while the child process was starting."""
@@ -279,111 +267,19 @@ class Attempts:
         """An isolated attempt has ended."""
         if isinstance(end, Suspended):
             job.unused_steps = end.unused_steps
-            self._resume(job, end.suspension)
+            job.resume(end.suspension)
             return
         if isinstance(end, Returned):
             job.unused_steps = end.unused_steps
             for follow_up in end.follow_ups:
                 job.follow_up(follow_up)
-            self._resume(job, end.result)
+            job.resume(end.result)
             return
         job.error = end.errors if isinstance(end, Raised) else None
         job.has_crashed = isinstance(end, Crashed)
         if job.has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)
-        self._resume(job, end.failure)
-
-    def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
-        """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
-        if job.stop is not None and (calls := list(job.thread_calls or ())):
-            calls[0].add_done_callback(lambda _call: self._end_soon(job, end))
-        elif job.ended:
-            self.abandoned_jobs.discard(job)
-        else:
-            self._resume(job, end)
-
-    def _resume(self, job: ClaimedJob, end: bytes | outcomes.Failure | Suspension) -> None:
-        """Continues `_run_attempt` with the encoded result, the failure or the wait."""
-        job.end = end
-        if job.attempt is not None:  # None: the handler ended while it was being started
-            next(job.attempt, None)
-
-    # Stopping an attempt
-
-    def stop(self, job: ClaimedJob, reason: Stop) -> None:
-        """Stops a running attempt. The first reason counts, but FENCED replaces every other one.
-
-        The handler sees `ctx.cancelled`, and a coroutine is cancelled. If it goes on, it is interrupted, and later
-        abandoned: see `_stop_times`. The attempt keeps its slot and its lease until then.
-        """
-        if job.ended or ((job.stop is not None or job.thread_done) and reason is not Stop.FENCED):
-            return
-        is_stopping = job.stop is not None
-        job.stop = reason
-        if is_stopping:
-            return
-        has_started = True
-        if job.isolated:
-            has_started = self._children.stop(job)
-        elif job.task is not None:
-            job.task.cancel()
-            has_started = job.entered
-        interrupt_s, abandon_s = self._stop_times(job)
-        if not has_started:  # it never starts, so nothing else would report its end
-            self._end(job, outcomes.STOPPED)
-        elif abandon_s:
-            self._wait_for_end(job, abandon_s if interrupt_s is None else interrupt_s)
-        else:
-            self.abandon(job)
-
-    def abandon(self, job: ClaimedJob) -> None:
-        """Abandons an attempt that does not stop: settles the job, frees the slot and ignores the result."""
-        if job.ended:
-            return
-        if job.isolated:
-            self._children.kill(job)
-            log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.log_fields)
-            self._resume(job, outcomes.STOPPED)
-            return
-        if self._may_interrupt(job) and not job.interrupted:
-            self._interrupt(job)
-        if job.entered:
-            job.abandoned = True
-            if job.task is not None:
-                job.task.cancel()
-        elif not self._threads.abandon(job):
-            return
-        self.abandoned_jobs.add(job)
-        log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.log_fields)
-        self._resume(job, outcomes.STOPPED)
-        if len(self.abandoned_jobs) >= self._slots.count:
-            self._slots_exhausted()
-
-    def check(self, running: Iterable[ClaimedJob]) -> None:
-        """Looks for losses that no event reports. Call it every few seconds."""
-        for job in list(running):
-            if job.task is not None and job.task.done():
-                self._end(job, outcomes.Failure("CancelledError", "other code cancelled the task before it started"))
-        self._with_thread_calls = {job for job in self._with_thread_calls if job.thread_calls}
-        long_ago = self._clock() - self._stop_timeout_s
-        stuck = [job for job in self._with_thread_calls if job.abandoned or job.ended_at <= long_ago]
-        if sum(call.running() for job in stuck for call in list(job.thread_calls or ())) > spare_threads(
-            self._slots.count
-        ):
-            self._slots_exhausted()
-
-    def reason_to_interrupt(self, job: ClaimedJob) -> Stop | None:
-        """Returns why an attempt must stop, even if the event loop has not noticed it. Callable from any thread."""
-        if not self._may_interrupt(job):
-            return None
-        return job.stop or job.pending_stop or (Stop.TIMEOUT if 0 < job.deadline <= self._clock() else None)
-
-    def interrupt_event_loop(self, job: ClaimedJob, reason: Stop) -> None:
-        """Raises Interrupted in a coroutine handler that blocks the event loop. Call it from another thread."""
-        if self._may_interrupt(job) and not job.interrupted and asyncio.current_task(self._loop) is job.task:
-            job.stop, job.interrupted, job.deadline = reason, True, self._clock() + self._stop_timeout_s
-            interrupt_thread(self._loop_thread_id, reason)
-            self._wait_soon(job, self._stop_timeout_s)
+        job.resume(end.failure)
 
     def format_stack(self, job: ClaimedJob) -> str:
         """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""
@@ -391,49 +287,6 @@ class Attempts:
 
     def close(self) -> None:
         """Ends the timer, the idle threads and the child processes."""
-        self._deadlines.close()
+        self.stopper.deadlines.close()
         self._children.close()
         self._threads.close()
-
-    def _may_interrupt(self, job: ClaimedJob) -> bool:
-        task = self._tasks.get(job.claim.type)
-        return task is not None and task.interrupt
-
-    def _stop_times(self, job: ClaimedJob) -> tuple[float | None, float]:
-        """Seconds from the stop request until the attempt is interrupted (None: never), and until it is abandoned."""
-        is_thread = not job.isolated and not job.entered
-        if not self._may_interrupt(job):
-            return None, 0.0 if is_thread and job.stop in (Stop.TIMEOUT, Stop.RELEASED) else SHORT_GRACE_S
-        if job.stop is Stop.RELEASED:
-            if job.entered:
-                return None, SHORT_GRACE_S
-            return (SHORT_GRACE_S / 10, SHORT_GRACE_S / 2) if is_thread else (SHORT_GRACE_S / 2, SHORT_GRACE_S)
-        return min(GRACE_S, self._stop_timeout_s), 2 * GRACE_S if job.isolated else self._stop_timeout_s
-
-    def _wait_for_end(self, job: ClaimedJob, seconds: float) -> None:
-        if not job.ended:
-            job.deadline = self._clock() + seconds
-            self._deadlines.watch(job)
-
-    def _interrupt(self, job: ClaimedJob) -> None:
-        """Raises Interrupted in a thread or a child process. A coroutine is cancelled again."""
-        job.interrupted = True
-        reason = job.stop or Stop.RELEASED
-        if job.isolated:
-            self._children.interrupt(job, reason)
-        elif job.task is not None:
-            job.task.cancel()
-        elif not job.entered:
-            job.interrupted = self._threads.interrupt(job, reason)
-
-    def _expired(self, job: ClaimedJob) -> None:
-        """A deadline passed: the job's timeout, or one of its stop times."""
-        if job.stop is None:
-            self.stop(job, Stop.TIMEOUT)
-            return
-        interrupt_s, abandon_s = self._stop_times(job)
-        if interrupt_s is None or job.interrupted:
-            self.abandon(job)
-        else:
-            self._interrupt(job)
-            self._wait_for_end(job, abandon_s - interrupt_s)

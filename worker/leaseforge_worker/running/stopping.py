@@ -1,0 +1,193 @@
+"""Stops attempts before their handlers return: asks first, then interrupts, and at last abandons them."""
+
+import asyncio
+import threading
+from collections.abc import Callable, Iterable
+
+import structlog
+
+from leaseforge.observability import log_events
+from leaseforge.tasks.registry import Registry
+from leaseforge_worker.isolation.pool import ChildPool
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.job import ClaimedJob, Stop
+from leaseforge_worker.monitoring.clock import Clock
+from leaseforge_worker.running.deadlines import Deadlines
+from leaseforge_worker.running.threads import HandlerThreads
+from leaseforge_worker.runtime.event_loop import in_event_loop
+from leaseforge_worker.runtime.interrupts import interrupt_thread
+from leaseforge_worker.runtime.to_thread import spare_threads
+
+log = structlog.get_logger()
+
+GRACE_S = 2.0
+"""After a stop request an attempt may end by itself for this long. Then it is interrupted."""
+SHORT_GRACE_S = 1.0
+"""The whole time to stop at the end of a drain, and for tasks with `interrupt=False`."""
+
+
+class Stopper:
+    """Stops attempts on request and at their timeouts, and tracks code that still runs after its attempt.
+
+    `slots_exhausted` is called when as many abandoned attempts still run as there are slots.
+    """
+
+    def __init__(
+        self,
+        tasks: Registry,
+        *,
+        threads: HandlerThreads,
+        children: ChildPool,
+        slot_count: int,
+        slots_exhausted: Callable[[], None],
+        stop_timeout_s: float,
+        clock: Clock,
+    ) -> None:
+        self._tasks = tasks
+        self._threads = threads
+        self._children = children
+        self._slot_count = slot_count
+        self._slots_exhausted = slots_exhausted
+        self._stop_timeout_s = stop_timeout_s
+        self._clock = clock
+        self._loop = asyncio.get_running_loop()
+        self._loop_thread_id = threading.get_ident()
+        self._end_soon = in_event_loop(self.end)
+        self._wait_soon = in_event_loop(self._wait_for_end)
+        self.deadlines = Deadlines(loop=self._loop, expired=self._expired)
+        self.with_thread_calls: set[ClaimedJob] = set()
+        """The ended attempts whose `to_thread` calls may still run."""
+        self.abandoned_jobs: set[ClaimedJob] = set()
+        """The attempts that were settled although their code still runs in this process."""
+
+    @property
+    def abandoned(self) -> int:
+        """Number of abandoned attempts that still run in this process."""
+        return len(self.abandoned_jobs)
+
+    def stop(self, job: ClaimedJob, reason: Stop) -> None:
+        """Stops a running attempt. The first reason counts, but FENCED replaces every other one.
+
+        The handler sees `ctx.cancelled`, and a coroutine is cancelled. If it goes on, it is interrupted, and later
+        abandoned: see `_stop_times`. The attempt keeps its slot and its lease until then.
+        """
+        if job.ended or ((job.stop is not None or job.thread_done) and reason is not Stop.FENCED):
+            return
+        is_stopping = job.stop is not None
+        job.stop = reason
+        if is_stopping:
+            return
+        has_started = True
+        if job.isolated:
+            has_started = self._children.stop(job)
+        elif job.task is not None:
+            job.task.cancel()
+            has_started = job.entered
+        interrupt_s, abandon_s = self._stop_times(job)
+        if not has_started:  # it never starts, so nothing else would report its end
+            self.end(job, outcomes.STOPPED)
+        elif abandon_s:
+            self._wait_for_end(job, abandon_s if interrupt_s is None else interrupt_s)
+        else:
+            self.abandon(job)
+
+    def abandon(self, job: ClaimedJob) -> None:
+        """Abandons an attempt that does not stop: settles the job, frees the slot and ignores the result."""
+        if job.ended:
+            return
+        if job.isolated:
+            self._children.kill(job)
+            log.warning(log_events.CHILD_KILLED, reason=job.stop, **job.log_fields)
+            job.resume(outcomes.STOPPED)
+            return
+        if self._may_interrupt(job) and not job.interrupted:
+            self._interrupt(job)
+        if job.entered:
+            job.abandoned = True
+            if job.task is not None:
+                job.task.cancel()
+        elif not self._threads.abandon(job):
+            return
+        self.abandoned_jobs.add(job)
+        log.warning(log_events.ATTEMPT_ABANDONED, reason=job.stop, **job.log_fields)
+        job.resume(outcomes.STOPPED)
+        if len(self.abandoned_jobs) >= self._slot_count:
+            self._slots_exhausted()
+
+    def check(self, running: Iterable[ClaimedJob]) -> None:
+        """Looks for losses that no event reports. Call it every few seconds."""
+        for job in list(running):
+            if job.task is not None and job.task.done():
+                self.end(job, outcomes.Failure("CancelledError", "other code cancelled the task before it started"))
+        self.with_thread_calls = {job for job in self.with_thread_calls if job.thread_calls}
+        long_ago = self._clock() - self._stop_timeout_s
+        stuck = [job for job in self.with_thread_calls if job.abandoned or job.ended_at <= long_ago]
+        if sum(call.running() for job in stuck for call in list(job.thread_calls or ())) > spare_threads(
+            self._slot_count
+        ):
+            self._slots_exhausted()
+
+    def reason_to_interrupt(self, job: ClaimedJob) -> Stop | None:
+        """Returns why an attempt must stop, even if the event loop has not noticed it. Callable from any thread."""
+        if not self._may_interrupt(job):
+            return None
+        return job.stop or job.pending_stop or (Stop.TIMEOUT if 0 < job.deadline <= self._clock() else None)
+
+    def interrupt_event_loop(self, job: ClaimedJob, reason: Stop) -> None:
+        """Raises Interrupted in a coroutine handler that blocks the event loop. Call it from another thread."""
+        if self._may_interrupt(job) and not job.interrupted and asyncio.current_task(self._loop) is job.task:
+            job.stop, job.interrupted, job.deadline = reason, True, self._clock() + self._stop_timeout_s
+            interrupt_thread(self._loop_thread_id, reason)
+            self._wait_soon(job, self._stop_timeout_s)
+
+    def end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
+        """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
+        if job.stop is not None and (calls := list(job.thread_calls or ())):
+            calls[0].add_done_callback(lambda _call: self._end_soon(job, end))
+        elif job.ended:
+            self.abandoned_jobs.discard(job)
+        else:
+            job.resume(end)
+
+    def _may_interrupt(self, job: ClaimedJob) -> bool:
+        task = self._tasks.get(job.claim.type)
+        return task is not None and task.interrupt
+
+    def _stop_times(self, job: ClaimedJob) -> tuple[float | None, float]:
+        """Seconds from the stop request until the attempt is interrupted (None: never), and until it is abandoned."""
+        is_thread = not job.isolated and not job.entered
+        if not self._may_interrupt(job):
+            return None, 0.0 if is_thread and job.stop in (Stop.TIMEOUT, Stop.RELEASED) else SHORT_GRACE_S
+        if job.stop is Stop.RELEASED:
+            if job.entered:
+                return None, SHORT_GRACE_S
+            return (SHORT_GRACE_S / 10, SHORT_GRACE_S / 2) if is_thread else (SHORT_GRACE_S / 2, SHORT_GRACE_S)
+        return min(GRACE_S, self._stop_timeout_s), 2 * GRACE_S if job.isolated else self._stop_timeout_s
+
+    def _wait_for_end(self, job: ClaimedJob, seconds: float) -> None:
+        if not job.ended:
+            job.deadline = self._clock() + seconds
+            self.deadlines.watch(job)
+
+    def _interrupt(self, job: ClaimedJob) -> None:
+        """Raises Interrupted in a thread or a child process. A coroutine is cancelled again."""
+        job.interrupted = True
+        reason = job.stop or Stop.RELEASED
+        if job.isolated:
+            self._children.interrupt(job, reason)
+        elif job.task is not None:
+            job.task.cancel()
+        elif not job.entered:
+            job.interrupted = self._threads.interrupt(job, reason)
+
+    def _expired(self, job: ClaimedJob) -> None:
+        """A deadline passed: the job's timeout, or one of its stop times."""
+        if job.stop is None:
+            self.stop(job, Stop.TIMEOUT)
+            return
+        interrupt_s, abandon_s = self._stop_times(job)
+        if interrupt_s is None or job.interrupted:
+            self.abandon(job)
+        else:
+            self._interrupt(job)
+            self._wait_for_end(job, abandon_s - interrupt_s)

@@ -23,6 +23,8 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.exit_codes import ExitCode
 from tests.support import Process, eventually_sync, free_port
 
+pytestmark = pytest.mark.linux
+
 Start = Callable[..., Process]
 STARTS_WITHIN_S = 60.0
 
@@ -32,7 +34,6 @@ from pathlib import Path
 
 from leaseforge import task
 
-pytestmark = pytest.mark.linux
 
 @task
 async def quick(ctx):

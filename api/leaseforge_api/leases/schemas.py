@@ -47,7 +47,7 @@ class RunningLease(Struct, frozen=True):
 
 
 class StackResponse(Struct, frozen=True):
-    """Where the code of a job is, innermost frame last. Unless `status` is `ok`, `message` says why it is missing."""
+    """The stack of a running job, innermost frame last. Unless `status` is `ok`, `message` says why it is missing."""
 
     status: StackStatus
     stack: str | None

@@ -12,7 +12,7 @@ from leaseforge_control.actions.bulk_permissions import BULK_PERMISSIONS
 
 
 class QueueFrom(Enum):
-    """Where an action finds the queues that it passes to `ActionContext.authorize`."""
+    """The source of the queues that an action passes to `ActionContext.authorize`."""
 
     NONE = auto()
     """The action belongs to no queue, so it refuses callers who are limited to some queues."""

@@ -139,7 +139,7 @@ class StoredSteps:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """What a suspended job waits for. The deadline is `until_ms` in Unix time, or else `duration_ms` from now."""
+    """The wait of a suspended job. The deadline is `until_ms` in Unix time, or else `duration_ms` from now."""
 
     kind: StepKind
     name: str

@@ -145,7 +145,7 @@ def _is_structlog_ours() -> bool:
 
 
 class _Configured:
-    """What the last call of `configure_logging` has set."""
+    """The settings of the last call of `configure_logging`."""
 
     level = ""
     format = ""

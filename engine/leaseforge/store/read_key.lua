@@ -1,6 +1,6 @@
 -- read_key: reads one key with GET, HGET, HGETALL or ZRANGE
 --
--- Each command stands here by name, because permissions.py reads the rules of the Redis users from the scripts.
+-- Each command is written out here, because permissions.py reads the rules of the Redis users from the scripts.
 --
 -- keys any
 -- ARGV[1] command text

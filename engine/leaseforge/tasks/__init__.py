@@ -1,4 +1,4 @@
-"""What task authors use: the decorator, the context, middleware and the App."""
+"""The API for task authors: the decorator, the context, middleware and the App."""
 
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import Task

@@ -18,7 +18,7 @@ from leaseforge.tasks.middleware import Handler
 from leaseforge.tasks.signatures import payload_parameter, read_signature, resolve_annotation
 
 EMPTY_PAYLOADS = (b"null", b"")
-"""What a producer stores if it gives no payload."""
+"""The payload to store if a producer gives none."""
 
 
 class Codec(ABC):

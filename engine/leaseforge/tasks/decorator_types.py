@@ -1,4 +1,4 @@
-"""How type checkers see `@task`: the kind of task that each function becomes."""
+"""The types of `@task` for type checkers: the kind of task that each function becomes."""
 
 # mypy: disable-error-code="overload-overlap"
 # pyright: reportOverlappingOverload=false, reportInvalidTypeVarUse=false

@@ -1,4 +1,4 @@
-"""What tasks need from the default client, and the job that `task.enqueue` returns."""
+"""The interface of the default client for tasks, and the job that `task.enqueue` returns."""
 
 from functools import cache
 from pkgutil import resolve_name

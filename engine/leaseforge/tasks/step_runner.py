@@ -96,7 +96,7 @@ class StepRunner:
     ) -> None:
         self.send = send
         self.end: Suspension | Exception | None = None
-        """Why the attempt ends: a wait, the error of a step, or BadStep."""
+        """The reason why the attempt ends: a wait, the error of a step, or BadStep."""
         self.is_stopped = False
         """True if a step was left out because the worker stops the attempt."""
         self.is_postponed = False

@@ -85,7 +85,7 @@ class ClaimedJob(msgspec.Struct, eq=False):
     end: "bytes | Failure | Suspension | None" = None
     """The encoded result, the failure, or the wait of a step."""
     error: BaseException | list[ErrorCopy] | None = None
-    """What the handler raised. It is kept for error trackers while the job may end dead."""
+    """The handler's exception. It is kept for error trackers while the job may end dead."""
     has_crashed: bool = False
     """True if its child process died."""
     settlement: Settlement | None = None

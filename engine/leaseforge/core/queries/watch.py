@@ -13,7 +13,7 @@ _watched_fields = attrgetter("state", "rev", "progress", "members")
 
 
 def has_changed(last: Job | None, job: Job) -> bool:
-    """Returns whether the state or the progress differs. A renewed lease is no change."""
+    """Returns whether the state or the progress differs. A renewed lease is not a change."""
     return last is None or _watched_fields(job) != _watched_fields(last)
 
 

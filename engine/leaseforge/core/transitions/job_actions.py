@@ -32,7 +32,7 @@ from leaseforge.store.call import Arg, Call, Plan, script_call
 
 @dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """How to delete jobs. They can be restored for 24 hours, unless `erase` is set or Redis is more than 80 % full.
+    """Options for deleting. Jobs can be restored for 24 hours, unless `erase` is set or Redis is over 80 % full.
 
     The query `state:deleted operation:<action_id>` finds them.
     """

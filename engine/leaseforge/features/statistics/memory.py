@@ -8,7 +8,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.store.call import Call, Plan, script_call
 
 _OVERHEAD_BYTES = 400
-"""What Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
+"""Bytes that Redis needs for a job besides its values: keys, and entries in the state and in indexes."""
 _MAX_SAMPLE = 10
 _SAMPLE_OF_ALL_QUEUES = 200
 """Measured jobs of one state: in one queue, and in all. Each queue has at least one."""

@@ -50,7 +50,7 @@ class JobStack:
 
     @property
     def message(self) -> str:
-        """Why there is no stack, or ''."""
+        """The reason for a missing stack, or ''."""
         return _MESSAGES.get(self.status, "")
 
 

@@ -47,7 +47,7 @@ def touched_queues(request: BulkRequest) -> tuple[str, ...]:
 
 
 async def limit_request(store: Store, identity: Identity, request: BulkRequest) -> BulkRequest:
-    """Limits a new operation to the caller's queues. It keeps them if another user runs it. Raises QueueNotPermitted."""
+    """Limits a new operation to the caller's queues, also if another user runs it. Raises QueueNotPermitted."""
     return limit_restore(identity, replace(request, query=await limit_query(store, identity, request.query)))
 
 

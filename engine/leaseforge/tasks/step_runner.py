@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import msgspec
 
@@ -357,6 +357,10 @@ class StepRunner:
         self._refuse_inside_step("calls another step: call both from the task, one after the other")
         if (os.getpid(), threading.get_ident()) != self._thread:
             raise self._exit(BadStep("steps work only in the task's own thread: for parallel steps, use AsyncSteps"))
+
+    def refuse_unawaited(self, name: str) -> NoReturn:
+        """Ends the attempt, because the task tests an approval that it has not awaited."""
+        raise self._exit(values.bad_step(name, BadStep("is not awaited: write `await steps.approval(...)`")))
 
     def check_follow_up(self) -> None:
         """Ends the attempt if a step's function enqueues a follow-up job. A skipped step would lose that job."""

@@ -5,12 +5,12 @@
 import asyncio
 import inspect
 import threading
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
 from contextlib import closing, suppress
 from datetime import datetime, timedelta
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Any, Literal, ParamSpec, TypeVar, cast, overload
+from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, cast, overload
 
 from leaseforge.model.jobs import NewJob, Seconds
 from leaseforge.model.steps import DEFAULT_WAIT_MS, Approval, StepFailed
@@ -132,9 +132,10 @@ class AsyncSteps:
         """See `Steps.wait_for`."""
         return await self._drive(self._runner.wait_for(name, type, timeout))
 
-    async def approval(self, name: str, question: str, *, timeout: Seconds = _TIMEOUT) -> Approval:
+    def approval(self, name: str, question: str, *, timeout: Seconds = _TIMEOUT) -> Coroutine[Any, Any, Approval]:
         """See `Steps.approval`."""
-        return await self._drive(self._runner.approval(name, question, timeout))
+        approval = self._drive(self._runner.approval(name, question, timeout))
+        return _PendingApproval(approval, partial(self._runner.refuse_unawaited, name))
 
     async def call(self, name: str, job: NewJob[T], *, timeout: Seconds = _TIMEOUT) -> T:
         """See `Steps.call`."""
@@ -194,6 +195,30 @@ class AsyncSteps:
             await answered.wait()  # or the job could be given back before Redis has its finished step
             raise
         return replies[0]
+
+
+class _PendingApproval(Coroutine[Any, Any, Approval]):
+    """A coroutine without a truth value. An ordinary one is true, so a forgotten `await` would approve."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, Approval], refuse: Callable[[], NoReturn]) -> None:
+        self._coroutine = coroutine
+        self._refuse = refuse
+
+    def __bool__(self) -> bool:
+        self.close()
+        self._refuse()
+
+    def __await__(self) -> Generator[Any, None, Approval]:
+        return self._coroutine.__await__()
+
+    def send(self, value: Any) -> Any:
+        return self._coroutine.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._coroutine.throw(*error)
+
+    def close(self) -> None:
+        self._coroutine.close()
 
 
 async def _call_in_thread(function: Callable[[], Any]) -> Any:

@@ -352,6 +352,17 @@ def test_wait_may_not_overlap_a_step_in_either_order(parallel, order, stored):
     assert (outcome.reason, names(outcome)) == ("bad_step", stored)
 
 
+def test_approval_without_await_does_not_approve():
+    async def body(steps):
+        if steps.approval("check", "Pay?"):
+            await steps.run("pay", slowly)
+
+    outcome = run(body)
+
+    assert (outcome.reason, names(outcome)) == ("bad_step", [])
+    assert "await steps.approval" in outcome.error.message
+
+
 def test_running_step_is_stored_although_other_code_ends_the_task():
     async def body(steps):
         await asyncio.gather(steps.run("slow", slowly), soon(ValueError()))

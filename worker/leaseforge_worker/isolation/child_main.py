@@ -152,13 +152,13 @@ class Child:
         self._writer.send(Ready())
         while (run := self._runs.get()) is not None:
             end = self._run(run, growth)
-            for number, handler in handlers.items():
-                signal.signal(number, handler)  # one job's handlers must not reach the next job
             try:
                 self._writer.send(end)
             except (TypeError, ValueError, OverflowError) as error:
                 failure = outcomes.bad_result("the end of the attempt cannot be stored", error)
                 self._writer.send(Raised(failure.cut(), end.must_replace))
+            for number, handler in handlers.items():
+                signal.signal(number, handler)  # one job's handlers must not reach the next job
         self._is_exiting.set()
         if lifespan is not None:
             run_to_end(self._loop, asyncio.wait([lifespan]))

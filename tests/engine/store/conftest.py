@@ -40,7 +40,7 @@ def own_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OwnServer]:
 
 
 @pytest.fixture
-def own_line(own_server: OwnServer) -> Iterator[LiveQueue]:
+def own_queue(own_server: OwnServer) -> Iterator[LiveQueue]:
     """A queue on that server, audited afterwards."""
     with LiveQueue(own_server.clean_database()) as queue:
         yield queue

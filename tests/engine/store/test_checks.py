@@ -92,55 +92,55 @@ def test_a_slow_reply_is_not_taken_for_a_wrong_clock(latency_ms: int, ahead_ms: 
     assert [finding.check for finding in check_timing(latency_ms, ahead_ms) if finding.level == "warning"] == warnings
 
 
-async def test_an_empty_server_is_marked_and_found_suitable_again(kind: str, own_line: LiveQueue) -> None:
-    door = open_store(kind, own_line.url)
+async def test_an_empty_server_is_marked_and_found_suitable_again(kind: str, own_queue: LiveQueue) -> None:
+    door = open_store(kind, own_queue.url)
 
     await door.check()
     await door.check()
 
-    assert own_line.raw.get("lf:{sys}:schema") == b"%d" % LAYOUT_VERSION
+    assert own_queue.raw.get("lf:{sys}:schema") == b"%d" % LAYOUT_VERSION
     await door.aclose()
 
 
-def test_a_producer_writes_nothing_to_data_of_another_layout(own_line: LiveQueue) -> None:
-    own_line.raw.set("lf:{sys}:schema", 5)
+def test_a_producer_writes_nothing_to_data_of_another_layout(own_queue: LiveQueue) -> None:
+    own_queue.raw.set("lf:{sys}:schema", 5)
 
     with pytest.raises(StoreUnsuitable, match=r"layout version 5 .* docs/upgrading\.md"):
-        own_line.add()
+        own_queue.add()
 
-    assert own_line.raw.keys() == [b"lf:{sys}:schema"]
+    assert own_queue.raw.keys() == [b"lf:{sys}:schema"]
 
 
 @pytest.mark.parametrize("version", [b"1", b"0", b"", b"\xff"])
-async def test_data_of_another_layout_is_left_alone(kind: str, own_line: LiveQueue, version: bytes) -> None:
-    own_line.raw.set("lf:{sys}:schema", version)
-    door = open_store(kind, own_line.url)
+async def test_data_of_another_layout_is_left_alone(kind: str, own_queue: LiveQueue, version: bytes) -> None:
+    own_queue.raw.set("lf:{sys}:schema", version)
+    door = open_store(kind, own_queue.url)
 
     with pytest.raises(StoreUnsuitable, match=rf"layout version .* this program needs {LAYOUT_VERSION}"):
         await door.check()
 
-    assert own_line.raw.get("lf:{sys}:schema") == version
+    assert own_queue.raw.get("lf:{sys}:schema") == version
     await door.aclose()
 
 
-async def test_an_evicting_server_is_refused(kind: str, own_line: LiveQueue) -> None:
-    door = open_store(kind, own_line.url)
+async def test_an_evicting_server_is_refused(kind: str, own_queue: LiveQueue) -> None:
+    door = open_store(kind, own_queue.url)
 
-    with configured(own_line, "maxmemory-policy", "allkeys-lfu"), pytest.raises(StoreUnsuitable, match="allkeys-lfu"):
+    with configured(own_queue, "maxmemory-policy", "allkeys-lfu"), pytest.raises(StoreUnsuitable, match="allkeys-lfu"):
         await door.check()
 
-    assert own_line.raw.exists("lf:{sys}:schema") == 0
+    assert own_queue.raw.exists("lf:{sys}:schema") == 0
     await door.aclose()
 
 
-async def test_a_replica_is_refused(kind: str, own_line: LiveQueue) -> None:
-    own_line.raw.execute_command("REPLICAOF", "127.0.0.1", free_port())
-    door = open_store(kind, own_line.url)
+async def test_a_replica_is_refused(kind: str, own_queue: LiveQueue) -> None:
+    own_queue.raw.execute_command("REPLICAOF", "127.0.0.1", free_port())
+    door = open_store(kind, own_queue.url)
 
     with pytest.raises(StoreUnsuitable, match="replica"):
         await door.check()
 
-    own_line.raw.execute_command("REPLICAOF", "NO", "ONE")
+    own_queue.raw.execute_command("REPLICAOF", "NO", "ONE")
     await door.aclose()
 
 
@@ -154,14 +154,14 @@ async def test_a_server_that_is_away_is_not_unsuitable(kind: str) -> None:
     await door.aclose()
 
 
-async def test_a_wrong_password_is_told_as_such_and_not_tried_again(kind: str, own_line: LiveQueue) -> None:
-    with configured(own_line, "requirepass", "right"):
-        url = own_line.url.replace("redis://", "redis://:wrong-word@")
+async def test_a_wrong_password_is_told_as_such_and_not_tried_again(kind: str, own_queue: LiveQueue) -> None:
+    with configured(own_queue, "requirepass", "right"):
+        url = own_queue.url.replace("redis://", "redis://:wrong-word@")
         door = open_store(kind, url, retry_s=3600.0)
 
         with pytest.raises(StoreUnavailable, match="refuses our credentials") as told:
             await door.check()
 
         assert "wrong-word" not in str(told.value)
-        own_line.raw.execute_command("AUTH", "right")
+        own_queue.raw.execute_command("AUTH", "right")
         await door.aclose()

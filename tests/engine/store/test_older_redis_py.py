@@ -21,9 +21,9 @@ def test_a_cluster_is_refused_before_the_first_call(client):
         client("cluster://127.0.0.1:1")
 
 
-async def test_a_single_server_is_reached_through_the_pool(own_line):
-    with Client(own_line.url) as client:
-        job = client.enqueue("work", queue=own_line.name)
-    async with AsyncClient(own_line.url) as client:
+async def test_a_single_server_is_reached_through_the_pool(own_queue):
+    with Client(own_queue.url) as client:
+        job = client.enqueue("work", queue=own_queue.name)
+    async with AsyncClient(own_queue.url) as client:
         assert (await client.job(job)).type == "work"
-        assert await client.store.wait([own_line.name], timeout_s=1) == own_line.name
+        assert await client.store.wait([own_queue.name], timeout_s=1) == own_queue.name

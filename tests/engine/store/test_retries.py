@@ -125,42 +125,42 @@ async def test_one_timeout_replaces_all_idle_connections(live_queue: LiveQueue, 
     await door.aclose()
 
 
-async def test_a_read_only_server_is_waited_for(kind: str, own_line: LiveQueue) -> None:
-    own_line.add()
-    own_line.raw.execute_command("REPLICAOF", "127.0.0.1", free_port())
-    door = open_store(kind, own_line.url, retry_s=30.0)
+async def test_a_read_only_server_is_waited_for(kind: str, own_queue: LiveQueue) -> None:
+    own_queue.add()
+    own_queue.raw.execute_command("REPLICAOF", "127.0.0.1", free_port())
+    door = open_store(kind, own_queue.url, retry_s=30.0)
 
-    before = refusals(own_line.raw, "READONLY")
-    with later(lambda: own_line.raw.execute_command("REPLICAOF", "NO", "ONE"), lambda: refused(own_line, before)):
-        assert await door.run(pause_queue(own_line.name)) is ResultCode.OK
+    before = refusals(own_queue.raw, "READONLY")
+    with later(lambda: own_queue.raw.execute_command("REPLICAOF", "NO", "ONE"), lambda: refused(own_queue, before)):
+        assert await door.run(pause_queue(own_queue.name)) is ResultCode.OK
     await door.aclose()
 
 
-async def test_missing_replicas_are_waited_for(kind: str, own_line: LiveQueue) -> None:
-    own_line.add()
-    own_line.raw.config_set("min-replicas-to-write", 1)
-    door = open_store(kind, own_line.url, retry_s=30.0)
+async def test_missing_replicas_are_waited_for(kind: str, own_queue: LiveQueue) -> None:
+    own_queue.add()
+    own_queue.raw.config_set("min-replicas-to-write", 1)
+    door = open_store(kind, own_queue.url, retry_s=30.0)
 
-    before = refusals(own_line.raw, "NOREPLICAS")
+    before = refusals(own_queue.raw, "NOREPLICAS")
     with later(
-        lambda: own_line.raw.config_set("min-replicas-to-write", 0), lambda: refused(own_line, before, "NOREPLICAS")
+        lambda: own_queue.raw.config_set("min-replicas-to-write", 0), lambda: refused(own_queue, before, "NOREPLICAS")
     ):
-        assert await door.run(pause_queue(own_line.name)) is ResultCode.OK
+        assert await door.run(pause_queue(own_queue.name)) is ResultCode.OK
     await door.aclose()
 
 
-async def test_a_server_held_up_by_a_script_is_waited_for(kind: str, own_line: LiveQueue) -> None:
-    own_line.add()
-    own_line.raw.config_set("busy-reply-threshold", 1)
-    door = open_store(kind, own_line.url, retry_s=30.0)
-    endless = threading.Thread(target=run_for_ever, args=(own_line.url,))
+async def test_a_server_held_up_by_a_script_is_waited_for(kind: str, own_queue: LiveQueue) -> None:
+    own_queue.add()
+    own_queue.raw.config_set("busy-reply-threshold", 1)
+    door = open_store(kind, own_queue.url, retry_s=30.0)
+    endless = threading.Thread(target=run_for_ever, args=(own_queue.url,))
     endless.start()
-    eventually_sync(lambda: is_busy(own_line.raw))
+    eventually_sync(lambda: is_busy(own_queue.raw))
 
-    with later(own_line.raw.script_kill, lambda: True):
-        assert await door.run(pause_queue(own_line.name)) is ResultCode.OK
+    with later(own_queue.raw.script_kill, lambda: True):
+        assert await door.run(pause_queue(own_queue.name)) is ResultCode.OK
     endless.join()
-    own_line.raw.config_set("busy-reply-threshold", 5000)
+    own_queue.raw.config_set("busy-reply-threshold", 5000)
     await door.aclose()
 
 

@@ -16,15 +16,15 @@ from tests.support.live_queue import LiveQueue
 
 
 @pytest.fixture
-async def own(own_server: OwnServer, own_line: LiveQueue) -> AsyncIterator[Store]:
-    store = connect(own_line.url, retry_s=1.0)
+async def own(own_server: OwnServer, own_queue: LiveQueue) -> AsyncIterator[Store]:
+    store = connect(own_queue.url, retry_s=1.0)
     yield store
     await store.aclose()
 
 
 @pytest.mark.parametrize("protocol", ["", "?protocol=2", "?protocol=3"])
-async def test_a_server_tells_what_it_is(own_line: LiveQueue, protocol: str) -> None:
-    async with connect(own_line.url + protocol) as store:
+async def test_a_server_tells_what_it_is(own_queue: LiveQueue, protocol: str) -> None:
+    async with connect(own_queue.url + protocol) as store:
         [report] = await store.servers()
 
     assert report.software is not None
@@ -41,18 +41,18 @@ async def test_a_server_tells_what_it_is(own_line: LiveQueue, protocol: str) -> 
 
 
 async def test_slow_calls_are_named_by_their_script_and_nothing_of_them_is_shown(
-    own: Store, own_line: LiveQueue
+    own: Store, own_queue: LiveQueue
 ) -> None:
-    own_line.raw.config_set("slowlog-log-slower-than", 0)
+    own_queue.raw.config_set("slowlog-log-slower-than", 0)
     try:
-        own_line.raw.slowlog_reset()
+        own_queue.raw.slowlog_reset()
         await own.run(enqueue_job(new_job("work", {"secret": "a canary"}, queue="line")))
-        own_line.raw.set("foreign", "a canary")
-        own_line.raw.eval("return 1", 0)
+        own_queue.raw.set("foreign", "a canary")
+        own_queue.raw.eval("return 1", 0)
         [report] = await own.servers()
     finally:
-        own_line.raw.config_set("slowlog-log-slower-than", 10_000)
-        own_line.raw.delete("foreign")
+        own_queue.raw.config_set("slowlog-log-slower-than", 10_000)
+        own_queue.raw.delete("foreign")
 
     assert report.slow is not None
     assert {"enqueue_plain", "SET", "another script"} <= {call.what for call in report.slow}
@@ -60,15 +60,15 @@ async def test_slow_calls_are_named_by_their_script_and_nothing_of_them_is_shown
     assert all(call.took_ms >= 0 for call in report.slow)
 
 
-async def test_what_our_user_may_not_ask_for_is_named_and_the_rest_is_told(own_line: LiveQueue) -> None:
-    own_line.raw.execute_command(
+async def test_what_our_user_may_not_ask_for_is_named_and_the_rest_is_told(own_queue: LiveQueue) -> None:
+    own_queue.raw.execute_command(
         "ACL", "SETUSER", "small", "on", ">word", "~*", "+@all", "-slowlog", "-config", "-info"
     )
     try:
-        async with connect(own_line.url.replace("redis://", "redis://small:word@")) as store:
+        async with connect(own_queue.url.replace("redis://", "redis://small:word@")) as store:
             [report] = await store.servers()
     finally:
-        own_line.raw.execute_command("ACL", "DELUSER", "small")
+        own_queue.raw.execute_command("ACL", "DELUSER", "small")
 
     assert report.refused == ("INFO", "CONFIG GET", "SLOWLOG GET")
     assert (report.software, report.memory, report.persistence, report.slow) == (None, None, None, None)

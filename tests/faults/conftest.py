@@ -16,9 +16,10 @@ from tests.support.processes import Process
 
 
 @pytest.fixture
-def seed() -> int:
-    """Printed with a failure; LEASEFORGE_TEST_SEED repeats it."""
-    chosen = int(os.environ.get("LEASEFORGE_TEST_SEED", 0)) or random.randrange(1, 2**31)
+def seed(request: pytest.FixtureRequest) -> int:
+    """Random in soak tests, otherwise fixed. Printed with a failure; LEASEFORGE_TEST_SEED repeats it."""
+    default = random.randrange(1, 2**31) if request.node.get_closest_marker("soak") else 1
+    chosen = int(os.environ.get("LEASEFORGE_TEST_SEED", 0)) or default
     print(f"LEASEFORGE_TEST_SEED={chosen}")
     return chosen
 

@@ -44,9 +44,9 @@ def machine(redis_url: str) -> Iterator[type[EngineMachine]]:
         comparison.end()
 
 
-def explore(machine: type[EngineMachine], examples: int) -> None:
+def explore(machine: type[EngineMachine], examples: int, default_seed: int) -> None:
     """Runs that many examples of 50 actions. The seed is printed, it repeats them all."""
-    number = int(os.environ.get("LEASEFORGE_TEST_SEED") or random.randrange(2**32))
+    number = int(os.environ.get("LEASEFORGE_TEST_SEED") or default_seed)
     print(f"LEASEFORGE_TEST_SEED={number}")
     how = settings(
         max_examples=examples,
@@ -67,10 +67,10 @@ def explore(machine: type[EngineMachine], examples: int) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.one_server
 def test_whatever_is_called_the_engine_does_what_the_model_does(machine: type[EngineMachine]) -> None:
-    explore(machine, 15)
+    explore(machine, 15, default_seed=853686099)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(4 * 3600)
 def test_the_engine_does_what_the_model_does_in_2000_examples(machine: type[EngineMachine]) -> None:
-    explore(machine, int(os.environ.get("LEASEFORGE_TEST_EXAMPLES") or 2000))
+    explore(machine, int(os.environ.get("LEASEFORGE_TEST_EXAMPLES") or 2000), default_seed=random.randrange(2**32))

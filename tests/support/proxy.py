@@ -76,6 +76,7 @@ class Proxy:
         self._target = port
         self._open: list[_Connection] = []
         self._selecting = threading.Lock()
+        self._opening = threading.Lock()  # or a connection that is being opened would survive `cut`
         self._is_closing = False
         self._listener = socket.create_server(("127.0.0.1", free_port()))
         self.port = int(self._listener.getsockname()[1])
@@ -93,7 +94,8 @@ class Proxy:
 
     def cut(self) -> None:
         """Closes all open connections."""
-        connections, self._open = self._open, []
+        with self._opening:
+            connections, self._open = self._open, []
         for connection in connections:
             connection.close()
 
@@ -114,15 +116,16 @@ class Proxy:
             except OSError:
                 return
             self.connections += 1
-            try:
-                if self.refuse:
-                    raise ConnectionRefusedError
-                server = socket.create_connection(("127.0.0.1", self._target))
-            except OSError:  # the client notices that its connection closes
-                _close(client)
-                continue
-            connection = _Connection(client, server)
-            self._open.append(connection)
+            with self._opening:
+                try:
+                    if self.refuse:
+                        raise ConnectionRefusedError
+                    server = socket.create_connection(("127.0.0.1", self._target))
+                except OSError:  # the client notices that its connection closes
+                    _close(client)
+                    continue
+                connection = _Connection(client, server)
+                self._open.append(connection)
             for forward in (self._forward_requests, self._forward_replies):
                 threading.Thread(target=forward, args=(connection,), daemon=True).start()
 

@@ -39,6 +39,7 @@ def measure(bench: Bench, *, keys: int, rate: float, seconds: float, processes: 
         end_ms = client.queue(QUEUE).as_of_ms
 
         client.set_limits(QUEUE, key_rate=0.001)
+        client.enqueue_many(named_job("nothing", {}, queue=QUEUE, key=f"key {n % keys}") for n in range(10 * keys))
         wait_until(lambda: int(_is_all_held(client)), 1, description="all keys wait")
         waiting_calls, held = _count_calls(bench, seconds / 2), client.queue(QUEUE).held
     rates = _rates_by_key(bench, jobs, start_ms, end_ms)

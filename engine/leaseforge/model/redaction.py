@@ -61,7 +61,7 @@ _ANY_SIGN = re.compile("|".join(map(re.escape, _SIGNS)))
 _BY_LOOK = re.compile(
     r"(?P<scheme>\b(?:bearer|basic)\s++)(?!auth|credential|required|realm)[\w.~+/=-]{8,}+"
     r"|(?<![\w-])eyJ[\w-]{8,}+\.[\w-]++(?:\.[\w-]*+)++"  # a signed or encrypted token
-    r"|-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----(?:[^-]|-(?!----))*+(?:-----END [A-Z ]{0,40}-----)?+"
+    r"|-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----(?>[\s\S]*?(?=-----|\Z))(?:-----END [A-Z ]{0,40}-----)?"
     r"|(?<![a-z0-9])(?-i:A[KS]IA[0-9A-Z]{16}|AIza[\w-]{30,}+|SG\.[\w-]{16,}+\.[\w-]{16,}+)"  # AWS, Google, SendGrid
     rf"|(?<![a-z0-9])(?:{'|'.join(map(re.escape, _PREFIXES))})[\w-]{{8,}}+"
     rf"|(?<![a-z0-9])(?:{'|'.join(map(re.escape, _COMMON_PREFIXES))})(?=[a-z_-]{{0,40}}+\d)[\w-]{{20,}}+",

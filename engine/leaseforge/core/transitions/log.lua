@@ -12,8 +12,8 @@
 -- uses queue
 local function log(K, A)
   local id, token, first = A[1], A[2], tonumber(A[3])
-  local job = load_job(id)
-  if not job or job.state ~= 'running' or job.token ~= token then
+  local job = load_claimed_job(id, token)
+  if not job then
     count('fenced')
     return 'fenced'
   end

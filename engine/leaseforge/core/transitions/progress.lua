@@ -8,8 +8,8 @@
 -- flags allow-oom
 -- uses queue
 local function progress(K, A)
-  local job = load_job(A[1])
-  if not job or job.state ~= 'running' or job.token ~= A[2] then
+  local job = load_claimed_job(A[1], A[2])
+  if not job then
     count('fenced')
     return 'fenced'
   end

@@ -11,8 +11,8 @@
 -- flags allow-oom
 -- uses queue
 local function save_step(K, A)
-  local job, name, state, value = load_job(A[1]), A[3], A[4], A[6]
-  if not job or job.state ~= 'running' or job.token ~= A[2] then
+  local job, name, state, value = load_claimed_job(A[1], A[2]), A[3], A[4], A[6]
+  if not job then
     return 'fenced'
   end
   prepare_steps(job)

@@ -81,8 +81,8 @@ end
 -- enqueue. Returns `own`, the arguments for this queue, and `outgoing`, the jobs for the outbox. Raises if they
 -- cannot be stored. Returns nil if the token is stale.
 local function read_follow_ups(K, parent, token, packed)
-  local job = load_job(parent)
-  if not job or job.state ~= 'running' or job.token ~= token then
+  local job = load_claimed_job(parent, token)
+  if not job then
     return nil
   end
   local at, fields, own, outgoing = 1, {}, {}, {}

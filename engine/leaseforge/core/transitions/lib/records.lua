@@ -80,6 +80,15 @@ local function load_job(id)
   return job
 end
 
+-- Like `load_job`, but returns nil unless the job is running under this lease token.
+local function load_claimed_job(id, token)
+  local job = load_job(id)
+  if job and job.state == 'running' and job.token == token then
+    return job
+  end
+  return nil
+end
+
 -- Like `load_job`, but returns a list of the state and the named fields. For scripts that read a few fields of many jobs.
 local function read_record(id, ...)
   local values = redis.pcall('HMGET', RECORDS .. id, 'state', ...)

@@ -11,6 +11,7 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.addresses import is_loopback
+from leaseforge_auth.access.grants import encode_grants
 from leaseforge_auth.access.permissions import Role, is_unprivileged, permissions_of
 from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.accounts.passwords import Passwords
@@ -162,9 +163,7 @@ class PasswordLogin:
         )
         # A conflict means that another server with the same settings updated the account first.
         if answer is not ResultCode.CONFLICT:
-            log.info(
-                log_events.ACCOUNT_DECLARED, username=declared.username, roles=",".join(dict.fromkeys(declared.roles))
-            )
+            log.info(log_events.ACCOUNT_DECLARED, username=declared.username, roles=encode_grants(declared.roles))
 
     async def _is_current(self, declared: DeclaredAccount, known: Account) -> bool:
         if (known.roles, known.queues) != (tuple(dict.fromkeys(declared.roles)), declared.queues):

@@ -82,11 +82,11 @@ class Layout:
     """Ids of the jobs with an attempt that has ended, while its code still runs."""
 
     def can(self, *permissions: str, queue: str | None = None) -> bool:
-        """Whether the user has all these permissions, in `queue` if one is given. `*` stands for all queues."""
+        """Returns true if the user has all these permissions, in `queue` if given. `*` stands for all queues."""
         return all(self.identity.can(permission, queue) for permission in permissions)
 
     def has_queues(self, queues: Iterable[str]) -> bool:
-        """Whether the user's permissions hold in all these queues."""
+        """Returns true if the user's permissions apply in all these queues."""
         return all(map(self.identity.has_queue, queues))
 
 

@@ -22,9 +22,9 @@ A public route begins its action itself, once it knows the caller.
 REFUSAL_AUDIT = "refusal_audit"
 """Action name for a route without AUDIT, if it refuses a caller because of a queue. The default is `payload.read`."""
 CHECKS_QUEUES = "checks_queues"
-"""Whether the route takes callers who are limited to some queues, because it checks their queues itself.
+"""Marks a route that checks the caller's queues itself, and so accepts callers who are limited to some queues.
 
-By default, reads take them, and so do routes for the caller's own account. Changes refuse them.
+By default, reads accept them, and so do routes for the caller's own account. Changes refuse them.
 """
 LOGGED_IN = "logged_in"
 """For routes that manage the caller's own credentials: they refuse API tokens."""

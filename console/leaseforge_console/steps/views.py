@@ -40,7 +40,7 @@ class StepRow:
 
     @property
     def is_wait(self) -> bool:
-        """Whether the job held no slot in this time."""
+        """True for a time in which the job used no worker slot."""
         return self.step.kind is not StepKind.RUN if self.step else self.tone == "retrying"
 
     @property
@@ -87,7 +87,7 @@ def list_rows(job: Job, steps: Sequence[Step], now: datetime, offset: int | None
 
 
 def is_open(job: Job, step: Step, now: datetime) -> bool:
-    """Whether the job waits at this step, so that an answer can succeed."""
+    """Returns true if the job waits at this step, so that an answer can succeed."""
     is_live = job.state not in (*ENDED, JobState.DELETED)
     return is_live and step.state is StepState.WAITING and bool(step.deadline and step.deadline > now)
 

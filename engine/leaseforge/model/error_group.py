@@ -35,5 +35,5 @@ class ErrorGroup:
 
     @property
     def is_mixed(self) -> bool:
-        """Whether the group collects different errors, because there are too many groups."""
+        """True if the group collects different errors, because there are too many groups."""
         return self.key in ("other", f"{self.key[:8]}-other")

@@ -204,5 +204,5 @@ class Job:
 
     @property
     def has_steps(self) -> bool:
-        """Whether the job has a finished step or an open wait."""
+        """True if the job has a finished step or an open wait."""
         return self.step is not None

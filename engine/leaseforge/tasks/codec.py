@@ -26,7 +26,7 @@ class Codec(ABC):
 
     takes_payload: bool
     needs_payload: bool
-    """Whether a parameter has no default."""
+    """True if a parameter has no default."""
 
     def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
         self.signature = read_signature(function)

@@ -32,5 +32,5 @@ def current_context(*, required: bool = True) -> Context | None:
 
 
 def run_state(ctx: Context) -> RunState:
-    """Returns the worker's side of a context. Only the engine may use it, so it is no member of Context."""
+    """Returns the worker's side of a context. Only the engine may use it, so it is not a member of Context."""
     return ctx._run

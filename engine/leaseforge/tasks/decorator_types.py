@@ -78,5 +78,5 @@ class TaskDecorator(Protocol[Options]):
 
 
 def as_task_decorator(function: Callable[Concatenate[Any, Options], Any]) -> TaskDecorator[Options]:
-    """Gives `task` its type, with the options of its own signature."""
+    """Casts `task` to a decorator type that takes the same options as `function`."""
     return cast("TaskDecorator[Options]", function)

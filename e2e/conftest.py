@@ -80,8 +80,8 @@ def visit(
 ) -> Iterator[Callable[..., Console]]:
     """Opens a page in a new browser window: `visit("/queues", width=360)`.
 
-    Windows of one user share a session. A story that ends its session or changes its settings asks for a new one with
-    `anew`. Errors that a window reports fail the story.
+    Windows of one user share a session, and log in again if an earlier story ended it. A story that changes the
+    settings of its session asks for a `new_session`. Errors that a window reports fail the story.
     """
     windows: list[Console] = []
 
@@ -92,10 +92,10 @@ def visit(
         width: int = 1280,
         scripted: bool = True,
         at: Product | None = None,
-        anew: bool = False,
+        new_session: bool = False,
     ) -> Console:
         url = (at or product).url
-        known = None if anew or login is None else sessions.get((url, login[0]))
+        known = None if new_session or login is None else sessions.get((url, login[0]))
         context = browser.new_context(
             viewport={"width": width, "height": 740 if width < 700 else 900},
             java_script_enabled=scripted,
@@ -107,11 +107,11 @@ def visit(
         console = Console(page, Watch(page, scripted=scripted), url)
         windows.append(console)
         console.open(path)
-        if login is not None and known is None:
+        if login is not None and (known is None or "/console/login" in page.url):
             console.log_in(*login)
             expect(console.heading()).not_to_have_text("Sign in to Leaseforge")
             page.wait_for_load_state()  # keys work once the scripts have run
-            if not anew:
+            if not new_session:
                 sessions[url, login[0]] = context.storage_state()
         return console
 

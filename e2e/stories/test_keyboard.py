@@ -60,7 +60,7 @@ def test_failed_jobs_are_opened_and_retried_with_single_keys(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     dead_jobs(product, served_queue, 2)
-    console = visit(anew=True)  # it changes a setting of the session
+    console = visit(new_session=True)  # it changes a setting of the session
     page, keys = console.page, console.page.keyboard
     rows = page.locator("#jobs tbody tr")
 

@@ -84,7 +84,10 @@ def test_two_operators_change_the_limits_of_one_queue(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
     enqueue(product, queue)
-    first, second = visit(f"/queues/{queue}/settings"), visit(f"/queues/{queue}/settings", login=OPERATOR, anew=True)
+    first, second = (
+        visit(f"/queues/{queue}/settings"),
+        visit(f"/queues/{queue}/settings", login=OPERATOR, new_session=True),
+    )
 
     for console, label, value in ((first, "At a time", "2"), (second, "Rate", "5")):
         console.page.get_by_label(label, exact=True).fill(value)

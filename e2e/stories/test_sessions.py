@@ -54,7 +54,7 @@ def test_open_pages_lead_to_the_login_and_back(visit: Callable[..., Console], pr
 
 def test_a_reason_survives_the_end_of_the_session(visit: Callable[..., Console], product: Product, queue: str) -> None:
     enqueue(product, queue)
-    console = visit(f"/queues/{queue}", login=OPERATOR, anew=True)
+    console = visit(f"/queues/{queue}", login=OPERATOR)
     page = console.page
     page.get_by_role("link", name="Pause…").click()
     console.dialog.get_by_label("Reason").fill("the provider is down")

@@ -14,7 +14,7 @@ def test_a_failed_job_is_found_retried_deleted_and_restored(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
     [job_id] = dead_jobs(product, served_queue)
-    console = visit(scripted=False, width=360, anew=True)
+    console = visit(scripted=False, width=360, new_session=True)
     page = console.page
 
     page.get_by_role("button", name="Menu").click()

@@ -92,6 +92,18 @@ async def test_a_handler_that_keeps_the_interpreter_keeps_its_lease_and_stops_no
     assert not is_alive(pid)
 
 
+async def test_a_job_times_out_in_a_child_that_froze_while_it_was_idle(store: Store, redis_url: str) -> None:
+    async with a_worker(redis_url, tasks.who, concurrency=1):
+        [first] = await enqueue(store, new_job("who"))
+        pid = json.loads((await ended(store, first)).result)["pid"]
+        os.kill(pid, signal.SIGSTOP)
+        [second] = await enqueue(store, new_job("who", timeout_ms=200, max_attempts=1))
+        job = await ended(store, second)
+
+    assert (job.state, job.error.kind) == (JobState.DEAD, "timeout")
+    assert not is_alive(pid)
+
+
 async def test_an_operator_cancels_a_job_in_a_child(store: Store, redis_url: str, tmp_path: Path) -> None:
     async with a_worker(redis_url, tasks.waits):
         [job_id] = await enqueue(store, new_job("waits", str(tmp_path / "began")))

@@ -52,7 +52,6 @@ from leaseforge_worker.isolation.protocol import (
     Run,
     ShowStack,
     Stack,
-    Started,
     StepAnswer,
     StopRun,
     Suspended,
@@ -201,7 +200,6 @@ class Child:
         try:
             task = self._tasks[run.job.type]
             limits.set()
-            self._writer.send(Started())
             try:
                 payload = task.decode(run.job.payload)
             except BadPayload as bad:

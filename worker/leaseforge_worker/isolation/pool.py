@@ -27,7 +27,6 @@ from leaseforge_worker.isolation.protocol import (
     Run,
     ShowStack,
     Stack,
-    Started,
     StepAnswer,
     StepCall,
     StopRun,
@@ -84,8 +83,9 @@ class _Child:
 class ChildPool:
     """Runs isolated attempts in child processes, one at a time in each. Event loop only.
 
-    Child processes are reused. `started` is called when a handler starts. `ended` is called once when it has ended,
-    unless the attempt was stopped before it started, or killed. There are at most as many child processes as slots.
+    Child processes are reused. `started` is called when a child process that is ready gets a job, so a timeout does
+    not count its imports. `ended` is called once when the handler has ended, unless the attempt was stopped before it
+    started, or killed. There are at most as many child processes as slots.
     """
 
     def __init__(
@@ -268,6 +268,7 @@ class ChildPool:
         claim = msgspec.structs.replace(job.claim, token="")  # a child process cannot settle its job
         trace = job.trace.carried if job.trace else ("", "")
         child.send(Run(claim, child.isolation, child.lease_until, trace, job.policy.max_attempts if job.policy else 0))
+        self._started(job)
         if self._renewal_timer is None:
             self._send_renewals()
 
@@ -287,8 +288,6 @@ class ChildPool:
                 child.stacks.put(message.text)
             case _ if job is None:
                 pass
-            case Started():
-                self._started(job)
             case ProgressFrame():
                 for line in message.lines:
                     job.add_log_line(line)

@@ -94,10 +94,6 @@ class TaskUnavailable(msgspec.Struct, tag=True):
     message: str
 
 
-class Started(msgspec.Struct, tag=True):
-    """From a child: the handler starts."""
-
-
 class ProgressFrame(msgspec.Struct, tag=True):
     """From a child: new log lines and progress of the handler."""
 
@@ -144,7 +140,7 @@ class Raised(msgspec.Struct, tag=True):
 
 
 ToChild = Begin | Run | StepAnswer | Renewed | StopRun | InterruptRun | ShowStack | Exit
-FromChild = Ready | TaskUnavailable | Started | ProgressFrame | StepCall | Stack | Returned | Suspended | Raised
+FromChild = Ready | TaskUnavailable | ProgressFrame | StepCall | Stack | Returned | Suspended | Raised
 
 _encode = msgspec.msgpack.Encoder().encode
 decode_to_child = msgspec.msgpack.Decoder(ToChild).decode

@@ -94,7 +94,7 @@ class Attempts:
         self._children = ChildPool(
             tasks,
             loop=loop,
-            started=self._in_child,
+            started=self._begin,
             ended=self._from_child,
             send_step=steps.send,
             is_tracing=traces is not None,
@@ -257,11 +257,6 @@ class Attempts:
         if isinstance(end, BaseException):
             job.error, end = end, outcomes.failure_from(end, self._tasks.get(job.claim.type))
         self.stopper.end(job, end)
-
-    def _in_child(self, job: ClaimedJob) -> None:
-        """An isolated handler starts. Its timeout begins now, not while the child process was starting."""
-        if job.stop is None:
-            self._begin(job)
 
     def _from_child(self, job: ClaimedJob, end: End) -> None:
         """An isolated attempt has ended."""

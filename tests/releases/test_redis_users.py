@@ -53,3 +53,21 @@ def test_rule_that_a_script_misses_names_the_fix(redis_url):
                     producer.resume("mail", key="acme")
         finally:
             queue.raw.acl_deluser(rules[0])
+
+
+def test_key_that_a_producer_with_a_missing_rule_resumes_is_not_left_held(redis_url):
+    lines = (FOLDER / "f5f4e919" / "redis-users.acl").read_text().splitlines()
+    [rules] = [line.split()[1:] for line in lines if line.startswith("user leaseforge-producer ")]
+    with LiveQueue(redis_url) as queue:
+        queue.raw.execute_command("ACL", "SETUSER", *rules, "nopass")
+        try:
+            with Client(redis_url.replace("//", "//leaseforge-producer:any@")) as producer:
+                producer.set_limits(queue.name, key_rate=1)
+                producer.pause(queue.name, key="acme")
+                job = producer.enqueue("echo", queue=queue.name, key="acme")
+                with pytest.raises(ScriptFault):
+                    producer.resume(queue.name, key="acme")
+        finally:
+            queue.raw.acl_deluser(rules[0])
+
+        assert [claim.id for claim in queue.claim(1)] == [job.id]

@@ -262,6 +262,10 @@ local function return_held_jobs(K, meta)
   -- Only a rate sets timers in the future.
   local due = meta.key_rate and int_or_zero(redis.pcall('ZCOUNT', freed_keys, '-inf', NOW_TEXT)) or budget
   local is_busy = meta.key_rate and due > 0 and redis.call('ZCARD', K.ready) > 0
+  if meta.key_rate and due > 0 then
+    -- Raises if the Redis user may not read rates. Later, that error would lose a timer.
+    next_start(meta, '')
+  end
   for _ = 1, due do
     local key = ignore_damage(redis.pcall('ZPOPMIN', freed_keys))[1]
     if not key then

@@ -1,10 +1,12 @@
 """The steps of one job in memory, for `run_task`."""
 
-from collections.abc import Mapping
+import warnings
+from collections.abc import Container, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
 from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.hints import similar_name
 from leaseforge.model.jobs import NewJob, ResultCode
 from leaseforge.model.payloads import encode_json
 from leaseforge.model.steps import (
@@ -31,11 +33,14 @@ class MemorySteps:
         self.steps: list[Step] = []
         self.children: list[NewJob] = []
         self._outcomes = {check_step_name(name, "steps"): outcome for name, outcome in outcomes.items()}
+        self._numbers = {name: -number for number, name in enumerate(self._outcomes, 1)}
 
     def answer(self, request: StepRequest, deliver: Deliver, *, restart: bool = False) -> None:
         """Loads or saves. With `restart` it then stops the attempt, so that the task has to start again."""
         if not request.name:
-            supplied = [_step(0, StepKind.RUN, name, outcome) for name, outcome in self._outcomes.items()]
+            supplied = [
+                _step(self._numbers[name], StepKind.RUN, name, outcome) for name, outcome in self._outcomes.items()
+            ]
             deliver(StepReply(steps=StoredSteps({(step.kind, step.name): step for step in supplied + self.steps})))
         elif sum(len(step.value or b"") for step in self.steps) + len(request.result or b"") > MAX_TOTAL_BYTES:
             deliver(StepReply(ResultCode.REFUSED))
@@ -61,6 +66,16 @@ class MemorySteps:
         else:
             raise _misfit(name, "a value or StepTimeout")
         return True
+
+    def warn_of_misspelled_names(self, unused_steps: Container[int]) -> None:
+        """Warns if a function ran although an unused outcome has a similar name. Others may be for another branch."""
+        ran = [step.name for step in self.steps if step.kind is StepKind.RUN]
+        reached = {step.name for step in self.steps}
+        for name, number in self._numbers.items():
+            if number in unused_steps and name not in reached and (similar := similar_name(name, ran)):
+                warnings.warn(
+                    f"steps has {name!r}, which the task did not reach. Did you mean {similar!r}?", stacklevel=1
+                )
 
     def _add(self, kind: StepKind, name: str, outcome: object, children: tuple[Child, ...] = ()) -> None:
         self.steps.append(_step(len(self.steps) + 1, kind, name, outcome, children))

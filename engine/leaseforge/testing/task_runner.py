@@ -130,6 +130,7 @@ async def run_task_async(
             await _run_attempt(claimed_job, registry, state, memory)
             _copy_progress(claimed_job.progress, progress)
             if not _continues(claimed_job, memory):
+                memory.warn_of_misspelled_names(claimed_job.unused_steps or ())
                 return _task_result(claimed_job, recorder, memory, progress)
             attempt, failures, fence, recorder.exception = attempt + 1, 0, fence + 1, None
 

@@ -424,6 +424,22 @@ def test_run_task_takes_outcomes_by_name():
     assert [job.type for job in outcome.children] == ["double"] * 3
 
 
+def test_run_task_warns_of_an_outcome_with_a_misspelled_name():
+    with pytest.warns(UserWarning, match="'chrage'.*'charge'"):
+        outcome = run(lambda steps: steps.run("charge", pay, 1), steps={"chrage": pay(2)})
+
+    assert outcome.result == pay(1)
+
+
+def test_run_task_accepts_outcomes_of_similar_steps_and_of_another_branch():
+    def body(steps):
+        return [steps.run("page 1", pay, 1), steps.run("page 2", pay, 2), steps.wait_for("page 3")]
+
+    outcome = run(body, steps={"page 1": pay(5), "page 3": 7, "refund": None})
+
+    assert outcome.result == [pay(5), pay(2), 7]
+
+
 @pytest.mark.parametrize(("outcomes", "error"), [({}, TaskNotCompleted), ({"check": "yes"}, BadInput)])
 def test_wait_without_a_fitting_outcome_fails_the_test_with_its_name(outcomes, error):
     with pytest.raises(error, match="'check'"):

@@ -77,7 +77,7 @@ matrix: browser programs ## the long run: all tests on Debian's redis-server, fu
 	@[ "$$(id -u)" != 0 ] || .ci/ensure images || [ -z "$$CI" ]
 	LEASEFORGE_TEST_SERVER=redis $(BIN)/pytest
 	LEASEFORGE_TEST_SERVER=secure $(BIN)/pytest tests/api tests/console tests/control tests/worker \
-	    $(addprefix tests/engine/,batches client schedules workers)
+	    $(addprefix tests/engine/,client features/batches features/schedules features/workers)
 	LEASEFORGE_TEST_SERVER=cluster $(BIN)/pytest -m "not soak" $(addprefix tests/,api auth cli console control engine model worker)
 	LEASEFORGE_TEST_SERVER=cluster $(BIN)/pytest -m "not soak" e2e
 	LEASEFORGE_TEST_SERVER=embedded $(BIN)/pytest -m soak || [ $$? -eq 5 ]

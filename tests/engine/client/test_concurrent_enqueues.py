@@ -1,4 +1,4 @@
-"""Concurrent enqueues of an AsyncClient share calls. tests/api/jobs/test_enqueuer.py has the rules of batching."""
+"""Concurrent enqueues of an AsyncClient share calls. tests/control/jobs/test_enqueuer.py has the rules of batching."""
 
 import asyncio
 from dataclasses import replace

@@ -18,7 +18,7 @@ MINUTE = timedelta(minutes=1)
 
 
 @pytest.fixture
-def line(live_queue):
+def live_queue(live_queue):
     yield live_queue
     audit_all(live_queue.raw, live_queue.name)
 
@@ -27,117 +27,121 @@ def request(payload, type="reindex", **options):
     return named_job(type, payload, **{"queue": "line", "unique": "shop:1", "debounce": 60} | options)
 
 
-def send(line, payload, **options):
-    return line.run(enqueue_job(request(payload, **options))).id
+def send(live_queue, payload, **options):
+    return live_queue.run(enqueue_job(request(payload, **options))).id
 
 
 @pytest.mark.parametrize("payloads", [(b"a", b"b"), (b"a" * 20_000, b"b"), (b"a", b"b" * 20_000)])
-def test_later_request_replaces_payload_and_options(line, payloads):
-    first = send(line, payloads[0], priority=3, key="old", max_attempts=2, expires=60)
+def test_later_request_replaces_payload_and_options(live_queue, payloads):
+    first = send(live_queue, payloads[0], priority=3, key="old", max_attempts=2, expires=60)
 
-    second = line.run(enqueue_job(request(payloads[1], debounce=120, key="new")))
+    second = live_queue.run(enqueue_job(request(payloads[1], debounce=120, key="new")))
 
-    job = line.job(first)
+    job = live_queue.job(first)
     assert (second.id, second.answer) == (first, ResultCode.DUPLICATE)
     assert (job.payload, job.priority, job.key) == (payloads[1], 0, "new")
     assert (job.options.max_attempts, job.expires_at) == (None, None)
     assert job.due_at >= job.created_at + 2 * MINUTE
-    assert (line.count("enqueued"), line.count("debounced")) == (1, 1)
+    assert (live_queue.count("enqueued"), live_queue.count("debounced")) == (1, 1)
 
 
-def test_burst_in_one_call_is_one_job(line):
-    stored = line.run(enqueue_jobs([request(number, expires=60) for number in range(3)]))
+def test_burst_in_one_call_is_one_job(live_queue):
+    stored = live_queue.run(enqueue_jobs([request(number, expires=60) for number in range(3)]))
 
-    [job] = line.jobs(JobState.SCHEDULED)
+    [job] = live_queue.jobs(JobState.SCHEDULED)
     assert {each.id for each in stored} == {job.id}
-    assert (line.job(job.id).payload, job.expires_at) == (b"2", job.due_at + MINUTE)
+    assert (live_queue.job(job.id).payload, job.expires_at) == (b"2", job.due_at + MINUTE)
 
 
 @pytest.mark.parametrize(("options", "minutes"), [({}, 10), ({"debounce_for": 90}, 1.5)])
-def test_first_request_sets_the_latest_due_time(line, options, minutes):
-    first = send(line, 1, **options)
+def test_first_request_sets_the_latest_due_time(live_queue, options, minutes):
+    first = send(live_queue, 1, **options)
 
-    send(line, 2, debounce=3600)
+    send(live_queue, 2, debounce=3600)
 
-    assert line.job(first).due_at == line.job(first).created_at + minutes * MINUTE
+    assert live_queue.job(first).due_at == live_queue.job(first).created_at + minutes * MINUTE
 
 
-def test_request_does_not_undo_an_operators_later_time(line):
-    first = send(line, 1)
-    line.run(reschedule_job(first, delay=86_400, action_id="op"))
-    due_at = line.job(first).due_at
+def test_request_does_not_undo_an_operators_later_time(live_queue):
+    first = send(live_queue, 1)
+    live_queue.run(reschedule_job(first, delay=86_400, action_id="op"))
+    due_at = live_queue.job(first).due_at
 
-    assert send(line, 2) == first
-    assert (line.job(first).due_at, line.job(first).payload) == (due_at, b"2")
+    assert send(live_queue, 2) == first
+    assert (live_queue.job(first).due_at, live_queue.job(first).payload) == (due_at, b"2")
 
 
 @pytest.mark.parametrize("state", ["ready", "running", "retrying"])
-def test_update_of_a_job_that_is_due_or_started_becomes_a_new_job(line, state):
-    first = send(line, 1)
-    line.run(promote_job(first, action_id="op"))
+def test_update_of_a_job_that_is_due_or_started_becomes_a_new_job(live_queue, state):
+    first = send(live_queue, 1)
+    live_queue.run(promote_job(first, action_id="op"))
     if state != "ready":
-        running = line.claim_one()
+        running = live_queue.claim_one()
     if state == "retrying":
-        line.settle(running, Outcome.FAIL, error_kind="Broken", delay_ms=60_000)
+        live_queue.settle(running, Outcome.FAIL, error_kind="Broken", delay_ms=60_000)
 
-    second = send(line, 2)
+    second = send(live_queue, 2)
 
-    assert send(line, 3) == second != first
-    assert (line.state(first), line.job(first).payload, line.job(second).payload) == (state, b"1", b"3")
+    assert send(live_queue, 3) == second != first
+    assert (live_queue.state(first), live_queue.job(first).payload, live_queue.job(second).payload) == (
+        state,
+        b"1",
+        b"3",
+    )
 
 
 @pytest.mark.parametrize("in_one_call", [False, True])
 @pytest.mark.parametrize("other", [{"type": "other"}, {"created_by": "other"}, {"debounce": None, "delay": 60}])
-def test_job_of_another_task_or_creator_or_without_debounce_is_never_changed(line, other, in_one_call):
+def test_job_of_another_task_or_creator_or_without_debounce_is_never_changed(live_queue, other, in_one_call):
     jobs = [request(1, **other), request(2)]
 
     for call in [jobs] if in_one_call else [jobs[:1], jobs[1:]]:
-        line.run(enqueue_jobs(call))
+        live_queue.run(enqueue_jobs(call))
 
-    assert [line.job(job.id).payload for job in jobs] == [b"1", b"2"]
+    assert [live_queue.job(job.id).payload for job in jobs] == [b"1", b"2"]
 
 
-def test_request_without_debounce_is_an_ordinary_duplicate(line):
-    first = send(line, 1)
+def test_request_without_debounce_is_an_ordinary_duplicate(live_queue):
+    first = send(live_queue, 1)
 
-    assert send(line, 2, debounce=None) == first
-    assert line.job(first).payload == b"1"
+    assert send(live_queue, 2, debounce=None) == first
+    assert live_queue.job(first).payload == b"1"
 
 
 @pytest.mark.parametrize("is_due", [False, True])
 @pytest.mark.parametrize("repeated", [0, 1, 2])
-def test_repeated_request_does_not_bring_an_older_payload_back(line, repeated, is_due):
+def test_repeated_request_does_not_bring_an_older_payload_back(live_queue, repeated, is_due):
     jobs = [request(0), request(1), request(2, idempotency_key="two"), request(3)]
-    line.run(enqueue_jobs(jobs))
+    live_queue.run(enqueue_jobs(jobs))
     if is_due:
-        line.run(promote_job(jobs[0].id, action_id="op"))
+        live_queue.run(promote_job(jobs[0].id, action_id="op"))
     jobs[2] = request(2, idempotency_key="two")
 
-    with line.unchanged():
-        assert line.run(enqueue_job(jobs[repeated])).id == jobs[0].id
+    with live_queue.unchanged():
+        assert live_queue.run(enqueue_job(jobs[repeated])).id == jobs[0].id
 
 
-def test_search_finds_only_the_tags_of_the_last_request(line):
+def test_search_finds_only_the_tags_of_the_last_request(live_queue):
     for number in (1, 2):
         job = replace(request(number, tags=[f"t{number}", "both"]), search=(f"order:{number}",))
-        line.run(enqueue_job(job))
+        live_queue.run(enqueue_job(job))
 
-    tags = {key.decode().partition("index:tag:")[2] for key in line.raw.keys(line.key("index:tag:*"))}
+    tags = {key.decode().partition("index:tag:")[2] for key in live_queue.raw.keys(live_queue.key("index:tag:*"))}
     assert tags == {"t2", "both", "order:2"}
 
 
-def test_follow_up_debounces(line):
-    first = send(line, 1)
-    line.add()
+def test_follow_up_debounces(live_queue):
+    first = send(live_queue, 1)
+    live_queue.add()
 
-    line.settle(line.claim_one(), Outcome.COMPLETE, follow_ups=(request(2),))
+    live_queue.settle(live_queue.claim_one(), Outcome.COMPLETE, follow_ups=(request(2),))
 
-    assert line.job(first).payload == b"2"
+    assert live_queue.job(first).payload == b"2"
 
 
-def test_then_of_a_batch_cannot_be_debounced(line):
+def test_then_of_a_batch_cannot_be_debounced(live_queue):
     with pytest.raises(BadInput, match="remove `debounce`"):
-        line.run(create_batch([], request(1)))
+        live_queue.run(create_batch([], request(1)))
 
 
 @pytest.mark.parametrize(

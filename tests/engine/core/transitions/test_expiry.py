@@ -22,34 +22,37 @@ HOUR_MS = 3_600_000
 
 
 @pytest.fixture
-def line(live_queue):
+def live_queue(live_queue):
     yield live_queue
     audit_all(live_queue.raw, live_queue.name)
 
 
-def test_claim_cancels_expired_jobs_and_takes_those_behind_them(line):
-    line.run(configure_queue(line.name, {"key_rate": 0.001}))
-    late = [line.add(key="a", unique_key="code", expires_at=PAST), *line.add_many(60, key="a", expires_at=PAST)]
-    fresh = line.add(key="a", expires_ms=HOUR_MS)
+def test_claim_cancels_expired_jobs_and_takes_those_behind_them(live_queue):
+    live_queue.run(configure_queue(live_queue.name, {"key_rate": 0.001}))
+    late = [
+        live_queue.add(key="a", unique_key="code", expires_at=PAST),
+        *live_queue.add_many(60, key="a", expires_at=PAST),
+    ]
+    fresh = live_queue.add(key="a", expires_ms=HOUR_MS)
 
-    claimed = line.claim_one()
+    claimed = live_queue.claim_one()
 
-    job = line.job(late[0])
+    job = live_queue.job(late[0])
     assert (claimed.id, job.state, job.reason, job.attempts) == (fresh, JobState.CANCELLED, "expired", 0)
     assert 0 < claimed.expires_in_ms <= HOUR_MS
-    assert line.count("expired") == line.count("cancelled") == 61
+    assert live_queue.count("expired") == live_queue.count("cancelled") == 61
     assert str(JobFailed(job)).endswith("is cancelled: it expired")
 
 
-def test_repeated_claim_also_has_the_time_left(line):
-    line.add(expires_ms=HOUR_MS)
-    line.claim_one()
+def test_repeated_claim_also_has_the_time_left(live_queue):
+    live_queue.add(expires_ms=HOUR_MS)
+    live_queue.claim_one()
 
-    assert line.claim_one(number=line.last_number).expires_in_ms
+    assert live_queue.claim_one(number=live_queue.last_number).expires_in_ms
 
 
-def test_duration_counts_from_the_first_due_time(line):
-    job = line.job(line.add(delay_ms=HOUR_MS, expires_ms=HOUR_MS))
+def test_duration_counts_from_the_first_due_time(live_queue):
+    job = live_queue.job(live_queue.add(delay_ms=HOUR_MS, expires_ms=HOUR_MS))
 
     assert job.expires_at == job.due_at + HOUR
 
@@ -63,76 +66,79 @@ def test_duration_counts_from_the_first_due_time(line):
         (Outcome.FAIL, {"delay_ms": HOUR_MS, "max_attempts": 1}, "dead", "attempts_exhausted"),
     ],
 )
-def test_job_expires_at_once_if_its_retry_would_be_too_late(line, outcome, details, state, reason):
-    job_id = line.add(expires_ms=HOUR_MS)
+def test_job_expires_at_once_if_its_retry_would_be_too_late(live_queue, outcome, details, state, reason):
+    job_id = live_queue.add(expires_ms=HOUR_MS)
 
-    line.settle(line.claim_one(), outcome, error_kind="Broken", **details)
+    live_queue.settle(live_queue.claim_one(), outcome, error_kind="Broken", **details)
 
-    assert (line.state(job_id), line.job(job_id).reason) == (state, reason)
+    assert (live_queue.state(job_id), live_queue.job(job_id).reason) == (state, reason)
 
 
-def test_started_attempt_may_complete_but_a_lost_one_does_not_start_again(line):
-    done, lost = line.add_many(2, expires_ms=HOUR_MS)
-    running, _ = line.claim(2)
+def test_started_attempt_may_complete_but_a_lost_one_does_not_start_again(live_queue):
+    done, lost = live_queue.add_many(2, expires_ms=HOUR_MS)
+    running, _ = live_queue.claim(2)
     for job_id in (done, lost):
-        line.raw.hset(line.record_key(job_id), "expires_at", 1)
+        live_queue.raw.hset(live_queue.record_key(job_id), "expires_at", 1)
 
-    line.settle(running, Outcome.COMPLETE)
-    line.expire(lost)
-    line.sweep()
+    live_queue.settle(running, Outcome.COMPLETE)
+    live_queue.expire(lost)
+    live_queue.sweep()
 
-    assert line.claim() == ()
-    assert (line.state(done), line.job(lost).reason) == (JobState.COMPLETED, "expired")
-
-
-def test_held_job_is_due_when_it_expires(line):
-    job_id = line.add(key="acme", expires_ms=60_000)
-    line.run(pause_queue(line.name, key="acme"))
-    assert line.job(job_id).due_at == line.job(job_id).expires_at
-
-    line.raw.hset(line.record_key(job_id), "expires_at", 1)
-    line.make_due(job_id)
-    line.claim()
-
-    assert line.job(job_id).reason == "expired"
+    assert live_queue.claim() == ()
+    assert (live_queue.state(done), live_queue.job(lost).reason) == (JobState.COMPLETED, "expired")
 
 
-def test_requeue_by_an_operator_removes_the_time(line):
-    job_id = line.add(expires_at=PAST)
-    line.claim()
+def test_held_job_is_due_when_it_expires(live_queue):
+    job_id = live_queue.add(key="acme", expires_ms=60_000)
+    live_queue.run(pause_queue(live_queue.name, key="acme"))
+    assert live_queue.job(job_id).due_at == live_queue.job(job_id).expires_at
 
-    line.run(requeue_job(job_id, action_id="op"))
+    live_queue.raw.hset(live_queue.record_key(job_id), "expires_at", 1)
+    live_queue.make_due(job_id)
+    live_queue.claim()
 
-    assert (line.claim_one().expires_in_ms, line.job(job_id).expires_at) == (None, None)
+    assert live_queue.job(job_id).reason == "expired"
 
 
-def test_expired_member_counts_as_cancelled_and_then_counts_from_the_end_of_the_batch(line):
-    member, then = named_job("work", queue=line.name, expires=PAST), named_job("then", queue=line.name, expires=HOUR)
-    line.run(create_batch([member], then))
+def test_requeue_by_an_operator_removes_the_time(live_queue):
+    job_id = live_queue.add(expires_at=PAST)
+    live_queue.claim()
 
-    line.claim()
+    live_queue.run(requeue_job(job_id, action_id="op"))
 
-    job = line.job(then.id)
+    assert (live_queue.claim_one().expires_in_ms, live_queue.job(job_id).expires_at) == (None, None)
+
+
+def test_expired_member_counts_as_cancelled_and_then_counts_from_the_end_of_the_batch(live_queue):
+    member, then = (
+        named_job("work", queue=live_queue.name, expires=PAST),
+        named_job("then", queue=live_queue.name, expires=HOUR),
+    )
+    live_queue.run(create_batch([member], then))
+
+    live_queue.claim()
+
+    job = live_queue.job(then.id)
     assert (job.members, job.expires_at) == (Members(cancelled=1), job.due_at + HOUR)
 
 
-def test_each_run_of_a_schedule_gets_its_own_time(line):
-    line.run(save_schedule("poll", named_job("work", queue=line.name, expires=HOUR), Schedule("@daily")))
+def test_each_run_of_a_schedule_gets_its_own_time(live_queue):
+    live_queue.run(save_schedule("poll", named_job("work", queue=live_queue.name, expires=HOUR), Schedule("@daily")))
 
-    line.run(run_schedule("poll"))
+    live_queue.run(run_schedule("poll"))
 
-    [job] = line.jobs(JobState.READY)
+    [job] = live_queue.jobs(JobState.READY)
     assert job.expires_at == job.created_at + HOUR
     with pytest.raises(BadInput, match="expires: must be a duration"):
-        line.run(save_schedule("poll", named_job("work", expires=PAST), Schedule("@daily")))
+        live_queue.run(save_schedule("poll", named_job("work", expires=PAST), Schedule("@daily")))
 
 
-def test_idempotency_key_covers_the_option(line):
-    first = line.add(idempotency_key="once", expires_ms=HOUR_MS)
+def test_idempotency_key_covers_the_option(live_queue):
+    first = live_queue.add(idempotency_key="once", expires_ms=HOUR_MS)
 
-    assert line.add(idempotency_key="once", expires_ms=HOUR_MS) == first
+    assert live_queue.add(idempotency_key="once", expires_ms=HOUR_MS) == first
     with pytest.raises(IdempotencyConflict):
-        line.add(idempotency_key="once")
+        live_queue.add(idempotency_key="once")
 
 
 @pytest.mark.parametrize("expires", [0, -1, "5m", True, float("nan"), 1e12, PAST.replace(tzinfo=None)])
@@ -143,18 +149,18 @@ def test_invalid_value_is_refused_by_name(expires):
     assert [problem.field for problem in refused.value.problems] == ["expires"]
 
 
-def test_moved_job_keeps_its_time(line):
-    before = line.job(line.add(tags=("moves",), expires_ms=HOUR_MS))
+def test_moved_job_keeps_its_time(live_queue):
+    before = live_queue.job(live_queue.add(tags=("moves",), expires_ms=HOUR_MS))
 
-    Runner(line).do("move", change=BulkChange("other"), tag="moves")
+    Runner(live_queue).do("move", change=BulkChange("other"), tag="moves")
 
-    after = line.job(before.id)
+    after = live_queue.job(before.id)
     assert (after.queue, after.expires_at) == ("other", before.expires_at)
 
 
-def test_job_with_a_step_does_not_expire(line):
-    job_id = line.add(expires_ms=60_000)
+def test_job_with_a_step_does_not_expire(live_queue):
+    job_id = live_queue.add(expires_ms=60_000)
 
-    line.settle(line.claim_one(), Outcome.SUSPEND, wait=Wait(StepKind.SLEEP, "nap", HOUR_MS))
+    live_queue.settle(live_queue.claim_one(), Outcome.SUSPEND, wait=Wait(StepKind.SLEEP, "nap", HOUR_MS))
 
-    assert (line.state(job_id), line.job(job_id).expires_at) == (JobState.SCHEDULED, None)
+    assert (live_queue.state(job_id), live_queue.job(job_id).expires_at) == (JobState.SCHEDULED, None)

@@ -75,13 +75,15 @@ def list_jobs(queue: str, state: JobState, *, offset: int = 0, limit: int = 50) 
     return (yield from script_call("read_jobs", queue, args, read, set=queue_key(queue, state)))
 
 
-def check_page(offset: int, limit: int) -> None:
+def check_page(
+    offset: int, limit: int, *, max_offset: int = limits.MAX_OFFSET, max_limit: int = limits.MAX_PAGE
+) -> None:
     """Raises BadInput if `offset` or `limit` is out of range."""
     problems = []
-    if not 0 <= offset <= limits.MAX_OFFSET:
-        problems.append(FieldProblem("offset", f"must be from 0 to {limits.MAX_OFFSET:,}"))
-    if not 1 <= limit <= limits.MAX_PAGE:
-        problems.append(FieldProblem("limit", f"must be from 1 to {limits.MAX_PAGE}"))
+    if not 0 <= offset <= max_offset:
+        problems.append(FieldProblem("offset", f"must be from 0 to {max_offset:,}"))
+    if not 1 <= limit <= max_limit:
+        problems.append(FieldProblem("limit", f"must be from 1 to {max_limit:,}"))
     if problems:
         raise BadInput(problems)
 

@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from typing import Any
 
-from leaseforge.core.queries.jobs import Page, get_job_summary
+from leaseforge.core.queries.jobs import Page, check_page, get_job_summary
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.model import limits
-from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
+from leaseforge.model.errors import JobNotFound
 from leaseforge.model.steps import MAX_STEPS, OpenApproval, Step, StepNotFound, StoredSteps, check_step, read_steps
 from leaseforge.model.validation import check_queue_name, is_job_id
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
@@ -22,7 +21,7 @@ def list_steps(
 
     Results and signals are included only `with_values`. Errors and decisions always are.
     """
-    _check_page(offset, limit, limits.MAX_OFFSET, MAX_STEPS)
+    check_page(offset, limit, max_limit=MAX_STEPS)
     queue = yield from find_queue(job_id, queue, with_deleted=True)
     stored = yield from steps_call(queue, job_id, with_values=with_values)
     if stored is None:
@@ -43,7 +42,7 @@ def get_step(job_id: str, step: int | str, *, queue: str | None = None) -> Plan[
 
 def list_approvals(queue: str | None = None, *, offset: int = 0, limit: int = 50) -> Plan[Page[OpenApproval]]:
     """One page of the open approvals of a queue or of all queues, the nearest deadline first."""
-    _check_page(offset, limit, MAX_APPROVALS - 1, MAX_APPROVALS)
+    check_page(offset, limit, max_offset=MAX_APPROVALS - 1, max_limit=MAX_APPROVALS)
     names = [check_queue_name(queue)] if queue is not None else (yield from list_queue_names())
     replies = yield from Pipeline([approvals_call(name, min(offset + limit, MAX_APPROVALS)) for name in names])
     found = [approval for _, approvals in replies for approval in approvals]
@@ -81,10 +80,3 @@ def read_steps_reply(raw: Sequence[bytes] | None) -> StoredSteps | None:
     if raw is None:
         return None
     return read_steps({name.decode(errors="replace"): value for name, value in zip(raw[::2], raw[1::2], strict=True)})
-
-
-def _check_page(offset: int, limit: int, max_offset: int, max_limit: int) -> None:
-    if not 0 <= offset <= max_offset:
-        raise BadInput([FieldProblem("offset", f"must be from 0 to {max_offset:,}")])
-    if not 1 <= limit <= max_limit:
-        raise BadInput([FieldProblem("limit", f"must be from 1 to {max_limit:,}")])

@@ -73,6 +73,18 @@ async def test_an_idle_worker_is_ready(redis_url: str) -> None:
         await stays_ready(worker)
 
 
+async def test_a_worker_with_a_short_lease_starts_although_redis_answers_late(
+    server: OwnServer, redis_url: str
+) -> None:
+    with Proxy(server.port) as proxy:
+        proxy.latency_s = 0.8
+        async with a_worker(proxy.url(redis_url), idle, lease_s=1.5) as worker:
+            await asyncio.sleep(0.6)  # longer than a call for a lease may take
+            proxy.latency_s = 0.0
+
+            await eventually(lambda: worker.health() == READY)
+
+
 async def test_a_worker_of_every_queue_is_ready_while_there_is_none(redis_url: str) -> None:
     async with a_worker(redis_url, idle, queues="*") as worker:
         await eventually(lambda: worker.health() == READY)

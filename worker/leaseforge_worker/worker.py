@@ -163,10 +163,12 @@ class BaseWorker(BackgroundRunner):
                 metrics_token=settings.metrics_token,
             )
         try:
+            # The check can wait longer for a reply, because the worker has no leases yet.
+            async with connect(settings.redis_url, retry_s=0.0, timeout_s=_LONGEST_TIMEOUT_S) as store:
+                await check_at_start(store, worker_permissions())
             timeout_s = min(max(settings.lease_s / 3, _SHORTEST_TIMEOUT_S), _LONGEST_TIMEOUT_S)
             # The stores do not retry: each loop has its own retries and must see every failure.
             async with connect(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as store:
-                await check_at_start(store, worker_permissions())
                 with connect_sync(settings.redis_url, retry_s=0.0, timeout_s=timeout_s) as sync_store:
                     await self._work_in_lifespan(store, sync_store)
         finally:

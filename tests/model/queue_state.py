@@ -177,7 +177,7 @@ class QueueState:
 
     def _take_unique(self, job_id: str, job: JobPicture, due: int | None = None) -> None:
         assert job.unique_key is not None
-        self.unique[job.unique_key] = (job_id, max(self.now, due or 0) + job.unique_ttl)
+        self.unique[job.unique_key] = (job_id, (self.now if due is None else max(self.now, due)) + job.unique_ttl)
 
     def _free_unique(self, job_id: str, job: JobPicture) -> None:
         if job.unique_key is not None and self.unique.get(job.unique_key, ("", 0))[0] == job_id:

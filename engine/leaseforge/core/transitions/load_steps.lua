@@ -8,13 +8,13 @@
 -- uses queue, steps
 local function load_steps(K, A)
   local id = A[1]
-  local state, token, has_steps, name = unpack(read_record(id, 'token', 'steps', 'step') or {})
-  if state ~= 'running' or token ~= A[2] then
+  local job = load_claimed_job(id, A[2])
+  if not job then
     return false
   end
-  local step = name and read_step(id, name)
+  local step = job.step and read_step(id, job.step)
   if step and step.state == 'waiting' and not is_open(step) then
-    time_out(id, name, step)
+    time_out(id, job.step, step)
   end
-  return has_steps and redis.call('HGETALL', steps_key(id)) or {}
+  return job.steps and redis.call('HGETALL', steps_key(id)) or {}
 end

@@ -261,8 +261,9 @@ local function return_held_jobs(K, meta)
   local freed_keys, budget = PREFIX .. 'freed_keys', 500
   -- Only a rate sets timers in the future.
   local due = meta.key_rate and int_or_zero(redis.pcall('ZCOUNT', freed_keys, '-inf', NOW_TEXT)) or budget
-  local is_busy = meta.key_rate and due > 0 and redis.call('ZCARD', K.ready) > 0
+  local is_busy = false
   if meta.key_rate and due > 0 then
+    is_busy = redis.call('ZCARD', K.ready) > 0
     -- Raises if the Redis user may not read rates. Later, that error would lose a timer.
     next_start(meta, '')
   end

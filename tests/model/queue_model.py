@@ -209,7 +209,7 @@ class QueueModel(AttemptModel):
         if delay_ms:
             job.state = "scheduled"
             job.scheduled_at = self.places[job_id] = self.now + delay_ms
-            if job.unique_key is not None and self.unique.get(job.unique_key, ("", 0))[0] == job_id:
+            if self._holds_unique(job_id, job):
                 self._take_unique(job_id, job, job.scheduled_at)
         else:
             job.priority = priority

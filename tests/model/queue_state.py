@@ -179,8 +179,11 @@ class QueueState:
         assert job.unique_key is not None
         self.unique[job.unique_key] = (job_id, (self.now if due is None else max(self.now, due)) + job.unique_ttl)
 
+    def _holds_unique(self, job_id: str, job: JobPicture) -> bool:
+        return job.unique_key is not None and self.unique.get(job.unique_key, ("", 0))[0] == job_id
+
     def _free_unique(self, job_id: str, job: JobPicture) -> None:
-        if job.unique_key is not None and self.unique.get(job.unique_key, ("", 0))[0] == job_id:
+        if self._holds_unique(job_id, job):
             del self.unique[job.unique_key]
 
     def _saved_up(self) -> Fraction | None:

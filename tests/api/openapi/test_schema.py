@@ -25,11 +25,11 @@ LEFT_OUT = (
     ("--exclude-checks", "positive_data_acceptance"),
 )
 
-# Schemathesis does not count 413 and 414 as refusals. It also takes optional fields of a job for required ones, and
+# Schemathesis does not count 414 as a refusal. It also takes optional fields of a job for required ones, and
 # expects a refusal when they are missing.
 CONFIG = """
 [checks.negative_data_rejection]
-expected-statuses = [400, 401, 403, 404, 405, 406, 409, 413, 414, 415, 422, 428, 429, "5xx"]
+expected-statuses = [400, 401, 403, 404, 405, 406, 409, 414, 415, 422, 428, 429, "5xx"]
 
 [[operations]]
 include-path = ["/api/jobs", "/api/jobs/bulk", "/api/batches", "/api/batches/{job_id}/jobs"]

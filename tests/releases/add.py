@@ -1,13 +1,14 @@
 """Adds a release to these tests: `python -m tests.releases.add COMMIT`.
 
-The commit's own code writes the data. Its folder gets redis.jsonl, journal.json, readable.json, surface.json and
-examples/. Only this command needs the git history.
+The commit's own code writes the data. Its folder gets redis.jsonl, journal.json, readable.json, surface.json,
+redis-users.acl and examples/. Only this command needs the git history.
 """
 
 import asyncio
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tomllib
@@ -54,6 +55,8 @@ def add_release(commit: str) -> None:
         write_data(commit, code, env, target)
         surface = subprocess.check_output([sys.executable, FOLDER / "surface.py"], env=env, cwd=code)
         (target / "surface.json").write_bytes(surface)
+        users = subprocess.run([*LEASEFORGE, "acl"], env=env, cwd=code, capture_output=True, text=True, check=True)
+        (target / "redis-users.acl").write_text(users.stdout.replace("ACL SETUSER", "user"))
         shutil.copytree(
             code / "examples", target / "examples", dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.md")
         )
@@ -65,7 +68,8 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
     with TemporaryDirectory() as folder:
         code = Path(folder)
         subprocess.run(["tar", "-x", "-C", code], input=_git("archive", commit), check=True)
-        shutil.copy(FOLDER / "tasks.py", code / "release_tasks.py")
+        for module in ("tasks", "workflows"):
+            shutil.copy(FOLDER / f"{module}.py", code / f"release_{module}.py")
         (code / "sitecustomize.py").write_text(SITECUSTOMIZE)
         env = {name: value for name, value in os.environ.items() if not name.startswith("LEASEFORGE_")}
         path = os.pathsep.join(str(code / package) for package in ("", *PACKAGES))
@@ -115,11 +119,26 @@ def _use_release(code: Path, env: Mapping[str, str], url: str, dsn: str) -> dict
             eventually_sync(lambda: client.keys("lf:{mail}:stats:3600:*"), within_s=90, every_s=0.5)
             worker.end()
             recording.add_running_job(start_worker(start, url, "release_tasks", "--queues", "stuck", env=env))
+            if recording.has_steps:
+                _record_workflows(recording, start, url, env, code / "ledger")
             recording.add_views()
             if dsn:
                 recording.wait("/api/system/health", lambda health: health["journal"]["waiting_changes"] == 0)
             recording.note_responses()
     return {"layout": layout, **recording.facts}
+
+
+def _record_workflows(
+    recording: Recording, start: ProcessGroup, url: str, env: Mapping[str, str], ledger: Path
+) -> None:
+    """Adds the features that came with steps. Kills the worker in the middle of a step."""
+    env = {**env, "STEP_LEDGER": str(ledger), "STEP_FAULTS": "on"}
+    worker = start_worker(start, url, "release_tasks", "release_workflows", "--queues", "flows,flows-stuck", env=env)
+    recording.add_limited_accounts()
+    recording.add_expiry_and_key_limits()
+    recording.add_workflows()
+    worker.signal(signal.SIGKILL)
+    recording.facts["finished_steps"] = sorted(ledger.read_text().splitlines())
 
 
 async def _read_rows(dsn: str) -> dict[str, Any]:

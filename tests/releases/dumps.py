@@ -21,6 +21,7 @@ FOLDER = Path(__file__).parent
 AGE_S = 600
 """How old a loaded dump seems. Its leases and heartbeats have expired by then."""
 _TIME_MS = re.compile(r"(?<![\w-])\d{13}(?![\w-])")
+_PACKED_TIME_MS = re.compile("\xcf(\0\0\x01.{5})", re.DOTALL)
 _BUCKET = re.compile(r"(.*:stats:(\d+):)(\d+)")
 
 
@@ -121,7 +122,7 @@ def _write_key(pipeline: Any, key: str, kind: str, value: Any) -> None:
 
 
 def _move_times(key: str, value: Any, saved_at: int, shift_s: int) -> tuple[str, Any]:
-    """Moves Unix ms in values and scores, and the numbers of statistics buckets."""
+    """Moves Unix ms in values, scores and steps, and the numbers of statistics buckets."""
 
     def move_bucket(number: str, seconds: int) -> str:
         return str(int(number) + (saved_at + shift_s) // seconds - saved_at // seconds)
@@ -131,6 +132,12 @@ def _move_times(key: str, value: Any, saved_at: int, shift_s: int) -> tuple[str,
             return f"hour:{move_bucket(text[5:], 3600)}"
         return _TIME_MS.sub(lambda match: str(int(match[0]) + shift_s * 1000), text)
 
+    def move_packed(match: re.Match[str]) -> str:
+        moved = int.from_bytes(match[1].encode("latin-1")) + shift_s * 1000
+        return "\xcf" + moved.to_bytes(8).decode("latin-1")
+
+    if key.endswith(":steps"):
+        return key, _map_strings(value, lambda text: _PACKED_TIME_MS.sub(move_packed, text))
     if bucket := _BUCKET.fullmatch(key):
         return bucket[1] + move_bucket(bucket[3], int(bucket[2])), value
     if key.endswith(":meta"):

@@ -5,11 +5,13 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlencode
 
 import httpx
 
+from tests.releases.workflows import LATE, SOON, children
 from tests.support import Process, eventually_sync
 from tests.support.leaseforge_processes import PASSWORD
 
@@ -38,6 +40,7 @@ class Recording:
         self.http = http
         self.layout = layout
         self.routes = self.send("GET", "/api/openapi.json")["paths"]
+        self.has_steps = "/api/approvals" in self.routes
         self.facts: dict[str, Any] = {"requests": [], "views": {}, "jobs": {}}
 
     def send(self, method: str, path: str, body: Any = None, headers: Mapping[str, str] | None = None) -> Any:
@@ -54,7 +57,7 @@ class Recording:
         return job_id
 
     def wait(self, path: str, condition: Callable[[Any], Any]) -> None:
-        eventually_sync(lambda: condition(self.send("GET", path)), within_s=90, every_s=0.1)
+        eventually_sync(lambda: condition(self.http.get(path).json()), within_s=90, every_s=0.1)
 
     def fixed_delay(self, seconds: int) -> dict[str, Any]:
         if self.layout == 1:
@@ -155,6 +158,49 @@ class Recording:
         self.wait(f"/api/jobs/{self.enqueue('running', 'hang', 'stuck')}", lambda job: job["progress"])
         worker.signal(signal.SIGKILL)
 
+    def add_workflows(self) -> None:
+        """Needs workers for the queues `flows` and `flows-stuck`."""
+        jobs = self.facts["jobs"]
+        for kind in ("sleep", "long-sleep", "signal", "early", "timeout", "approval", "call", "map"):
+            self.enqueue(f"trip-{kind}", "trip", "flows", until="scheduled", payload={"kind": kind})
+        self.enqueue("trip-dead-parent", "trip", "flows", until="dead", payload={"kind": "dead-parent"})
+        self.enqueue("trip-unstarted", "trip", "flows-idle", payload={"kind": "unstarted"})
+        self.enqueue("dead-step", "part", "flows", until="dead", payload={"name": "dead-step", "fault": "die"})
+        self.send("POST", f"/api/jobs/{jobs['trip-early']}/signals", {"name": "second", "value": "early"})
+        self.send("POST", f"/api/jobs/{jobs['trip-unstarted']}/signals", {"name": "wait", "value": "early"})
+        for parent, names in (("trip-call", ["called"]), ("trip-map", children())):
+            started = self.send("GET", f"/api/jobs/{jobs[parent]}/steps")["items"][-1]["children"]
+            jobs |= {f"child-{name}": child["id"] for name, child in zip(names, started, strict=True)}
+        for name in ("completed", "dead", "retrying", "scheduled", "ready"):
+            self.wait(f"/api/jobs/{jobs[f'child-{name}']}", lambda job, name=name: job.get("status") == name)
+        for name in ("called", "waiting"):
+            self.wait(f"/api/jobs/{jobs[f'child-{name}']}", lambda job: job.get("waits_for") == "signal")
+        self.wait(f"/api/jobs/{jobs['child-running']}", lambda job: job.get("progress"))
+        self.send("POST", f"/api/jobs/{jobs['child-cancelled']}/cancel", {})
+        self.send("DELETE", f"/api/jobs/{jobs['child-deleted']}")
+
+    def add_expiry_and_key_limits(self) -> None:
+        """Needs a worker for the queue `flows`."""
+        self.enqueue("expired", "echo", "flows", until="cancelled", expires_at="2026-01-01T00:00:00Z")
+        self.enqueue("expires-soon", "echo", "flows-idle", expires_seconds=SOON.total_seconds())
+        self.enqueue("expires-late", "echo", "flows-idle", expires_seconds=LATE.total_seconds())
+        for payload in ("first", "last"):
+            self.enqueue("debounced", "echo", "flows", payload=payload, unique_key="burst", debounce_seconds=86_400)
+        self.send("PATCH", "/api/queues/flows", {"key_rate_per_second": 5, "key_limit": 2})
+        self.send("POST", "/api/queues/flows/pause", {"key": "acme", "reason": "legal hold"})
+        until = (datetime.now(UTC) + LATE).isoformat()
+        self.send("POST", "/api/queues/flows/pause", {"key": "globex", "until": until})
+        self.enqueue("held", "echo", "flows", until="scheduled", key="acme")
+
+    def add_limited_accounts(self) -> None:
+        account = {"roles": ["operator"], "password": PASSWORD}
+        self.send("POST", "/api/users", account | {"username": "mia", "queues": ["mail"]})
+        for name, left in (("lena", LATE), ("sam", SOON)):
+            ends_at = (datetime.now(UTC) + left).isoformat()
+            self.send("POST", "/api/users", account | {"username": name, "ends_at": ends_at})
+        token = {"name": "mail", "kind": "service", "role": "operator", "queues": ["mail"], "expires_in_seconds": None}
+        self.facts["limited_token"] = self.send("POST", "/api/tokens", token)["token"]
+
     def add_views(self) -> None:
         """Saves views in the console as `ada`, and notes the jobs that each one shows."""
         views = {
@@ -187,6 +233,8 @@ class Recording:
         if "/api/schedules" in self.routes:
             paths += ["/api/schedules/digest", "/api/schedules/poll", "/api/jobs?state=deleted"]
             paths += [f"/api/jobs/{self.facts['jobs']['parent']}/family"]
+        if self.has_steps:
+            paths += [f"/api/jobs/{job_id}/steps" for job_id in ids] + ["/api/queues/flows/held-keys", "/api/approvals"]
         self.facts["responses"] = {path: _stable(self.send("GET", path)) for path in paths}
         types = self.send("GET", "/api/metrics/types?seconds=86400&queue=mail")["items"]
         self.facts["render_ms"] = next(row["run_ms"]["p50"] for row in types if row["type"] == "render")

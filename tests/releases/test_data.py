@@ -21,7 +21,14 @@ from tests.releases.dumps import RELEASES, Release
 from tests.support import eventually_sync
 from tests.support.audit import audit_all
 from tests.support.index_audit import audit_index
-from tests.support.leaseforge_processes import LEASEFORGE, SECRET, ServerProcess, start_api_server, start_worker
+from tests.support.leaseforge_processes import (
+    LEASEFORGE,
+    PASSWORD,
+    SECRET,
+    ServerProcess,
+    start_api_server,
+    start_worker,
+)
 from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
@@ -126,6 +133,20 @@ def test_passwords_sessions_and_tokens_still_work(upgraded):
         assert http.get("/api/jobs", headers=personal).status_code == 200
         assert http.get("/api/users", headers=personal).status_code == 403
         assert http.get("/api/auth/me", headers=upgraded.server.login("ada")).json()["roles"] == ["operator"]
+
+
+def test_limited_and_ended_accounts_get_no_further(upgraded):
+    if "limited_token" not in upgraded.facts:
+        assert all("queues" not in user and not user["ends_at"] for user in upgraded.responses["/api/users"]["items"])
+        return
+    with upgraded.server.client() as http:
+        for caller in (upgraded.server.login("mia"), {"Authorization": f"Bearer {upgraded.facts['limited_token']}"}):
+            paths = [f"/api/jobs/{upgraded.facts['jobs'][name]}" for name in ("small", "ready")]
+            assert ["payload" in http.get(path, headers=caller).json() for path in paths] == [True, False]
+        logins = [
+            http.post("/api/auth/login", json={"username": name, "password": PASSWORD}) for name in ("lena", "sam")
+        ]
+    assert [login.status_code for login in logins] == [200, 401]
 
 
 def test_alert_rules_keep_their_destination(upgraded):

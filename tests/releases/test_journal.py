@@ -29,7 +29,8 @@ async def test_old_rows_restore_unfinished_jobs_and_show_ended_ones(release, emp
         for old in jobs:
             job = await (history.get_job(old["id"]) if old["status"] in ENDED else client.job(old["id"]))
             is_due = old["status"] in ("scheduled", "retrying") and job.state == "ready"
-            assert not is_due or datetime.fromisoformat(old["due_at"]) <= datetime.now(UTC)
+            is_held = old.get("waits_for") == "key"  # the next claim holds it again
+            assert not is_due or is_held or datetime.fromisoformat(old["due_at"]) <= datetime.now(UTC)
             state = "ready" if is_due or old["status"] == "running" else old["status"]
             assert (job.queue, job.type, job.state, list(job.tags)) == (old["queue"], old["type"], state, old["tags"])
             if "payload" in old:

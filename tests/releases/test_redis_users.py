@@ -1,4 +1,4 @@
-"""Redis users that still have the rules of the last release."""
+"""Redis users that still have the rules of a release."""
 
 import pytest
 
@@ -18,10 +18,10 @@ def queue(redis_url):
         yield queue
 
 
-@pytest.fixture
-def url(queue, redis_url):
-    """Creates the users of the last release. Returns the URL for a role."""
-    users = [line.split()[1:] for line in (FOLDER / "f5f4e919" / "redis-users.acl").read_text().splitlines()]
+@pytest.fixture(params=sorted(file.parent.name for file in FOLDER.glob("*/redis-users.acl")))
+def url(request, queue, redis_url):
+    """Creates the users of a release. Returns the URL for a role."""
+    users = [line.split()[1:] for line in (FOLDER / request.param / "redis-users.acl").read_text().splitlines()]
     for rules in users:
         queue.raw.execute_command("ACL", "SETUSER", *rules, "nopass")
     yield lambda role: redis_url.replace("//", f"//leaseforge-{role}:any@")
@@ -45,6 +45,7 @@ def test_steps_need_no_new_key_or_command(queue, url):
         assert [step.state for step in reader.steps(asking.id)] == ["done"]
 
 
+@pytest.mark.parametrize("url", ["f5f4e919"], indirect=True)
 def test_rule_that_a_script_misses_names_the_fix(url):
     with Client(url("producer")) as producer:
         producer.set_limits("mail", key_rate=1)
@@ -54,6 +55,7 @@ def test_rule_that_a_script_misses_names_the_fix(url):
             producer.resume("mail", key="acme")
 
 
+@pytest.mark.parametrize("url", ["f5f4e919"], indirect=True)
 def test_key_that_a_producer_with_a_missing_rule_resumes_is_not_left_held(queue, url):
     with Client(url("producer")) as producer:
         producer.set_limits(queue.name, key_rate=1)

@@ -7,20 +7,21 @@ BIN := .venv/bin
 # wait less. Files keep their order: the long ones are not at the end, where one would run alone.
 PROCESSES ?= 3
 BROWSERS ?= 2
+# Each test is in one of these groups, or has the mark `soak`.
+QUICK := not slow and not system
+SLOW := slow and not system
 # $(call pytest,files at a time,marks,folder)
 pytest = $(BIN)/pytest -m "$(2) and not soak" -n $(1) --dist loadfile --no-loadscope-reorder $(3)
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-# Folders that start servers and workers by the dozen, for `make test-fast` to leave out.
-SLOW := tests/bench tests/cluster tests/deploy tests/examples tests/faults tests/soak
 # What the tests with the mark `system` need, by the names in .ci/ensure.
 PROGRAMS := compose control-plane crd-models faketime kubectl nginx node pgbouncer postgres prometheus redis shell-tools traefik
 export UV_NO_PROGRESS := 1
 # Tests start hundreds of processes. Without compiled modules each takes three times as long to start.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: help run test test-all test-system test-kubernetes test-fast test-newest test-oldest check e2e docs screenshots bench bench-peers matrix proto
-.PHONY: lock build images clean browser programs
+.PHONY: help run test test-slow test-system test-all test-pythons test-kubernetes test-newest test-oldest check e2e docs
+.PHONY: screenshots bench bench-peers matrix proto lock build images clean browser programs
 # The groups of tests would take the cores from each other.
 .NOTPARALLEL:
 
@@ -30,23 +31,33 @@ help: ## list the commands
 run: .venv/.installed-run ## start everything: Redis-compatible server, API and console, a worker, a small demo load
 	@exec $(BIN)/leaseforge dev
 
-test: .venv/.installed-dev browser ## run the tests that need only Python and a browser
-	$(call pytest,$(PROCESSES),not system)
-	$(call pytest,$(BROWSERS),not system,e2e)
-	@echo "Tests with Postgres, nginx and other system programs are a separate group: make test-system"
+test: .venv/.installed-dev browser ## run the quick tests; they need only Python and a browser
+	$(call pytest,$(PROCESSES),$(QUICK))
+	$(call pytest,$(BROWSERS),$(QUICK),e2e)
+	@echo "The slow tests and those with Postgres, nginx and other system programs are separate groups: make test-all"
+
+test-slow: .venv/.installed-dev browser ## run the tests that are long by nature: crashes, clusters, fuzzing, every page
+	$(call pytest,$(PROCESSES),$(SLOW))
+	$(call pytest,$(BROWSERS),$(SLOW),e2e)
 
 test-system: browser programs ## run the tests that need Postgres, nginx and other system programs (installs them)
 	$(call pytest,$(PROCESSES),system)
 	$(call pytest,0,system,e2e)
 
-test-all: test test-system ## run both groups
+test-all: test test-slow test-system ## run all three groups
+
+test-pythons: $(addprefix test-python,3.12 3.13 3.14) ## run the tests of the worker on newer Pythons (installs them)
+
+# Stopping a task depends on the bytecode of each Python.
+PYTHON_TESTS := tests/worker/running tests/worker/test_unruly_tasks.py
+test-python3.14: PYTHON_TESTS := tests/worker tests/engine/tasks
+test-python%: BIN = .venv/python$*/bin
+test-python%: .venv/python%/.installed
+	$(call pytest,$(PROCESSES),not system,$(PYTHON_TESTS))
 
 test-kubernetes: .venv/.installed-dev ## of test-system, only Kubernetes: apply all manifests to a real kube-apiserver
 	@.ci/ensure control-plane crd-models kubectl prometheus traefik
 	$(BIN)/pytest tests/deploy/test_kubernetes_*.py
-
-test-fast: .venv/.installed-dev ## run the tests that start no processes, without the browser
-	$(call pytest,2,not system and not slow,$(SLOW:%=--ignore=%))
 
 check: .venv/.installed-dev ## lint, format, types, import rules, templates
 	$(BIN)/ruff check .
@@ -56,7 +67,7 @@ check: .venv/.installed-dev ## lint, format, types, import rules, templates
 	$(BIN)/djlint --check --quiet templates
 	$(BIN)/djlint --lint --quiet templates
 
-e2e: .venv/.installed-dev browser ## run the browser stories of `make test` only
+e2e: .venv/.installed-dev browser ## run the browser stories, quick and slow
 	$(call pytest,$(BROWSERS),not system,e2e)
 
 docs: .venv/docs/.installed ## build the documentation site in build/site; a broken link is an error
@@ -129,6 +140,12 @@ browser: .venv/.installed-dev
 .venv/uv/.installed:
 	$${PYTHON:-python3} -m venv $(@D)
 	$(@D)/bin/pip install --quiet 'uv>=0.13,<0.14'
+	@touch $@
+
+.PRECIOUS: .venv/python%/.installed
+.venv/python%/.installed: deploy/locks/pythons.lock pyproject.toml
+	@.ci/ensure python$*
+	@PATH="$${XDG_CACHE_HOME:-$$HOME/.cache}/leaseforge/programs/python$*/bin:$$PATH" PYTHON=python$* .ci/install $< $(@D)
 	@touch $@
 
 .venv/docs/.installed: deploy/locks/docs.lock

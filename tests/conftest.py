@@ -15,6 +15,7 @@ from hypothesis import HealthCheck, settings
 
 from leaseforge.store.async_store import Store, connect
 from leaseforge.store.sync_store import SyncStore, connect_sync
+from leaseforge_auth.accounts import passwords
 from tests.cluster.topologies import running_databases
 from tests.engine.features.journal.postgres import PgBouncer, PostgresServer
 from tests.support import Databases, OwnServer, reset_ignored_signals, start_server
@@ -24,25 +25,28 @@ from tests.support.processes import ProcessGroup, StartProcess
 from tests.support.programs import RUNNING_TEST, find_program
 from tests.support.secure_redis import IS_SECURE, secure_stores, take_refusals
 from tests.support.servers import IS_CLUSTER
+from tests.support.shortcuts import REAL_HASH_COST, take_shortcuts
+
+take_shortcuts()
 
 # A busy machine is no failure: hypothesis limits the time of an example and of generating it.
 settings.register_profile("leaseforge", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("leaseforge")
 
-MARKS_BY_FIXTURE = {
-    "slow": {"processes", "shared_server", "certified", "simple", "installation"},
-    "system": {"postgres", "prometheus", "promtool", "certified", "faketime", "composition"},
-}
-"""A test gets a mark if it uses one of these fixtures, directly or through another fixture."""
+SYSTEM_FIXTURES = {"postgres", "prometheus", "promtool", "certified", "faketime", "composition"}
+"""A test gets the mark `system` if it uses one of these fixtures, directly or through another fixture."""
+SLOW_FOLDERS = ("tests/bench/", "tests/cluster/", "tests/faults/", "tests/interleavings/", "tests/soak/")
+"""All tests in these folders get the mark `slow`."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Puts each test into the groups that its fixtures imply."""
+    """Puts each test into the groups that its fixtures and its folder imply."""
     for item in items:
-        for mark, fixtures in MARKS_BY_FIXTURE.items():
-            if not fixtures.isdisjoint(getattr(item, "fixturenames", ())):
-                item.add_marker(mark)
+        if not SYSTEM_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+            item.add_marker("system")
+        if item.nodeid.startswith(SLOW_FOLDERS):
+            item.add_marker("slow")
         if sys.platform != "linux" and item.get_closest_marker("linux"):
             item.add_marker(pytest.mark.skip(reason="needs Linux"))
     if IS_CLUSTER:
@@ -139,6 +143,13 @@ def sync_store(redis_url: str) -> Iterator[SyncStore]:
     connected = connect_sync(redis_url)
     yield connected
     connected.close()
+
+
+@pytest.fixture
+def real_hash_cost(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each new `Passwords` of this process hashes at the product's cost."""
+    for name, value in REAL_HASH_COST.items():
+        monkeypatch.setattr(passwords, name, value)
 
 
 @pytest.fixture(scope="session")

@@ -151,6 +151,9 @@ def _become(request: bytes, output: int) -> list[str]:
 
 def main() -> None:
     """Serves requests until the tests end. In a fork, runs its program."""
+    from tests.support.shortcuts import take_shortcuts  # needs the server's packages
+
+    take_shortcuts()
     requests = socket.socket(fileno=int(sys.argv[1]))
     for name in PRELOADED:
         importlib.import_module(name)

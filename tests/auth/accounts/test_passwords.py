@@ -17,6 +17,11 @@ async def passwords() -> AsyncIterator[Passwords]:
     made.close()
 
 
+@pytest.mark.usefixtures("real_hash_cost")
+async def test_a_hash_costs_64_mib_and_three_passes(passwords: Passwords) -> None:
+    assert (await passwords.hash("correct horse")).startswith("$argon2id$v=19$m=65536,t=3,p=1$")
+
+
 async def test_a_password_fits_its_hash_also_as_a_settings_file_spells_it(passwords: Passwords) -> None:
     encoded = await passwords.hash("correct horse")
 
@@ -25,6 +30,7 @@ async def test_a_password_fits_its_hash_also_as_a_settings_file_spells_it(passwo
     assert not await passwords.verify(encoded, "Correct horse")
 
 
+@pytest.mark.usefixtures("real_hash_cost")
 async def test_a_check_for_nobody_does_the_same_work_and_fails(passwords: Passwords) -> None:
     encoded = await passwords.hash("correct horse")
 

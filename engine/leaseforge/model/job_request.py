@@ -62,7 +62,7 @@ class JobOptions(SharedOptions, total=False):
     at: datetime
     key: str
     """Jobs with different keys take turns, so that one customer cannot delay the others."""
-    unique: str
+    unique: str | None
     """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored."""
     unique_for: Seconds
     idempotency_key: str

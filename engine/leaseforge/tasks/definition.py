@@ -34,6 +34,8 @@ In = TypeVar("In", contravariant=True)
 Payload = TypeVar("Payload")
 Result = TypeVar("Result")
 
+_NEED_UNIQUE = ("unique_for", "debounce", "debounce_for")
+
 
 class Task(Generic[In, Out]):
     """A function that runs the jobs of one type. It takes the context and at most one payload.
@@ -142,7 +144,13 @@ class Task(Generic[In, Out]):
         return copy
 
     def using(self, **options: Unpack[JobOptions]) -> Self:
-        """Returns this task with options for the jobs that it creates: `invite.using(delay=60).enqueue(...)`."""
+        """Returns this task with options for the jobs that it creates: `invite.using(delay=60).enqueue(...)`.
+
+        `unique=None` removes the task's unique key and debounce, for example to start it as a child job.
+        """
+        if options.get("unique", "") is None:
+            kept = {name: value for name, value in self.job_options.items() if name not in _NEED_UNIQUE}
+            return self.copy(job_options={**kept, **options}, unique=None, _original=self.original)
         return self.copy(job_options={**self.job_options, **options}, _original=self.original)
 
     @overload

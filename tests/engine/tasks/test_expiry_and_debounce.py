@@ -2,7 +2,8 @@
 
 import pytest
 
-from leaseforge import BadInput, Schedule, TaskError, task
+from leaseforge import BadInput, Schedule, Steps, TaskError, task
+from leaseforge.testing import run_task
 
 
 @task(unique=lambda shop: shop, debounce=30, expires=300)
@@ -19,6 +20,17 @@ def test_job_overrides_them():
     job = reindex.using(unique="all", debounce=None, expires=5).job(7)
 
     assert (job.unique_key, job.debounce_ms, job.expires_ms) == ("all", None, 5000)
+
+
+def test_task_without_its_unique_key_can_be_a_child():
+    @task
+    def parent() -> None:
+        Steps().call("index", reindex.using(unique=None).job(7))
+
+    [child] = run_task(parent, steps={"index": None}).raise_if_failed().children
+
+    assert (child.unique_key, child.debounce_ms, child.expires_ms) == (None, None, 300_000)
+    assert reindex.job(7).unique_key == "reindex:7"
 
 
 @pytest.mark.parametrize("shop", [None, "", "x" * 256])

@@ -43,6 +43,7 @@ from leaseforge.model.queue_limits import LIMIT_BOUNDS
 from leaseforge.model.steps import MAX_STEPS, Step, encode_value
 from leaseforge.model.validation import check_action_id, encode_payload
 from leaseforge.store.call import Plan
+from leaseforge.tasks.current import current_context
 from leaseforge.tasks.definition import AnyTask, build_job
 
 Out = TypeVar("Out")
@@ -261,6 +262,12 @@ def _try_action(job: JobRef | str, action: Callable[..., Plan[ResultCode]]) -> P
     except InvalidTransition:
         return False
     return True
+
+
+def pause(queue: str, key: str | None, until: datetime | None) -> Plan[ResultCode]:
+    """Pauses a queue or a key. A task that backs off for a minute must not end the pause of an operator."""
+    is_in_job = current_context(required=False) is not None
+    return queue_actions.pause_queue(queue, key=key, until=until, may_shorten=not is_in_job)
 
 
 def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:

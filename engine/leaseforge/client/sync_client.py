@@ -14,7 +14,7 @@ from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
 from leaseforge.core.transitions.mark_error_known import mark_error_known
-from leaseforge.core.transitions.queue_actions import pause_queue, resume_queue
+from leaseforge.core.transitions.queue_actions import resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
 from leaseforge.features.schedules import actions as schedules
 from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
@@ -109,6 +109,7 @@ class Client:
 
         The id of `then` is the id of the batch. The batch `member_of` waits for `then`. After an error, repeat the call
         with the same jobs in the same order and the same `idempotency_key` on `then`: it stores the missing ones.
+        If another job holds the `unique` key of `then`, nothing is stored: it returns that job, with `created` False.
         """
         return self.run(plans.batch(jobs, then, within, member_of))
 
@@ -382,8 +383,11 @@ class Client:
         return list(page.items)
 
     def pause(self, queue: str, /, *, key: str | None = None, until: datetime | None = None) -> None:
-        """Pauses a queue, or its present and future jobs with `key`, until a time if given. Running jobs continue."""
-        self.run(pause_queue(queue, key=key, until=until))
+        """Pauses a queue, or its present and future jobs with `key`, until a time if given. Running jobs continue.
+
+        Inside a job, it never shortens an existing pause.
+        """
+        self.run(plans.pause(queue, key, until))
 
     def resume(self, queue: str, /, *, key: str | None = None) -> None:
         """Ends the pause of a queue, or of one `key`. Resuming the queue leaves its keys paused."""

@@ -44,3 +44,11 @@ async def test_bad_input_stores_nothing(client: Any, field: str, value: object) 
         await client.batch(arguments.pop("jobs"), **arguments)
 
     assert await client.jobs("") == []
+
+
+async def test_batch_whose_then_has_a_taken_unique_key_is_a_duplicate(client: Any, live_queue: LiveQueue) -> None:
+    first = await client.batch([named_job("work")], then=named_job("then", unique="report"))
+
+    second = await client.batch([named_job("work", queue=live_queue.name)], then=named_job("then", unique="report"))
+
+    assert (second.id, second.created, live_queue.ready()) == (first.id, False, [])

@@ -3,9 +3,10 @@
 -- Running jobs continue. Enqueue, promotion and recovery continue too. A second pause replaces the end of the first.
 --
 -- keys guard, meta
--- ARGV[1] until_ms int  the first sweep after this time resumes the queue; 0: no end
--- ARGV[2] user     text who pauses it, may be empty
--- returns ok, already_done (it was paused with the same end), not_found (no such queue)
+-- ARGV[1] until_ms    int  the first sweep after this time resumes the queue; 0: no end
+-- ARGV[2] user        text who pauses it, may be empty
+-- ARGV[3] may_shorten int  0: a pause with a later end, or without one, stays
+-- returns ok, already_done (the earlier pause stays), not_found (no such queue)
 -- flags allow-oom
 -- uses queue
 local function pause(K, A)
@@ -13,7 +14,7 @@ local function pause(K, A)
     return 'not_found'
   end
   local before = redis.call('HMGET', K.meta, 'paused', 'paused_until')
-  if before[1] == '1' and int_or_zero(before[2]) == tonumber(A[1]) then
+  if before[1] == '1' and keeps_pause(before[2], A[1], A[3]) then
     return 'already_done'
   end
   redis.call('HSET', K.meta, 'paused', '1', 'paused_until', A[1], 'paused_by', A[2])

@@ -4,11 +4,12 @@
 -- A second pause replaces the end of the first.
 --
 -- keys guard, meta
--- ARGV[1] key      text the key
--- ARGV[2] until_ms int  the first sweep after this time resumes the key; 0: no end
--- ARGV[3] user     text who pauses it, may be empty
--- ARGV[4] limit    int  maximum number of paused keys
--- returns ok, already_done (it was paused with the same end), not_found (no such queue), refused (too many keys)
+-- ARGV[1] key         text the key
+-- ARGV[2] until_ms    int  the first sweep after this time resumes the key; 0: no end
+-- ARGV[3] user        text who pauses it, may be empty
+-- ARGV[4] limit       int  maximum number of paused keys
+-- ARGV[5] may_shorten int  0: a pause with a later end, or without one, stays
+-- returns ok, already_done (the earlier pause stays), not_found (no such queue), refused (too many keys)
 -- flags allow-oom
 -- uses queue
 local function pause_key(K, A)
@@ -16,7 +17,7 @@ local function pause_key(K, A)
     return 'not_found'
   end
   local field, until_ms, meta = 'paused:' .. A[1], A[2], read_meta()
-  if meta[field] and string.match(meta[field], '^%d*') == until_ms then
+  if meta[field] and keeps_pause(string.match(meta[field], '^%d*'), until_ms, A[5]) then
     return 'already_done'
   end
   local paused = #list_key_pauses(meta) + (meta[field] and 0 or 1)

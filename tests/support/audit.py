@@ -285,13 +285,17 @@ class _References:
 
 
 def _key_problems(client: Any, queue: str, seen: Snapshot) -> Iterator[str]:
-    """Exactly the running jobs have slots, and exactly the held jobs are listed and counted."""
+    """Only running jobs and started runs of a schedule have slots, and exactly the held jobs are listed and counted."""
     expected: dict[str, set[str]] = {name: set() for name in seen.others if name.startswith(("slots:", "held:"))}
     for job_id, record in seen.undeleted.items():
         if record.get("waits") == "key":
             expected.setdefault(f"held:{record['key']}", set()).add(record["seq"].zfill(SEQUENCE_DIGITS) + job_id)
-        elif "key" in record and record["state"] == "running":
-            expected.setdefault(f"slots:{record['key']}", set()).add(job_id)
+        is_queued_run = record.get("key") == f"schedule:{record.get('schedule')}" and "attempts" in record
+        slots = f"slots:{record.get('key')}"
+        if "key" in record and record["state"] == "running":
+            expected.setdefault(slots, set()).add(job_id)
+        elif is_queued_run and record["state"] not in TERMINAL and client.sismember(f"lf:{{{queue}}}:{slots}", job_id):
+            expected[slots].add(job_id)
     for name, members in expected.items():
         key = f"lf:{{{queue}}}:{name}"
         found = client.zrange(key, 0, -1) if name.startswith("held:") else client.smembers(key)
@@ -311,8 +315,8 @@ def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:
     debounced = {record["unique_key"] for record in seen.records.values() if "debounce_until" in record}
     for job_id, record in seen.records.items():
         unique_key = record.get("unique_key")
-        if unique_key in debounced:
-            continue  # a new job takes the key over from one that it cannot change
+        if unique_key in debounced or (unique_key and "expires_at" in record and unique_key in found.holders):
+            continue  # a new job takes the key over from one that has expired, or that it cannot change
         if unique_key and record.get("state") not in TERMINAL and found.holders.get(unique_key) != job_id:
             yield f"{job_id} is {record.get('state')} and does not hold its unique key {unique_key}"
 

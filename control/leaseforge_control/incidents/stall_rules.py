@@ -47,13 +47,13 @@ def _stuck_jobs(stuck: StuckJobs) -> Incident:
 def _blocked_schedule(blocked: BlockedSchedule) -> Incident:
     return Incident(
         "schedule_blocked",
-        f"Schedule {blocked.name} skips its runs",
-        f"Its last job, {_describe(blocked.job)}.",
+        f"Schedule {blocked.name} {'falls behind' if blocked.is_queued else 'skips its runs'}",
+        f"Its {'current' if blocked.is_queued else 'last'} job, {_describe(blocked.job)}.",
         _open_job(blocked.job),
         queue=blocked.job.queue,
         subject=blocked.name,
-        count=blocked.skips,
-        unit="runs skipped",
+        count=blocked.runs,
+        unit="runs waiting" if blocked.is_queued else "runs skipped",
         since=blocked.since,
     )
 
@@ -74,7 +74,8 @@ def _stalled_batch(batch: StalledBatch) -> Incident:
 
 def _describe(job: Job) -> str:
     """Leaves out the job's search fields, because alerts send this text elsewhere."""
-    return f"{job.type} {job.id[:8]}, {_DOING.get(job.state, 'has not started')}"
+    doing = _DOING.get(job.state, "waits to continue" if job.attempts else "has not started")
+    return f"{job.type} {job.id[:8]}, {doing}"
 
 
 def _open_job(job: Job) -> Action:

@@ -97,6 +97,29 @@ async def test_schedule_is_blocked_from_the_third_skipped_run(store, redis_clien
     assert await find(store) == []
 
 
+@pytest.mark.parametrize("remedy", ["cancel", "pause_key"])
+async def test_schedule_is_blocked_from_the_third_run_that_waits(store, redis_client, remedy):
+    await store.run(save_schedule("sync", new_job("echo"), Schedule(every=1, overlap="queue")))
+    now_ms = redis_client.time()[0] * 1000
+    found = []
+    for run in range(4):
+        info = await store.run(get_schedule("sync"))
+        await store.run(record_run(info, NewRun(run_id(info, str(run)), now_ms + run, now_ms + 60_000)))
+        if run == 0:
+            job = await claim_next(store, "default")
+            await settle(store, job, Outcome.SUSPEND, wait=Wait(StepKind.APPROVAL, "check", 60_000))
+        found.append(await find(store))
+
+    *before, [incident] = found
+    assert before == [[], [], []]
+    assert (incident.key, incident.count, incident.unit) == ("schedule_blocked:default:sync", 3, "runs waiting")
+    assert incident.cause == f"Its current job, echo {job.id[:8]}, waits to continue."
+    await store.run(
+        cancel_job(job.id, action_id="one") if remedy == "cancel" else pause_queue("default", key="schedule:sync")
+    )
+    assert await find(store) == []
+
+
 @pytest.mark.parametrize(("is_running", "doing"), [(True, "is still running"), (False, "waits for a worker")])
 async def test_batch_stalls_an_hour_after_its_last_change(store, redis_client, is_running, doing):
     member, then = new_job("echo", queue="mail"), new_job("report")

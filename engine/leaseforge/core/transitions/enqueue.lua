@@ -170,7 +170,7 @@ local function decide(id, job_type, extra, taken)
   if holder then
     return 'duplicate', holder, true
   end
-  if extra.unique then
+  if extra.unique and deadline_of(extra.expires_at) > NOW then
     taken['unique:' .. extra.unique] = id
   end
   return 'created', id

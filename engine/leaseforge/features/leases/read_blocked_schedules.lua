@@ -1,38 +1,53 @@
--- read_blocked_schedules: the schedules of a queue that skip their runs because their last job has not ended
+-- read_blocked_schedules: the schedules of a queue whose runs are skipped or wait, because an earlier job has not ended
 --
--- A job whose newest step is a wait does not count: it is meant to take long.
+-- Skipped runs do not count behind a job whose newest step is a wait: it is meant to take long. Waiting runs do, because
+-- they pile up.
 --
 -- keys guard, schedules
--- ARGV[1] skips int minimum number of skipped runs since the last job
+-- ARGV[1] runs  int minimum number of skipped or waiting runs
 -- ARGV[2] limit int maximum number of schedules
--- returns per schedule: name, id of the job, skipped runs (at most 50), due time of the first of them
+-- returns per schedule: name, id of the job, its blocked runs (at most 50), due time of the first, 1 if they wait
 -- flags no-writes
 -- uses queue
 
-local function count_skips(name, last_job)
-  local skips, since = 0, 0
+-- Counts the runs after `job` that were skipped, or with `is_queued` those that wait.
+local function count_blocked_runs(name, job, is_queued)
+  local runs, since = 0, 0
   for _, id in ipairs(redis.call('LRANGE', PREFIX .. 'runs:' .. name, 0, -1)) do
-    local run = id ~= last_job and redis.call('HGET', PREFIX .. 'schedule:' .. name, 'run:' .. id)
+    local run = id ~= job and redis.call('HGET', PREFIX .. 'schedule:' .. name, 'run:' .. id)
     if not run then
       break
     end
     local due, _, outcome = unpack((cmsgpack.unpack(run)))
-    if outcome == 'overlap' then
-      skips, since = skips + 1, due
+    if (is_queued and is_live(id)) or (not is_queued and outcome == 'overlap') then
+      runs, since = runs + 1, due
     end
   end
-  return skips, since
+  return runs, since
+end
+
+-- Returns the job that blocks a schedule or nil, and whether runs wait behind it.
+local function find_blocking_job(name)
+  local last_job, current_job, paused_until =
+    unpack(redis.call('HMGET', PREFIX .. 'schedule:' .. name, 'last_job', 'current_job', 'paused_until'))
+  if not last_job or int_or_zero(paused_until) > NOW then
+    return nil
+  end
+  -- The key tells that the policy is still `queue`.
+  if current_job and is_live(current_job) and redis.pcall('HGET', record_key(last_job), 'key') == 'schedule:' .. name then
+    return current_job, true
+  end
+  return is_live(last_job) and kind_of(read_record(last_job, 'step')[2] or 'run') == 'run' and last_job, false
 end
 
 local function read_blocked_schedules(K, A)
   local rows = {}
   for _, name in ipairs(redis.call('ZRANGE', K.schedules, '-inf', '(+inf', 'BYSCORE')) do
-    local last_job, paused_until = unpack(redis.call('HMGET', PREFIX .. 'schedule:' .. name, 'last_job', 'paused_until'))
-    local job = last_job and int_or_zero(paused_until) <= NOW and read_record(last_job, 'step')
-    if job and not ENDED[job[1]] and kind_of(job[2] or 'run') == 'run' and #rows < tonumber(A[2]) then
-      local skips, since = count_skips(name, last_job)
-      if skips >= tonumber(A[1]) then
-        rows[#rows + 1] = { name, last_job, skips, since }
+    local job, is_queued = find_blocking_job(name)
+    if job and #rows < tonumber(A[2]) then
+      local runs, since = count_blocked_runs(name, job, is_queued)
+      if runs >= tonumber(A[1]) then
+        rows[#rows + 1] = { name, job, runs, since, is_queued and 1 or 0 }
       end
     end
   end

@@ -21,7 +21,7 @@ from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.validation import queue_name_problem
 from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
-SKIPPED_RUNS = 3
+BLOCKED_RUNS = 3
 STALLED_AFTER = timedelta(hours=1)
 MAX_FOUND = 20
 """Stalled batches, queues whose ready jobs are checked for them, and blocked schedules of one queue."""
@@ -40,12 +40,13 @@ class StuckJobs:
 
 @dataclass(frozen=True, slots=True)
 class BlockedSchedule:
-    """A schedule that skips its runs until `job` ends. `skips` and `since` cover the last 50 runs."""
+    """A schedule whose runs are skipped, or wait if `is_queued`, until `job` ends. It covers the last 50 runs."""
 
     name: str
     job: Job
-    skips: int
+    runs: int
     since: datetime
+    is_queued: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,26 +99,29 @@ def _find_stuck_jobs(queues: Sequence[QueueInfo], running: list[RunningJob], now
 
 
 def _find_blocked_schedules(queues: Sequence[QueueInfo]) -> Plan[list[BlockedSchedule]]:
-    # Skipped runs are expected while an operator has paused the queue, or the job's key.
+    # Blocked runs are expected while an operator has paused the queue, or the job's key.
     paused_keys = {(queue.name, paused.key) for queue in queues for paused in queue.paused_keys}
     names = [queue.name for queue in queues if not queue.paused and any(queue.counts[state] for state in _UNFINISHED)]
     replies = yield from read_each(names, blocked_schedules_call, lambda *_: [])
     rows = [(queue, *row) for queue, reply in zip(names, replies, strict=True) for row in reply]
-    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, _, job_id, _, _ in rows])
+    jobs = yield from Pipeline([job_call(queue, job_id, content=False) for queue, _, job_id, *_ in rows])
     return [
-        BlockedSchedule(name, job, skips, since)
-        for (_, name, _, skips, since), job in zip(rows, jobs, strict=True)
-        if job and (job.waits_for != "key" or (job.queue, job.key) not in paused_keys)
+        BlockedSchedule(name, job, runs, since, is_queued)
+        for (_, name, _, runs, since, is_queued), job in zip(rows, jobs, strict=True)
+        if job and not ((is_queued or job.waits_for == "key") and (job.queue, job.key) in paused_keys)
     ]
 
 
-def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetime]]]:
-    """Reads name, blocking job, skipped runs and first skipped due time of a queue's blocked schedules."""
+def blocked_schedules_call(queue: str) -> Call[list[tuple[str, str, int, datetime, bool]]]:
+    """Reads a queue's blocked schedules: the fields of `BlockedSchedule`, with the id of the job."""
 
-    def read(raw: Sequence[Any]) -> list[tuple[str, str, int, datetime]]:
-        return [(name.decode(), job.decode(), skips, datetime_or_epoch(ms)) for name, job, skips, ms in raw]
+    def read(raw: Sequence[Any]) -> list[tuple[str, str, int, datetime, bool]]:
+        return [
+            (name.decode(), job.decode(), runs, datetime_or_epoch(ms), bool(is_queued))
+            for name, job, runs, ms, is_queued in raw
+        ]
 
-    args = (("skips", SKIPPED_RUNS), ("limit", MAX_FOUND))
+    args = (("runs", BLOCKED_RUNS), ("limit", MAX_FOUND))
     return script_call("read_blocked_schedules", queue, args, read)
 
 

@@ -37,8 +37,7 @@ local function fire_schedule(K, A)
   redis.call('ZCARD', K.schedules)
   redis.call('LLEN', K.runs)
 
-  local last = last_id and read_record(last_id)
-  local is_busy, first = last and not ENDED[last[1]], 0
+  local is_busy, first = last_id and is_live(last_id), 0
   -- A due time comes twice if the clock of Redis was set back.
   if outcome == 'enqueued' and (earlier_run or (is_busy and overlap == 'skip')) then
     outcome = 'overlap'
@@ -52,11 +51,14 @@ local function fire_schedule(K, A)
     local exception = stored[3]
     if not exception then
       redis.call('HSET', record_key(id), 'schedule', name, 'scheduled_at', A[4], 'holds', '1')
-      if is_busy and overlap == 'replace' then
+    end
+    -- A late run may have expired already. It does not take the place of a live one.
+    if not is_busy or is_live(id) then
+      if is_busy and overlap == 'replace' and not exception then
         cancel(K, { last_id, id, '' })
       end
+      redis.call('HSET', K.schedule, 'last_job', id)
     end
-    redis.call('HSET', K.schedule, 'last_job', id)
   end
   add_run(K, id, { tonumber(A[4]), NOW, outcome, tonumber(A[7]), A[8] == '1' })
   redis.call('HSET', K.schedule, 'rev', text(int_or_zero(rev) + 1))

@@ -10,7 +10,7 @@ from leaseforge.features.schedules.calls import NewRun, delete_call, fire_call, 
 from leaseforge.features.schedules.model import DELETE_UNDECLARED_AFTER, LATE_AFTER, MAX_MISSED, ScheduleInfo
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import to_ms
-from leaseforge.model.schedule import Schedule, due_times, has_same_times, latest_due_time
+from leaseforge.model.schedule import Schedule, due_times, from_unix_ms, has_same_times, latest_due_time
 from leaseforge.store.call import Plan
 
 
@@ -52,6 +52,8 @@ def record_run(info: ScheduleInfo, run: NewRun) -> Plan[str]:
     job = with_search_tags(info.job, (yield from register_queue(info.queue)))
     if info.when.overlap == "queue":
         job = replace(job, key=f"schedule:{info.name}", key_limit=1)
+    if job.expires_ms and not run.is_manual:
+        job = replace(job, expires_ms=None, expires_at=from_unix_ms(run.due_ms + job.expires_ms))
     outcome, is_first = yield from fire_call(info.name, info.rev, info.when.overlap, job, run)
     if is_first:
         yield from register_queue(info.queue, after_first_job=True)

@@ -164,3 +164,36 @@ def test_job_with_a_step_does_not_expire(live_queue):
     live_queue.settle(live_queue.claim_one(), Outcome.SUSPEND, wait=Wait(StepKind.SLEEP, "nap", HOUR_MS))
 
     assert (live_queue.state(job_id), live_queue.job(job_id).expires_at) == (JobState.SCHEDULED, None)
+
+
+@pytest.mark.parametrize("options", [{}, {"debounce_ms": 1}])
+def test_expired_job_holds_no_unique_key(live_queue, options):
+    expired = live_queue.add(unique_key="code", expires_at=PAST, **options)
+
+    fresh = live_queue.add(unique_key="code", **options)
+    live_queue.make_due(expired, fresh)
+
+    assert [claim.id for claim in live_queue.claim(5)] == [fresh] != [expired]
+    assert live_queue.add(unique_key="code") == fresh
+
+
+def test_expired_job_holds_no_unique_key_within_one_call(live_queue):
+    assert len(set(live_queue.add_many(2, unique_key="code", expires_at=PAST))) == 2
+
+
+def test_running_job_keeps_its_unique_key_after_its_time(live_queue):
+    running = live_queue.add(unique_key="code", expires_ms=HOUR_MS)
+    live_queue.claim_one()
+    live_queue.raw.hset(live_queue.record_key(running), "expires_at", 1)
+
+    assert live_queue.add(unique_key="code") == running
+
+
+def test_expired_job_does_not_block_a_retry(live_queue):
+    dead = live_queue.add(unique_key="code")
+    live_queue.kill(dead)
+    live_queue.add(unique_key="code", expires_at=PAST)
+
+    live_queue.run(requeue_job(dead, action_id="one"))
+
+    assert [claim.id for claim in live_queue.claim(5)] == [dead]

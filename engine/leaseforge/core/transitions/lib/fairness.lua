@@ -89,34 +89,50 @@ local function count_held(key)
   end
 end
 
+-- Returns whether a job is a run of a schedule with the overlap policy `queue`. Its key has the name of the schedule's
+-- hash. Such a job keeps its slot from its first claim to its end, also while it waits.
+local function is_queued_run(id, key)
+  return string.sub(key, 1, 9) == 'schedule:' and redis.pcall('HGET', record_key(id), 'schedule') == string.sub(key, 10)
+end
+
+local function has_kept_slot(id, key)
+  return is_queued_run(id, key) and redis.pcall('SISMEMBER', PREFIX .. 'slots:' .. key, id) == 1
+end
+
 -- Frees the job's slot or its entry in `held:<key>`, and returns whether it was held. Call it for a ready job too: held
--- jobs may wait for the slot that it was to take.
-local function leave_key(id)
+-- jobs may wait for the slot that it was to take. `is_final`: the job ends or leaves the queue.
+local function leave_key(id, is_final)
   local key, waits, seq = unpack(redis.call('HMGET', record_key(id), 'key', 'waits', 'seq'))
   if not key then
     return false
   end
-  if waits == 'key' then
+  local is_held, has_slot = waits == 'key', has_kept_slot(id, key)
+  if is_held then
     ignore_damage(redis.pcall('ZREM', PREFIX .. 'held:' .. key, ready_member(seq, id)))
     count_held(key)
-    return true
+  end
+  if (has_slot and not is_final) or (is_held and not has_slot) then
+    return is_held
   end
   ignore_damage(redis.pcall('SREM', PREFIX .. 'slots:' .. key, id))
   if redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 then
     ignore_damage(redis.pcall('ZADD', PREFIX .. 'freed_keys', 'NX', NOW_TEXT, key))
   end
-  return false
+  return is_held
 end
 
 -- Gives a job a slot of its key, or returns false. `used` caches the used slots by key during one claim. A job without
 -- a limit takes a slot too, because an operator may set a limit while it runs.
 local function take_slot(K, used, id, key, limit)
   local slots = PREFIX .. 'slots:' .. key
+  if has_kept_slot(id, key) then
+    return true
+  end
   if not used[key] then
     used[key] = int_or_zero(redis.pcall('SCARD', slots))
     -- A job whose record was destroyed could not free its slot.
     for _, holder in ipairs(limit and used[key] > 0 and redis.call('SRANDMEMBER', slots, 2) or {}) do
-      if not redis.call('ZSCORE', K.running, holder) then
+      if not redis.call('ZSCORE', K.running, holder) and not (is_queued_run(holder, key) and is_live(holder)) then
         used[key] = used[key] - redis.call('SREM', slots, holder)
       end
     end
@@ -126,6 +142,10 @@ local function take_slot(K, used, id, key, limit)
   end
   used[key] = used[key] + 1
   ignore_damage(redis.pcall('SADD', slots, id))
+  -- For read_blocked_schedules.lua, whose Redis user may not read the members of a set.
+  if is_queued_run(id, key) and redis.pcall('HEXISTS', PREFIX .. key, 'rev') == 1 then
+    redis.call('HSET', PREFIX .. key, 'current_job', id)
+  end
   return true
 end
 
@@ -133,7 +153,9 @@ end
 -- that it runs even if the keys above are damaged. It is due earlier if it expires before that.
 -- `job` has the record's `key`, `expires_at` and `held_seq`: a job that was held under a rate gets that place again.
 local function hold_job(K, entry, job_type, job)
-  local id, score = entry_id(entry), redis.call('ZSCORE', K.ready, entry)
+  local id = entry_id(entry)
+  -- A job that has the slot returns first, because the others wait for its end.
+  local score = has_kept_slot(id, job.key) and '-inf' or redis.call('ZSCORE', K.ready, entry)
   if job.held_seq then
     entry = ready_member(job.held_seq, id)
     redis.call('HSET', record_key(id), 'seq', job.held_seq)
@@ -236,7 +258,7 @@ local function return_jobs_of_key(K, meta, key, budget, is_busy)
       unpack(read_record(id, 'waits', 'seq', 'key_limit', 'priority', 'type') or {})
     if state == 'scheduled' and waits == 'key' and ready_member(seq, id) == entry then
       local limit = key_limit_of(meta, own_limit)
-      if limit and used >= limit then
+      if limit and used >= limit and not has_kept_slot(id, key) then
         break
       end
       used, start = used + 1, start and start + interval

@@ -2,18 +2,10 @@
 -- A child of a step holds its parent's wait, and a parent holds its children and its open approval.
 -- uses records, fairness, batch, waiters, children
 
--- Returns the other live job that holds a unique key, or nil. A deleted or ended job does not block the key.
-local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
-
+-- Returns the other live job that holds a unique key, or nil.
 local function unique_holder(id, unique_key)
   local holder = redis.call('GET', PREFIX .. 'unique:' .. unique_key)
-  if holder and holder ~= id then
-    local record = read_record(holder)
-    if record and not ENDED[record[1]] then
-      return holder
-    end
-  end
-  return nil
+  return holder and holder ~= id and is_live(holder) and holder or nil
 end
 
 -- Gives a unique key to a job, for `ttl` from its due time or from now. A damaged `ttl` counts as one day, because an
@@ -28,8 +20,9 @@ end
 
 -- Call it before a job that has not ended changes to the state `to`, or is `moved` to another queue.
 local function free_resources(id, to)
-  leave_key(id)
-  if not ENDED[to] and to ~= 'moved' then
+  local is_final = ENDED[to] or to == 'moved'
+  leave_key(id, is_final)
+  if not is_final then
     return
   end
   local waiters, unique_key, schedule, batch, home, reply_as, step = unpack(redis.call('HMGET', record_key(id), 'waiters',

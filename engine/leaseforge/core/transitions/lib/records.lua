@@ -98,6 +98,15 @@ local function read_record(id, ...)
   return values
 end
 
+local ENDED = { completed = true, cancelled = true, dead = true, deleted = true }
+
+-- Returns whether a job runs or may still start. Only a live job blocks others. An expired job is not live, although
+-- it keeps its state until a claim reaches it.
+local function is_live(id)
+  local job = read_record(id, 'expires_at')
+  return job ~= nil and not ENDED[job[1]] and (job[1] == 'running' or deadline_of(job[2]) > NOW)
+end
+
 -- A payload up to this size is a field of the record, which saves a key. Redis stores a hash compactly only if no value
 -- is longer, so other payloads are in the key `job:<id>:in`.
 local SMALL_PAYLOAD = 64

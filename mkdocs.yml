@@ -33,42 +33,42 @@ markdown_extensions:
 nav:
   - Home: README.md
   - Start:
-      - Quick start: quickstart.md
-      - Migrating from another queue: migrating.md
+      - Quick start: tutorial.md
+      - Migrating from another queue: guides/migrating.md
   - Tasks:
-      - Writing tasks: tasks.md
-      - Steps: steps.md
-      - Schedules: schedules.md
-      - Batches: batches.md
-      - Fairness: fairness.md
+      - Writing tasks: guides/tasks.md
+      - Steps: guides/steps.md
+      - Schedules: guides/schedules.md
+      - Batches: guides/batches.md
+      - Fairness: guides/fairness.md
   - Enqueue:
-      - Python client: client.md
-      - Web frameworks: frameworks.md
-      - Control API: api.md
-      - gRPC: grpc.md
-      - Command line: cli.md
+      - Python client: guides/client.md
+      - Web frameworks: guides/frameworks.md
+      - Control API: reference/api.md
+      - gRPC: reference/grpc.md
+      - Command line: reference/cli.md
   - Operate:
-      - Console: console.md
-      - Search: search.md
-      - Incidents and alerts: alerts.md
-      - Tracing: tracing.md
+      - Console: operations/console.md
+      - Search: operations/search.md
+      - Incidents and alerts: operations/alerts.md
+      - Tracing: operations/tracing.md
       - Runbook: runbook.md
   - Deploy:
-      - One machine: one-machine.md
-      - Containers: containers.md
-      - Kubernetes: kubernetes.md
-      - Redis in production: redis.md
-      - Postgres journal: journal.md
-      - Security: security.md
+      - One machine: operations/one-machine.md
+      - Containers: operations/containers.md
+      - Kubernetes: operations/kubernetes.md
+      - Redis in production: operations/redis.md
+      - Postgres journal: operations/journal.md
+      - Security: operations/security.md
       - Upgrade and backup: upgrading.md
   - Reference:
-      - Guarantees: guarantees.md
-      - Performance: performance.md
-      - Configuration: configuration.md
-      - Metrics: metrics.md
-      - Log events: events.md
-      - Redis layout: redis-layout.md
+      - Guarantees: reference/guarantees.md
+      - Performance: reference/performance.md
+      - Configuration: reference/configuration.md
+      - Metrics: reference/metrics.md
+      - Log events: reference/events.md
+      - Redis layout: internals/redis-layout.md
   - Contributing:
-      - Architecture: architecture.md
+      - Architecture: internals/architecture.md
       - Contributing: repository/CONTRIBUTING.md
       - Changelog: repository/CHANGELOG.md

@@ -1,4 +1,4 @@
-"""Takes the pictures that README.md and docs/console.md show: `make screenshots`.
+"""Takes the pictures that README.md and docs/operations/console.md show: `make screenshots`.
 
 The overview, Leases, Delayed and the steps show the demo of `make run`. The others need a week of sample data.
 Compresses the pictures if pngquant is installed.

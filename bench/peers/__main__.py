@@ -1,4 +1,4 @@
-"""The command behind `make bench-peers`. docs/performance.md describes the method."""
+"""The command behind `make bench-peers`. docs/reference/performance.md describes the method."""
 
 import os
 import time

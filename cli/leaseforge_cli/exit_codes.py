@@ -8,7 +8,7 @@ from leaseforge.model.packages import install_command
 
 
 class ExitCode(IntEnum):
-    """Exit codes of `leaseforge`, described in docs/configuration.md."""
+    """Exit codes of `leaseforge`, described in docs/reference/configuration.md."""
 
     OK = 0
     FAILED = 1

@@ -76,7 +76,7 @@ class LazyGroup(click.Group):
 def leaseforge() -> None:
     """Background jobs on Redis, with a web console.
 
-    Commands read LEASEFORGE_... variables (see docs/configuration.md). Options override them.
+    Commands read LEASEFORGE_... variables (see docs/reference/configuration.md). Options override them.
     """
 
 

@@ -1,4 +1,4 @@
-# An example that adds your web application, with the Redis user for producers (docs/containers.md).
+# An example that adds your web application, with the Redis user for producers (docs/operations/containers.md).
 services:
   application:
     image: my-application:1

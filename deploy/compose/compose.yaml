@@ -1,5 +1,5 @@
 # Leaseforge on one machine: Redis, a server, workers. `./make-secrets` once, then `docker compose up --build --detach`.
-# docs/containers.md explains it, `settings.example` lists what may be changed. Profiles: grpc, migrate, tracing, monitoring, sso.
+# docs/operations/containers.md explains it, `settings.example` lists what may be changed. Profiles: grpc, migrate, tracing, monitoring, sso.
 name: leaseforge
 
 x-defaults: &defaults
@@ -32,7 +32,7 @@ x-server: &server
   <<: *process
   image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc2}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
-  # Further settings of docs/configuration.md, such as LEASEFORGE_WEB_URL or LEASEFORGE_OIDC_ISSUER, one a line.
+  # Further settings of docs/reference/configuration.md, such as LEASEFORGE_WEB_URL or LEASEFORGE_OIDC_ISSUER, one a line.
   env_file: [{path: server.env, required: false}]
   secrets: [redis_url_server, metrics_token, auth_secret, admin_password]
   healthcheck: &server-health
@@ -86,7 +86,7 @@ services:
         PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
     environment:
       <<: *server-environment
-    # Plain http is for this machine's own browsers; others come through a proxy with https (docs/one-machine.md).
+    # Plain http is for this machine's own browsers; others come through a proxy with https (docs/operations/one-machine.md).
     ports: ["${LEASEFORGE_BIND:-127.0.0.1}:${LEASEFORGE_PORT:-8080}:8080"]
 
   worker:
@@ -140,7 +140,7 @@ services:
       LEASEFORGE_GATEWAY_ADDR: :50051
       LEASEFORGE_METRICS_ADDR: :8083
     secrets: [redis_url_gateway, metrics_token, auth_secret]
-    # Without TLS, so for programs on this machine. docs/containers.md shows how to add a certificate.
+    # Without TLS, so for programs on this machine. docs/operations/containers.md shows how to add a certificate.
     ports: ["${LEASEFORGE_GATEWAY_BIND:-127.0.0.1}:${LEASEFORGE_GATEWAY_PORT:-50051}:50051"]
     healthcheck:
       <<: *server-health

@@ -1,4 +1,4 @@
-# The Postgres journal (docs/journal.md): a Postgres, and the server that copies jobs to it.
+# The Postgres journal (docs/operations/journal.md): a Postgres, and the server that copies jobs to it.
 # docker compose --file compose.yaml --file journal.yaml up --detach
 services:
   server:

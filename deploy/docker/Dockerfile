@@ -1,5 +1,5 @@
 # Leaseforge's images, one target a process: `server` and `worker`. Nothing of it needs a shell, a root user or a
-# writable root file system once it is built. docs/containers.md tells how to build, extend and run them.
+# writable root file system once it is built. docs/operations/containers.md tells how to build, extend and run them.
 
 # A name is enough to try it; a release names its base by digest: --build-arg PYTHON_IMAGE=python@sha256:...
 ARG PYTHON_IMAGE=python:3.13-slim-bookworm

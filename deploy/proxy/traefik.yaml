@@ -1,5 +1,5 @@
 # Leaseforge behind Traefik: its dynamic configuration, one of the files in the directory traefik-static.yaml names.
-# docs/one-machine.md says what the server has to be told.
+# docs/operations/one-machine.md says what the server has to be told.
 
 http:
   routers:

@@ -1,4 +1,4 @@
-"""docs/api.md says what the server does: its routes with their permissions, and its errors."""
+"""docs/reference/api.md says what the server does: its routes with their permissions, and its errors."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.route_access import ANY_IDENTITY, AUTH, PERMISSION
 from tests.api.test_routes import API, ROUTES, Route
 
-DOCUMENT = (Path(__file__).parents[2] / "docs" / "api.md").read_text("utf-8")
+DOCUMENT = (Path(__file__).parents[2] / "docs" / "reference/api.md").read_text("utf-8")
 
 
 def way_in(route: Route) -> str:
@@ -37,7 +37,7 @@ def test_every_kind_of_problem_is_listed_with_its_status() -> None:
 
 
 def test_every_role_is_listed() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "security.md").read_text("utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "operations/security.md").read_text("utf-8")
     section = page.partition("\n## Roles")[2].partition("\n## ")[0]
 
     assert re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE) == list(Role)

@@ -15,7 +15,7 @@ from leaseforge.store.sync_store import SyncStore
 from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 
-PAGE = (Path(__file__).parents[2] / "docs" / "performance.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[2] / "docs" / "reference/performance.md").read_text("utf-8")
 MOST_BYTES = 700
 
 

@@ -1,10 +1,10 @@
-"""docs/architecture.md names files that exist."""
+"""docs/internals/architecture.md names files that exist."""
 
 import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "internals/architecture.md").read_text(encoding="utf-8")
 
 
 def test_every_path_in_the_architecture_page_exists() -> None:

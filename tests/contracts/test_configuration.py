@@ -1,4 +1,4 @@
-"""docs/configuration.md says what the code reads: every setting, its default, who reads it, whether it is a secret."""
+"""The page of settings says what the code reads: every setting, its default, who reads it, whether it is a secret."""
 
 import dataclasses
 import importlib
@@ -21,7 +21,7 @@ from leaseforge.model.config import Setting, declared_settings
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_worker.running.queue_order import QueueSelection
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "configuration.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference/configuration.md"
 PACKAGES = (
     leaseforge,
     leaseforge_api,
@@ -137,7 +137,7 @@ def test_every_exit_code_is_documented() -> None:
 
 
 def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
-    text = DOCUMENT.with_name("migrating.md").read_text(encoding="utf-8")
+    text = (DOCUMENT.parents[1] / "guides/migrating.md").read_text(encoding="utf-8")
     mapped = set(re.findall(r"LEASEFORGE_\w+", text.split("## TaskForge")[1]))
 
     assert mapped <= set(declarations())
@@ -146,7 +146,7 @@ def test_names_of_both_forerunners_lead_to_settings_that_exist() -> None:
 
 
 def test_the_worker_processes_of_the_example_leave_the_ports_of_gateway_and_journal_free() -> None:
-    page = DOCUMENT.with_name("one-machine.md").read_text("utf-8")
+    page = (DOCUMENT.parents[1] / "operations/one-machine.md").read_text("utf-8")
     first = int(re.findall(r"LEASEFORGE_METRICS_ADDR=[\d.]+:(\d+)", page)[0])
     processes = int(re.findall(r"--processes (\d+)", page)[0])
 

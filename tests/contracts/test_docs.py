@@ -82,14 +82,16 @@ def unknown_make_targets(page: Path) -> Iterator[str]:
 
 def unknown_settings(page: Path) -> Iterator[str]:
     name = r"\b(LEASEFORGE_[A-Z_]*?[A-Z])(?:_FILE)?\b"
-    known = read("docs/configuration.md") + read("deploy/compose/compose.yaml") + read("Makefile")
+    known = read("docs/reference/configuration.md") + read("deploy/compose/compose.yaml") + read("Makefile")
     yield from set(re.findall(name, read(page))) - set(re.findall(name, known))
 
 
 def unknown_metrics(page: Path) -> Iterator[str]:
     name = r"\b(leaseforge_\w*?[a-z])(?:_bucket|_count|_sum)?\b"
     not_metrics = {folder.name for folder in ROOT.glob("*/leaseforge_*")} | {"leaseforge_client", "leaseforge_url"}
-    yield from set(re.findall(name, read(page))) - set(re.findall(name, read("docs/metrics.md"))) - not_metrics
+    yield from (
+        set(re.findall(name, read(page))) - set(re.findall(name, read("docs/reference/metrics.md"))) - not_metrics
+    )
 
 
 def unknown_routes(page: Path) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""The clients in docs/grpc.md work as printed."""
+"""The clients in docs/reference/grpc.md work as printed."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from tests.support.leaseforge_processes import PASSWORD, SharedServer, start_gat
 from tests.support.node import NODE_PACKAGES, find_node
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "grpc.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "reference/grpc.md").read_text(encoding="utf-8")
 JOB_COMPLETED = r"^\S{36} QUEUED\n(?:.*\n)*completed \{\"order\": ?%d\}\n$"
 
 pytestmark = pytest.mark.system

@@ -21,7 +21,7 @@ from tests.support.programs import find_program
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
-QUICKSTART = (ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8")
+QUICKSTART = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 
 pytestmark = pytest.mark.timeout(240)
 

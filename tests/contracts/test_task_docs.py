@@ -12,7 +12,7 @@ from leaseforge.client.default import redirect_to
 from leaseforge.model.job_request import SharedOptions
 from tests.support import eventually_sync
 
-PAGE = (Path(__file__).parents[2] / "docs" / "tasks.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs" / "guides/tasks.md").read_text(encoding="utf-8")
 
 
 def section(title: str) -> str:
@@ -26,7 +26,7 @@ def first_column(text: str) -> list[str]:
 def test_its_lines_run(redis_url: str) -> None:
     lines: dict[str, Any] = {}
     for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL):
-        exec(compile(block, "docs/tasks.md", "exec"), lines)
+        exec(compile(block, "docs/guides/tasks.md", "exec"), lines)
 
     with redirect_to(redis_url):
         lines.pop("test_a_delayed_order_is_confirmed")(redis_url)

@@ -1,4 +1,4 @@
-"""Lines of docs/containers.md that people paste, run against a docker whose Redis is a process of this machine."""
+"""Lines of containers.md that people paste, run against a docker whose Redis is a process of this machine."""
 
 import os
 import re
@@ -18,7 +18,7 @@ from tests.support.servers import chosen_binary
 
 pytestmark = pytest.mark.system
 
-PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("containers.md", "upgrading.md"))
+PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("operations/containers.md", "upgrading.md"))
 # `stop` and `start` are for Redis here; `run` runs what the container would, on the folder that is its volume.
 DOCKER = """#!/bin/sh
 set -eu

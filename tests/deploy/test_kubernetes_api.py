@@ -88,7 +88,9 @@ def test_the_namespace_refuses_a_pod_that_is_not_restricted(kubernetes: ControlP
 
 
 def test_the_printed_command_removes_the_autoscaler_that_would_block_keda(kubernetes: ControlPlane) -> None:
-    [command] = re.findall(r"^kubectl (.* delete hpa .*)$", (ROOT / "docs/kubernetes.md").read_text("utf-8"), re.M)
+    [command] = re.findall(
+        r"^kubectl (.* delete hpa .*)$", (ROOT / "docs/operations/kubernetes.md").read_text("utf-8"), re.M
+    )
     autoscalers = ("get", "hpa", f"--namespace={NAMESPACE}")
     kubernetes.apply(rendered("prod"))
     kubernetes.apply(rendered("prod, scaled by what waits"))

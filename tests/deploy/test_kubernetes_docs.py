@@ -1,4 +1,4 @@
-"""What people paste from docs/kubernetes.md: commands, run against a kubectl that has one Secret, and manifests."""
+"""What people paste from kubernetes.md: commands, run against a kubectl that has one Secret, and manifests."""
 
 import os
 import re
@@ -27,7 +27,7 @@ from tests.support.programs import find_program
 
 pytestmark = pytest.mark.system
 
-PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("kubernetes.md", "upgrading.md"))
+PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("operations/kubernetes.md", "upgrading.md"))
 # `create --dry-run` is the real one's work: it asks no cluster.
 KUBECTL = """#!/bin/sh
 shift 2

@@ -96,7 +96,7 @@ def test_workers_follow_their_own_work(promtool, tmp_path: Path, series, pods, d
 
 
 def test_the_queries_use_documented_metrics() -> None:
-    page = (ROOT / "docs" / "metrics.md").read_text("utf-8")
+    page = (ROOT / "docs" / "reference/metrics.md").read_text("utf-8")
     names = {name for each in TRIGGERS.values() for name in re.findall(r"leaseforge_\w+", each["metadata"]["query"])}
 
     assert {name for name in names if f"| `{name}` |" not in page} == set()

@@ -267,7 +267,7 @@ def test_an_overlay_without_the_traefik_component_keeps_ingress_nginx(tmp_path: 
 
 
 def test_a_folder_that_is_named_in_the_docs_is_one_to_apply() -> None:
-    pages = [KUBERNETES / "README.md", ROOT / "docs" / "kubernetes.md", ROOT / "README.md"]
+    pages = [KUBERNETES / "README.md", ROOT / "docs" / "operations/kubernetes.md", ROOT / "README.md"]
     folders = {
         folder for page in pages for folder in re.findall(r"apply -k (deploy/kubernetes/\S+)", page.read_text("utf-8"))
     }

@@ -136,7 +136,7 @@ def test_settings_are_ones_the_processes_understand(variant: str, tmp_path: Path
     of_user = {"leaseforge-journal": {"postgres-url": "postgresql://leaseforge@postgres.example.com/leaseforge"}}
     secrets = {**decoded(make_secrets().stdout), **of_user}
     put_secrets(manifests, "leaseforge-server", secrets, tmp_path)
-    known = (ROOT / "docs" / "configuration.md").read_text("utf-8")
+    known = (ROOT / "docs" / "reference/configuration.md").read_text("utf-8")
 
     server = settings_of(manifests, "leaseforge-server", tmp_path)
     worker = settings_of(manifests, "leaseforge-worker", tmp_path)
@@ -309,7 +309,7 @@ def test_redis_answers_its_probe_and_lets_nobody_else_in(installation: Installat
 
 
 def test_the_first_administrator_is_made_in_a_pod_and_jobs_are_run(installation: Installation) -> None:
-    page = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
+    page = (ROOT / "docs" / "operations/kubernetes.md").read_text("utf-8")
     [command] = re.findall(r"exec deploy/leaseforge-server -- leaseforge (users create .+)$", page, re.MULTILINE)
     made = installation.run(*command.split())
     assert made.returncode == ExitCode.OK, made.stderr

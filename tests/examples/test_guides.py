@@ -1,4 +1,4 @@
-"""The programs in docs/quickstart.md, docs/schedules.md, docs/frameworks.md and docs/migrating.md run as printed."""
+"""The programs in tutorial.md, schedules.md, frameworks.md and migrating.md run as printed."""
 
 import importlib
 import json
@@ -19,7 +19,9 @@ from tests.support import eventually_sync, free_port
 from tests.support.processes import StartProcess
 
 DOCS = Path(__file__).parents[2] / "docs"
-GUIDES = "".join((DOCS / page).read_text("utf-8") for page in ("quickstart.md", "frameworks.md", "migrating.md"))
+GUIDES = "".join(
+    (DOCS / page).read_text("utf-8") for page in ("tutorial.md", "guides/frameworks.md", "guides/migrating.md")
+)
 ORDER = {"number": 7, "customer": "ada"}
 
 DJANGO_SETTINGS = """
@@ -98,7 +100,7 @@ def test_quick_start_charges_an_order_and_a_batch(
 
 def test_schedules_guide_runs(redis_url: str) -> None:
     names: dict[str, Any] = {}
-    for block in re.findall(r"```python\n(.*?)```", (DOCS / "schedules.md").read_text("utf-8"), re.DOTALL):
+    for block in re.findall(r"```python\n(.*?)```", (DOCS / "guides/schedules.md").read_text("utf-8"), re.DOTALL):
         exec(block, names)
 
     with Client(redis_url) as client:

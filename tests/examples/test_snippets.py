@@ -56,7 +56,7 @@ def client(redis_url: str) -> Iterator[Client]:
 def test_client_guide_enqueues_and_waits(
     client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    get_result, enqueue, watch, _ = sources("client.md", "python")
+    get_result, enqueue, watch, _ = sources("guides/client.md", "python")
     monkeypatch.setitem(sys.modules, "shop", sys.modules[__name__])
 
     with redirect_to(redis_url), Worker([charge]):
@@ -82,11 +82,11 @@ def test_client_guide_retries_in_bulk(api_server: SharedServer) -> None:
         client.enqueue(charge, Order(7, "acme"), tags=["customer:acme"])
         Worker([charge], redis_url=api_server.redis_url).run_until_idle()
 
-        assert run(sources("client.md", "python")[-1], client=client)["operation"].counts.done == 1
+        assert run(sources("guides/client.md", "python")[-1], client=client)["operation"].counts.done == 1
 
 
 def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
-    declare, print_family = sources("search.md", "python")
+    declare, print_family = sources("operations/search.md", "python")
     client.enqueue(run(declare, Payment=Payment)["charge_card"], Payment(4711, "ada"))
 
     [job] = client.jobs("order:4711")
@@ -96,7 +96,7 @@ def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.
 
 
 def test_fairness_guide_gives_a_job_its_key(client: Client) -> None:
-    [declare] = sources("fairness.md", "python")
+    [declare] = sources("guides/fairness.md", "python")
 
     ref = client.enqueue(run(declare, Order=Order)["charge"], Order(7, "ada"))
 
@@ -104,7 +104,7 @@ def test_fairness_guide_gives_a_job_its_key(client: Client) -> None:
 
 
 def test_tracing_guide_enqueues_a_follow_up() -> None:
-    [declare] = sources("tracing.md", "python")
+    [declare] = sources("operations/tracing.md", "python")
 
     assert [job.type for job in run_task(run(declare)["charge"], {}).follow_ups] == ["send_receipt"]
 
@@ -112,7 +112,7 @@ def test_tracing_guide_enqueues_a_follow_up() -> None:
 @pytest.mark.system
 def test_api_commands_work(api_server: SharedServer, tmp_path: Path) -> None:
     find_program("curl")
-    [enqueue] = sources("api.md", "sh")
+    [enqueue] = sources("reference/api.md", "sh")
     enqueue = enqueue.replace("http://127.0.0.1:8080", api_server.process.url).replace("...", PASSWORD)
 
     output = subprocess.check_output(

@@ -1,4 +1,4 @@
-"""The example of a chord, and the programs in docs/steps.md."""
+"""The example of a chord, and the programs in docs/guides/steps.md."""
 
 from types import SimpleNamespace
 
@@ -16,7 +16,7 @@ def test_chord_example_merges_the_results_of_its_children_on_one_slot(redis_url)
 
 
 def test_guide_runs_as_printed(redis_url):
-    order, signal, test = sources("steps.md", "python")
+    order, signal, test = sources("guides/steps.md", "python")
     names = {}
     exec(order, names)
     exec(test, names)

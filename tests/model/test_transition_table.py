@@ -1,4 +1,4 @@
-"""The transition table against what is written in docs/architecture.md, and against what the real scripts do."""
+"""The transition table against what is written in architecture.md, and against what the real scripts do."""
 
 import re
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from tests.support.live_queue import LiveQueue
 
 WITHOUT_ENTRY = {Event.PROMOTE, Event.CLAIM, Event.REPEAT_LAST_CLAIM, Event.RENEW, Event.TRIM}
 """A restored job is promoted and claimed again, and Postgres keeps ended jobs for longer than Redis."""
-PAGE = Path("docs/architecture.md").read_text("utf-8")
+PAGE = Path("docs/internals/architecture.md").read_text("utf-8")
 SIDEWAYS = frozenset({Effect.NEW_LEASE, Effect.ASK_STOP})
 """Effects that are an arrow of their own, from a state to itself."""
 

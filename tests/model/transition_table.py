@@ -1,6 +1,6 @@
 """Every transition of a job as data: event and state -> state, on what conditions, what it answers and charges.
 
-The search (search.py) walks it, docs/architecture.md and the real scripts are compared with it.
+The search (search.py) walks it, docs/internals/architecture.md and the real scripts are compared with it.
 """
 
 from collections.abc import Iterable

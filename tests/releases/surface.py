@@ -205,7 +205,7 @@ def grpc_fields():
 
 def metrics():
     """Reads the tables of the manual, which other tests compare with what the processes publish."""
-    text = (ROOT / "docs/metrics.md").read_text("utf-8")
+    text = "".join(page.read_text("utf-8") for page in (ROOT / "docs").rglob("metrics.md"))
     for cell in re.findall(r"^\| (`leaseforge_[^|]*)\|", text, re.MULTILINE):
         yield from re.findall(r"leaseforge_\w+", cell)
 

@@ -49,7 +49,7 @@ def test_only_a_member_can_add_members() -> None:
 
 
 def test_the_code_in_the_guide_runs(redis_url: str) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "batches.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "guides/batches.md").read_text(encoding="utf-8")
     guide: dict[str, Any] = {}
     exec("".join(re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)), guide)
 

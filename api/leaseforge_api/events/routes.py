@@ -59,7 +59,7 @@ async def watch(
     """Sends changes as server-sent events until the server stops or the token is no longer valid.
 
     The stream starts with the current state of everything, or continues after `Last-Event-ID`. With `job` it has the
-    current state and all changes of this job until it ends. docs/api.md lists the events.
+    current state and all changes of this job until it ends. docs/reference/api.md lists the events.
     """
     content: AsyncIterator[bytes]
     if job is None:

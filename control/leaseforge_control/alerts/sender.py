@@ -125,7 +125,9 @@ class AlertSender:
         with suppress(ValueError, TypeError):
             plugin = Apprise.instantiate(f"{destination.address}?{query}".rstrip("?"), asset=asset)
         if plugin is None:
-            raise DestinationError(f"this is not a complete {destination.service} URL: compare it with docs/alerts.md")
+            raise DestinationError(
+                f"this is not a complete {destination.service} URL: compare it with docs/operations/alerts.md"
+            )
         if destination.path:
             plugin.fullpath = destination.path
         if destination.query:

@@ -1,4 +1,4 @@
-"""Clients that enqueue and manage jobs (docs/client.md).
+"""Clients that enqueue and manage jobs (docs/guides/client.md).
 
 The logic of each method is written once, as a plan in `plans.py` or `results.py`. `Client` and `AsyncClient` only run
 the plans. Both spell out every method, so that editors, type checkers, `help()` and mocks see real signatures.

@@ -1,4 +1,4 @@
-"""Leaseforge in a Django project: an app, and a backend for Django's tasks framework. See docs/frameworks.md."""
+"""Leaseforge in a Django project: an app, and a backend for Django's tasks framework. See docs/guides/frameworks.md."""
 
 from typing import TYPE_CHECKING, Any
 

@@ -30,7 +30,7 @@ class Durability(StrEnum):
     REPLICATED = "replicated"
     """In Redis and one replica."""
     JOURNAL = "journal"
-    """In Redis and in Postgres. Requires the journal (docs/journal.md)."""
+    """In Redis and in Postgres. Requires the journal (docs/operations/journal.md)."""
 
 
 class SharedOptions(TypedDict, total=False):

@@ -1,4 +1,4 @@
-"""The search language: `order:4711 state:failed -type:send_mail`. See docs/search.md."""
+"""The search language: `order:4711 state:failed -type:send_mail`. See docs/operations/search.md."""
 
 import re
 from collections.abc import Iterable, Iterator

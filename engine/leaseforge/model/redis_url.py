@@ -30,7 +30,7 @@ class RedisUrl:
     Sentinel: sentinel://[user:pass@]host:port,host:port/service?db=0, sentinels:// for TLS
     Cluster: cluster://host:port,host:port, clusters:// for TLS
 
-    docs/redis.md lists the query options.
+    docs/operations/redis.md lists the query options.
     """
 
     kind: str

@@ -20,7 +20,7 @@ from tests.support import OwnServer, eventually, free_port
 from tests.support.proxy import Proxy
 
 SERVICE = "queue.v1.QueueService"
-METRICS = Path(__file__).parents[3] / "docs" / "metrics.md"
+METRICS = Path(__file__).parents[3] / "docs" / "reference/metrics.md"
 
 
 async def test_health_and_readiness_follow_redis(server: OwnServer, redis_url: str) -> None:

@@ -1,4 +1,4 @@
-"""The restore drill of docs/journal.md, as printed."""
+"""The restore drill of docs/operations/journal.md, as printed."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from tests.support import unavailable
 from tests.support.leaseforge_processes import ROOT
 from tests.support.processes import StartProcess
 
-PAGE = (ROOT / "docs" / "journal.md").read_text("utf-8")
+PAGE = (ROOT / "docs" / "operations/journal.md").read_text("utf-8")
 END_BACKGROUND_JOBS = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
 """Otherwise a failed drill leaves a worker on the Redis of later tests."""
 

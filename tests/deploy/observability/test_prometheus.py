@@ -107,7 +107,7 @@ def test_names_callers_chose_make_no_series(installation: Installation) -> None:
         assert "canary" not in page
 
 
-# What each table of docs/metrics.md is about, by its heading.
+# What each table of docs/reference/metrics.md is about, by its heading.
 HEADINGS = {
     "server": "Of the installation (servers)|Of a server process|Of any process",
     "worker": "Of a worker process|Of any process",
@@ -117,7 +117,7 @@ HEADINGS = {
 
 def documented(headings: str) -> dict[str, tuple[str, frozenset[str]]]:
     """Type and labels of each family in the sections with these headings."""
-    sections = re.split(r"^## ", (ROOT / "docs" / "metrics.md").read_text("utf-8"), flags=re.MULTILINE)
+    sections = re.split(r"^## ", (ROOT / "docs" / "reference/metrics.md").read_text("utf-8"), flags=re.MULTILINE)
     rows: dict[str, tuple[str, frozenset[str]]] = {}
     for section in sections:
         if section.partition("\n")[0] in headings.split("|"):

@@ -75,7 +75,7 @@ def test_a_page_says_what_it_means_where_to_look_what_to_do_and_whom_to_wake(pat
     for command in re.findall(r"^leaseforge ([a-z-]+(?: [a-z-]+)?)", text, re.MULTILINE):
         assert command.split()[0] in COMMANDS, f"there is no `leaseforge {command}`"
     for name in re.findall(r"`((?:leaseforge)_\w+)`", text):
-        assert f"`{name}`" in (ROOT / "docs" / "metrics.md").read_text("utf-8"), name
+        assert f"`{name}`" in (ROOT / "docs" / "reference/metrics.md").read_text("utf-8"), name
 
 
 def panels() -> list[dict[str, Any]]:
@@ -117,7 +117,7 @@ def test_sums_over_servers_are_taken_of_the_maximum() -> None:
 
 
 def _section(heading: str) -> str:
-    text = (ROOT / "docs" / "metrics.md").read_text("utf-8")
+    text = (ROOT / "docs" / "reference/metrics.md").read_text("utf-8")
     return text.partition(f"## {heading}")[2].partition("\n## ")[0]
 
 
@@ -129,7 +129,7 @@ def test_provisioning_files_are_of_the_version_grafana_reads(path: Path) -> None
 
 
 DOCUMENTS = [
-    *(ROOT / "docs" / name for name in ("metrics.md", "events.md", "runbook.md")),
+    *(ROOT / "docs" / name for name in ("reference/metrics.md", "reference/events.md", "runbook.md")),
     *sorted(RUNBOOK.glob("*.md")),
     DEPLOY / "README.md",
 ]

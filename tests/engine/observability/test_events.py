@@ -1,4 +1,4 @@
-"""docs/events.md says what is logged: every event, at which level, with which fields; and code logs nothing else."""
+"""events.md says what is logged: every event, at which level, with which fields; and code logs nothing else."""
 
 import ast
 import re
@@ -9,7 +9,7 @@ from pathlib import Path
 from leaseforge.observability import log_events
 
 ROOT = Path(__file__).parents[3]
-DOCUMENT = (ROOT / "docs" / "events.md").read_text("utf-8")
+DOCUMENT = (ROOT / "docs" / "reference/events.md").read_text("utf-8")
 LEVELS = {"debug": "debug", "info": "info", "warning": "warning", "error": "error", "exception": "error"}
 EVENTS = {name: value for name, value in vars(log_events).items() if name.isupper()}
 SOURCES = {

@@ -1,5 +1,5 @@
 # For ingress-nginx, so that overlays written for it keep working. The shipped overlays add components/traefik.
-# An overlay sets the host and the certificate. docs/one-machine.md lists what a proxy must do.
+# An overlay sets the host and the certificate. docs/operations/one-machine.md lists what a proxy must do.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

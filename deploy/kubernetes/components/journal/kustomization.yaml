@@ -1,4 +1,4 @@
-# The Postgres journal: servers copy jobs to the Postgres named by the Secret leaseforge-journal (docs/journal.md).
+# The Postgres journal: servers copy jobs to the Postgres named by the Secret leaseforge-journal (docs/operations/journal.md).
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

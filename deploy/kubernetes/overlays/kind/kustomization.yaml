@@ -1,4 +1,4 @@
-# All of it on one machine, with the demo tasks, at http://127.0.0.1:8080. docs/kubernetes.md has the commands.
+# All of it on one machine, with the demo tasks, at http://127.0.0.1:8080. docs/operations/kubernetes.md has the commands.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge

@@ -1,5 +1,5 @@
 # For production: a copy of this folder is yours. Put your names in place of example.com and of the addresses; the Secrets
-# are made in the cluster (docs/kubernetes.md), none is kept here. Redis is elsewhere and spoken to over TLS.
+# are made in the cluster (docs/operations/kubernetes.md), none is kept here. Redis is elsewhere and spoken to over TLS.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: leaseforge
@@ -22,7 +22,7 @@ images:
   - name: leaseforge-server
     newName: registry.example.com/leaseforge-server
     newTag: 1.0.0rc2
-  # Yours, made FROM leaseforge-worker (docs/containers.md).
+  # Yours, made FROM leaseforge-worker (docs/operations/containers.md).
   - name: leaseforge-worker
     newName: registry.example.com/mytasks-worker
     newTag: 1.0.0

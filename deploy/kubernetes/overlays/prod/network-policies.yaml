@@ -11,7 +11,7 @@ spec:
   policyTypes: [Egress]
   egress:
     - to:
-        # The addresses and ports of your Redis. docs/kubernetes.md lists the ports of managed services and Sentinels.
+        # The addresses and ports of your Redis. docs/operations/kubernetes.md lists the ports of managed services and Sentinels.
         - ipBlock:
             cidr: 10.20.0.0/24
       ports:
@@ -49,7 +49,7 @@ spec:
   policyTypes: [Egress]
   egress:
     - to:
-        # The addresses and ports of your Redis. docs/kubernetes.md lists the ports of managed services and Sentinels.
+        # The addresses and ports of your Redis. docs/operations/kubernetes.md lists the ports of managed services and Sentinels.
         - ipBlock:
             cidr: 10.20.0.0/24
       ports:

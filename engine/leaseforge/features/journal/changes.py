@@ -65,7 +65,7 @@ class Changes:
 class JobRecord:
     """All that Redis stores of a job, except its log and its ended attempts.
 
-    `fields` are those of the record in docs/redis-layout.md. A scheduled or retrying job also has the field `due_at`:
+    `fields` follow the record in docs/internals/redis-layout.md. A scheduled or retrying job also has `due_at`:
     Redis time in ms. `steps` has the fields of `job:<id>:steps`, and is None if the job never had a step or a signal.
     """
 

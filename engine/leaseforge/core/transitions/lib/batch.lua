@@ -1,7 +1,7 @@
 -- Counts the members of batches. A batch is named `<queue>/<id>` after its `then` job; that queue is its home.
 --
 -- Each queue counts its members in `batch:<name>`. Other queues report their counts to the home queue, which adds them
--- to its own. See docs/architecture.md.
+-- to its own. See docs/internals/architecture.md.
 -- uses records, notify
 -- flush 1 after count_member: if batch_changes then flush_batches() end
 

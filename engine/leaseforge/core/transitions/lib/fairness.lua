@@ -1,4 +1,4 @@
--- Turns, limits and pauses by key: see docs/fairness.md.
+-- Turns, limits and pauses by key: see docs/guides/fairness.md.
 --
 -- Turns change only the sequence with which a job enters `ready`. A job is held if its key is paused, has no free slot or
 -- has reached its rate: it waits in `scheduled`, and `held:<key>` keeps its place. `freed_keys` has one timer for each key

@@ -12,8 +12,8 @@ from functools import lru_cache
 import msgspec
 
 from leaseforge.model import redaction
-from leaseforge.model.masking import is_json
 from leaseforge.model.redaction import is_secret, redacted_text
+from leaseforge_control.masking import is_json
 
 MASK = "••••••"
 MAX_LINES = 400

@@ -13,7 +13,6 @@ from leaseforge.core.queries.watch import has_changed, watch_job
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ENDED, Job, NewJob, ResultCode
 from leaseforge.model.limits import MAX_BULK
-from leaseforge.model.masking import shown
 from leaseforge.store.async_store import Store
 from leaseforge_api.errors import error_message
 from leaseforge_api.grpc import queue_pb2 as messages
@@ -35,6 +34,7 @@ from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import content_size, run_sized
 from leaseforge_control.live.poller import TooManyStreams
+from leaseforge_control.masking import shown
 
 QUEUED = "QUEUED"
 MAX_STREAMS = 500

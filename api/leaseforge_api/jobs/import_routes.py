@@ -9,7 +9,6 @@ from litestar.params import JSONBody
 from msgspec import Meta, Struct
 
 from leaseforge.model import limits
-from leaseforge.model.exported_job import ExportedJob, import_job
 from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge_api.action_access import performs
 from leaseforge_api.jobs.requests import BulkResult, EnqueueManyResponse, convert_jobs
@@ -17,6 +16,7 @@ from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
+from leaseforge_control.jobs.exported_job import ExportedJob, import_job
 
 
 class ImportRequest(Struct, frozen=True, forbid_unknown_fields=True):

@@ -8,13 +8,13 @@ from msgspec.structs import replace
 from leaseforge.core.transitions.enqueue import due_ms
 from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
-from leaseforge.model.masking import MaskedText, shown
 from leaseforge_api import compat
 from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import can_view, limit_job, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.masking import MaskedText, shown
 
 _LISTED_FOR = {
     JobState.DEAD: Permission.DLQ_READ,

@@ -10,11 +10,11 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 from leaseforge.features.schedules.model import RunOutcome, ScheduleInfo, ScheduleRun
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import NewJob, to_ms
-from leaseforge.model.masking import MaskedText, shown
 from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64
+from leaseforge_control.masking import MaskedText, shown
 from leaseforge_control.schedules import next_runs
 
 # Names of fields in the engine, and in this API.

@@ -4,11 +4,11 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge.model.masking import shown
 from leaseforge.model.redaction import redacted_text
 from leaseforge.model.steps import OpenApproval, Step, StepError, StepKind, StepState
 from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none
 from leaseforge_api.jobs.schemas import Error, json_or_base64
+from leaseforge_control.masking import shown
 
 
 class SignalRequest(Struct, frozen=True, forbid_unknown_fields=True):

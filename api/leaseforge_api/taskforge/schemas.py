@@ -8,13 +8,13 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
 from leaseforge.model import limits
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.masking import shown
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.masking import shown
 
 DEFAULT_MAX_RETRIES = 3
 STATUS: Mapping[JobState, str] = {

@@ -10,7 +10,6 @@ import msgspec
 
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.exported_job import ExportedJob, import_job
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.json_depth import MAX_JSON_DEPTH
 from leaseforge.model.typed_text import trim
@@ -18,6 +17,7 @@ from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import count_of, progress_bar
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+from leaseforge_control.jobs.exported_job import ExportedJob, import_job
 
 MAX_LINE_LENGTH = 4 * 1024 * 1024
 MAX_PROBLEMS = 20

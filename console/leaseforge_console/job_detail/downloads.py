@@ -4,10 +4,10 @@ from dataclasses import dataclass
 
 import msgspec
 
-from leaseforge.model.masking import is_json
 from leaseforge.model.redaction import MASK
 from leaseforge_console.job_detail.json_text import without_secrets
 from leaseforge_console.payloads import mask_text
+from leaseforge_control.masking import is_json
 
 _JSON = ("json", "application/json")
 _TEXT = ("txt", "text/plain; charset=utf-8")

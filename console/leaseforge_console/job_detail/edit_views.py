@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.masking import is_json
 from leaseforge_console.filters import size
 from leaseforge_console.job_detail.diff import Changes, changes
 from leaseforge_console.job_detail.json_text import (
@@ -16,6 +15,7 @@ from leaseforge_console.job_detail.json_text import (
     without_new_secrets,
 )
 from leaseforge_console.payloads import mask_text, visible
+from leaseforge_control.masking import is_json
 
 MAX_BYTES = 256 * 1024
 """Browsers handle larger text fields badly."""

@@ -8,7 +8,6 @@ from datetime import datetime
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob
-from leaseforge.model.masking import is_json
 from leaseforge.model.times import parse_duration, parse_local_time
 from leaseforge.model.validation import JSON, is_job_id, new_job
 from leaseforge_console.filters import TIME_ZONE, size
@@ -17,6 +16,7 @@ from leaseforge_console.job_detail.json_text import Fault, find_json_error, pret
 from leaseforge_console.job_detail.payload_form import PayloadForm
 from leaseforge_console.payloads import MASK
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.masking import is_json
 
 TEXTS = (
     "queue",

@@ -19,14 +19,14 @@ from typing import Any, Literal
 import msgspec
 
 from leaseforge.features.search.export import export_jobs
-from leaseforge.model.exported_job import export_options
 from leaseforge.model.jobs import Job
-from leaseforge.model.masking import MaskedText, shown
 from leaseforge.model.query import JobQuery
 from leaseforge.store.async_store import Store
 from leaseforge_console.filters import iso
 from leaseforge_console.jobs.export_limits import SessionEnded, while_signed_in
+from leaseforge_control.jobs.exported_job import export_options
 from leaseforge_control.jobs.offload import content_size, run_sized
+from leaseforge_control.masking import MaskedText, shown
 
 MAX_JOBS = 100_000
 MAX_JOBS_WITH_PAYLOADS = 10_000

@@ -9,7 +9,6 @@ import msgspec
 from leaseforge.features.schedules.model import ScheduleInfo
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import NewJob, Seconds, to_ms
-from leaseforge.model.masking import is_json, shown
 from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
 from leaseforge.model.text import truncate
 from leaseforge.model.times import format_duration, parse_duration, parse_local_time
@@ -18,6 +17,7 @@ from leaseforge_console import edits
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData
 from leaseforge_console.schedules.views import MISSED, OVERLAP, ScheduleView
+from leaseforge_control.masking import is_json, shown
 
 
 @dataclass(slots=True)

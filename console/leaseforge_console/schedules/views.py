@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 from leaseforge.features.schedules.model import ScheduleInfo, SchedulePage
 from leaseforge.model.jobs import JobState, to_ms
-from leaseforge.model.masking import shown
 from leaseforge_console import charts
 from leaseforge_console.filters import local
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.masking import shown
 from leaseforge_control.schedules import next_runs
 
 PAGE_SIZE = 25

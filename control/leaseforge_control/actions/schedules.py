@@ -9,7 +9,6 @@ from leaseforge.model.errors import ScheduleNotFound
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.limits import MAX_PAGE
-from leaseforge.model.masking import is_json
 from leaseforge.model.schedule import Schedule
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
@@ -18,6 +17,7 @@ from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.instants import instant_or_none
+from leaseforge_control.masking import is_json
 
 
 async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Schedule) -> ScheduleInfo:

@@ -9,12 +9,12 @@ import pytest
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.model.exported_job import imported_id
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_console.jobs.export_file import Format, write_file
+from leaseforge_control.jobs.exported_job import imported_id
 from tests.cli.conftest import add
 
 pytestmark = pytest.mark.usefixtures("api")

@@ -5,8 +5,8 @@ import base64
 import msgspec
 import pytest
 
-from leaseforge.model.masking import shown
 from leaseforge.model.redaction import MASK
+from leaseforge_control.masking import shown
 
 
 def test_json_without_secrets_is_passed_on_byte_for_byte() -> None:

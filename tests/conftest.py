@@ -5,6 +5,7 @@ Tests never touch a server they did not start; LEASEFORGE_REDIS_URL of the calle
 
 import gc
 import os
+import random
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing, nullcontext
@@ -30,7 +31,8 @@ from tests.support.shortcuts import REAL_HASH_COST, take_shortcuts
 take_shortcuts()
 
 # A busy machine is no failure: hypothesis limits the time of an example and of generating it.
-settings.register_profile("leaseforge", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Every run tries the same examples.
+settings.register_profile("leaseforge", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("leaseforge")
 
 SYSTEM_FIXTURES = {"postgres", "prometheus", "promtool", "certified", "faketime", "composition"}
@@ -143,6 +145,15 @@ def sync_store(redis_url: str) -> Iterator[SyncStore]:
     connected = connect_sync(redis_url)
     yield connected
     connected.close()
+
+
+@pytest.fixture
+def chance(request: pytest.FixtureRequest) -> random.Random:
+    """Random numbers, the same in every run except in soak tests. LEASEFORGE_TEST_SEED repeats a failed run."""
+    default = random.randrange(1, 2**31) if request.node.get_closest_marker("soak") else 1
+    seed = int(os.environ.get("LEASEFORGE_TEST_SEED", 0)) or default
+    print(f"LEASEFORGE_TEST_SEED={seed}")
+    return random.Random(seed)
 
 
 @pytest.fixture

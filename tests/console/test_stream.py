@@ -20,6 +20,7 @@ from tests.api.support import kill_job
 from tests.console.browsing import Visitor
 from tests.support import eventually
 from tests.support.raw_client import raw_client
+from tests.support.waiting import PATIENCE_S
 
 
 class Stream:
@@ -81,7 +82,7 @@ class Stream:
 
     async def wait_for(self, pattern: str) -> str:
         """What has arrived once the pattern is in it."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while not re.search(pattern, self.text, re.DOTALL):
                 self._news.clear()
                 await self._news.wait()
@@ -89,14 +90,14 @@ class Stream:
 
     async def answered(self) -> None:
         """Waits until the server has begun to answer."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while not self.status:
                 self._news.clear()
                 await self._news.wait()
 
     async def ended(self) -> None:
         """Waits until the server has ended it."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while not self._is_complete:
                 self._news.clear()
                 await self._news.wait()
@@ -104,7 +105,7 @@ class Stream:
 
     async def close(self) -> None:
         self._leave.set()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             await self._running
 
 

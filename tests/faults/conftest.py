@@ -1,7 +1,5 @@
 """Fixtures of the fault tests."""
 
-import os
-import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,21 +11,6 @@ from tests.faults.produced import Produced
 from tests.faults.servers import FaultyServer
 from tests.faults.workers import Crew
 from tests.support.processes import Process
-
-
-@pytest.fixture
-def seed(request: pytest.FixtureRequest) -> int:
-    """Random in soak tests, otherwise fixed. Printed with a failure; LEASEFORGE_TEST_SEED repeats it."""
-    default = random.randrange(1, 2**31) if request.node.get_closest_marker("soak") else 1
-    chosen = int(os.environ.get("LEASEFORGE_TEST_SEED", 0)) or default
-    print(f"LEASEFORGE_TEST_SEED={chosen}")
-    return chosen
-
-
-@pytest.fixture
-def chance(seed: int) -> random.Random:
-    """Where a test leaves something to chance."""
-    return random.Random(seed)
 
 
 @pytest.fixture

@@ -24,10 +24,8 @@ UNFINISHED = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RET
 
 @pytest.mark.parametrize("times", [2, pytest.param(50, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])])
 def test_stopping_workers_under_load_loses_no_job_and_counts_no_failure(
-    processes: StartProcess, redis_url: str, tmp_path: Path, times: int
+    processes: StartProcess, redis_url: str, tmp_path: Path, times: int, chance: random.Random
 ) -> None:
-    seed = random.randrange(2**31)
-    chance = random.Random(seed)
     ledger, produced = Ledger(tmp_path), Produced()
     crew = Crew(processes, redis_url, ledger)
 
@@ -51,5 +49,5 @@ def test_stopping_workers_under_load_loses_no_job_and_counts_no_failure(
         jobs = list(line.jobs(JobState.COMPLETED))
 
     charged = [job.id for job in jobs if job.failures or job.recoveries or job.attempts != job.releases + 1]
-    assert charged == [], f"seed {seed}"
+    assert charged == []
     assert len(jobs) == len(produced.acknowledged) > 0

@@ -54,10 +54,14 @@ def started(tmp_path: Path) -> Iterator[StartedJobs]:
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize("jobs", [200, pytest.param(50_000, marks=[pytest.mark.soak, pytest.mark.timeout(7200)])])
 def test_every_job_starts_without_a_sweep_when_it_meets_a_worker_that_becomes_idle(
-    processes: StartProcess, redis_url: str, tmp_path: Path, started: StartedJobs, jobs: int, workers: int
+    processes: StartProcess,
+    redis_url: str,
+    tmp_path: Path,
+    started: StartedJobs,
+    jobs: int,
+    workers: int,
+    chance: random.Random,
 ) -> None:
-    seed = random.randrange(2**31)
-    chance = random.Random(seed)
     missed = enqueued = 0
     with LiveQueue(redis_url) as line:
         for queue in QUEUES:  # the first job of a queue also creates it
@@ -82,7 +86,7 @@ def test_every_job_starts_without_a_sweep_when_it_meets_a_worker_that_becomes_id
                 missed += missing
                 _sweep_until_started(line, started, missing)
 
-        assert missed == 0, f"seed {seed}: {missed} of {enqueued} jobs needed a sweep"
+        assert missed == 0, f"{missed} of {enqueued} jobs needed a sweep"
         assert count_requests(line.raw)["blpop"] > waits, "no job met a waiting worker: WINDOW_S is wrong"
 
 

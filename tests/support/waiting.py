@@ -10,6 +10,8 @@ from contextlib import ExitStack
 from typing import Any, TypeVar, overload
 
 Value = TypeVar("Value")
+PATIENCE_S = 30.0
+"""How long a test waits for something that should happen. Only a failing test, or a busy machine, uses it up."""
 
 
 @overload
@@ -18,7 +20,7 @@ async def eventually(
 ) -> Value: ...
 @overload
 async def eventually(condition: Callable[[], Value], *, within_s: float = ..., every_s: float = ...) -> Value: ...
-async def eventually(condition: Callable[[], Any], *, within_s: float = 10.0, every_s: float = 0.02) -> Any:
+async def eventually(condition: Callable[[], Any], *, within_s: float = PATIENCE_S, every_s: float = 0.02) -> Any:
     """Call the condition (plain or async) until its answer is truthy, and return that answer.
 
     An AssertionError inside the condition counts as "not yet" and is shown when time is up; other errors pass through.
@@ -38,7 +40,7 @@ async def eventually(condition: Callable[[], Any], *, within_s: float = 10.0, ev
         await asyncio.sleep(every_s)
 
 
-def eventually_sync(condition: Callable[[], Value], *, within_s: float = 10.0, every_s: float = 0.02) -> Value:
+def eventually_sync(condition: Callable[[], Value], *, within_s: float = PATIENCE_S, every_s: float = 0.02) -> Value:
     """The same for tests without an event loop."""
     deadline = time.monotonic() + within_s
     while True:

@@ -1,6 +1,7 @@
 """Ordinary Python that is hard on a worker. Most kinds exist as `def`, `async def` and isolated task."""
 
 import asyncio
+import inspect
 import multiprocessing
 import os
 import sys
@@ -16,7 +17,7 @@ TASKS = []
 
 def unruly(error_kind, *, modes=("def", "async", "isolated"), **options):
     def register(function):
-        is_async = asyncio.iscoroutinefunction(function)
+        is_async = inspect.iscoroutinefunction(function)
 
         async def on_loop(ctx):
             return function(ctx)

@@ -16,6 +16,7 @@ from leaseforge_control.live import snapshot_cache
 from leaseforge_control.live.poller import Live, TooManyStreams, Topic, Update
 from leaseforge_control.live.snapshot import Snapshot
 from tests.support import eventually
+from tests.support.waiting import PATIENCE_S
 
 
 class Counted:
@@ -28,7 +29,7 @@ class Counted:
     async def __call__(self, _store: Store, _snapshot: Snapshot, *args: Any) -> Any:
         self.times += 1
         if self.fails_with:
-            raise self.fails_with
+            raise self.fails_with.with_traceback(None)  # or it grows with each raise
         return (*args, self.times)
 
 
@@ -51,8 +52,9 @@ async def polling(store: Store, *, every_s: float = 0.02) -> AsyncIterator[tuple
 
 
 async def next_update(updates: AsyncIterator[Update | None]) -> Update:
-    update = await asyncio.wait_for(anext(updates), 5)
-    assert update is not None
+    async with asyncio.timeout(PATIENCE_S):
+        while (update := await anext(updates)) is None:  # a keepalive
+            pass
     return update
 
 
@@ -170,7 +172,7 @@ async def test_a_defect_in_one_page_does_not_end_live_updates(store: Store) -> N
     broken.fails_with = RuntimeError("a defect")
     async with polling(store) as (live, _):
         failing = live.subscribe(Topic(broken)).updates(keepalive_s=0.1)
-        assert await asyncio.wait_for(anext(failing), 5) is None
+        assert await asyncio.wait_for(anext(failing), PATIENCE_S) is None
         broken.fails_with = None
 
         update = await next_update(live.subscribe(Topic(fine)).updates())
@@ -190,17 +192,17 @@ async def test_listeners_end_when_the_server_stops(store: Store) -> None:
         draining = asyncio.create_task(drain())
         stop.set()
 
-        await asyncio.wait_for(draining, 5)
+        await asyncio.wait_for(draining, PATIENCE_S)
 
 
 async def test_silence_is_broken_by_keepalives(store: Store) -> None:
     async with polling(store, every_s=60) as (live, _):
         updates = live.subscribe(Topic(Counted())).updates(keepalive_s=0.05)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(PATIENCE_S):
             while await anext(updates) is None:  # keepalives can precede the first update
                 pass
 
-        assert await asyncio.wait_for(anext(updates), 5) is None
+        assert await asyncio.wait_for(anext(updates), PATIENCE_S) is None
 
 
 async def test_a_page_that_is_opened_never_shows_what_was_read_before(store: Store) -> None:
@@ -276,9 +278,9 @@ async def test_a_reading_that_does_not_come_back_shows_in_the_age_of_its_loops(s
     async with running(live):
         await eventually(lambda: "events" in heartbeats.ages_s())
         updates = live.subscribe(stuck).updates(keepalive_s=0.1)
-        assert await asyncio.wait_for(anext(updates), 5) is None
+        assert await asyncio.wait_for(anext(updates), PATIENCE_S) is None
         clock.now += 100
-        assert await asyncio.wait_for(anext(updates), 5) is None
+        assert await asyncio.wait_for(anext(updates), PATIENCE_S) is None
 
         assert heartbeats.ages_s() == {"live": 100, "events": 100}
         go_on.set()

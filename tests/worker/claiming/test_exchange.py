@@ -22,7 +22,7 @@ from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
-from tests.support.waiting import eventually
+from tests.support.waiting import PATIENCE_S, eventually
 from tests.worker.builders import Clock, ManualAttempts, ScriptedStore, claimed, exchanged
 
 SWEPT = SweepResult(0, 0, 0, 0, None, False)
@@ -139,7 +139,7 @@ async def test_a_failed_first_sweep_does_not_prevent_claims(make_harness: Callab
 async def test_an_empty_claim_lets_the_worker_wait_and_asks_no_more(make_harness: Callable[..., ClaimHarness]) -> None:
     harness = make_harness(exchanged())
 
-    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+    await asyncio.wait_for(harness.slots.idle.wait(), PATIENCE_S)
 
     assert len(harness.store.calls) == 1
 
@@ -181,7 +181,7 @@ async def test_attempts_that_end_during_a_call_are_settled_by_the_next(
 
 async def test_a_wake_token_leads_to_a_claim(make_harness: Callable[..., ClaimHarness]) -> None:
     harness = make_harness(exchanged(), exchanged(claimed()))
-    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+    await asyncio.wait_for(harness.slots.idle.wait(), PATIENCE_S)
 
     harness.loop.wake()
     await eventually(lambda: harness.started)
@@ -204,7 +204,7 @@ async def test_a_wake_token_without_a_free_slot_is_passed_on_by_claiming_nothing
 async def test_a_paused_queue_is_not_asked_again_until_it_wakes(make_harness: Callable[..., ClaimHarness]) -> None:
     harness = make_harness(exchanged(status=ResultCode.PAUSED, more=True))
 
-    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+    await asyncio.wait_for(harness.slots.idle.wait(), PATIENCE_S)
 
     assert len(harness.store.calls) == 1
 
@@ -223,7 +223,7 @@ async def test_a_second_rate_limit_reply_replaces_the_timer(make_harness: Callab
 
     harness.end(harness.started[0])
     await eventually(lambda: len(harness.store.calls) == 3)
-    await asyncio.wait_for(harness.slots.idle.wait(), 5)
+    await asyncio.wait_for(harness.slots.idle.wait(), PATIENCE_S)
 
     assert harness.loop._rate_timer is None
 

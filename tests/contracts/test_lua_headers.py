@@ -147,7 +147,8 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
     for library, name in ALL_SCRIPTS:
         with subtests.test(name):
             code = code_of(library, name)
-            names_jobs = re.search(r"\b(changed|change_state|update_job|count_member|quarantine)\(", code) is not None
+            collectors = r"\b(changed|steps_changed|change_state|update_job|count_member|quarantine)\("
+            names_jobs = re.search(collectors, code) is not None
 
             is_flushed = library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
             assert is_flushed == (names_jobs and name not in WITHOUT_ENTRY)

@@ -90,7 +90,7 @@ def test_a_follow_up_whose_idempotency_key_is_taken_is_refused_and_noted(
 
     forwarded = live_queue.run(forward_follow_ups("line"))
 
-    assert (forwarded.moved, forwarded.refused, forwarded.left) == (0, 1, 0)
+    assert (forwarded.forwarded, forwarded.refused, forwarded.left) == (0, 1, 0)
     assert live_queue.count("follow_ups_refused") == 2
     notes = [entry.text for entry in live_queue.run(get_job_log("line", PARENT))]
     assert [note.split(":")[0] for note in notes] == [f"follow-up {OTHER} refused", f"follow-up {CHILD} refused"]

@@ -2,6 +2,7 @@
 
 import warnings
 from collections.abc import Container, Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -22,7 +23,9 @@ from leaseforge.model.steps import (
     StoredSteps,
     check_step_name,
 )
-from leaseforge.tasks.step_runner import Deliver, StepReply, StepRequest
+from leaseforge.tasks.step_requests import Deliver, LoadSteps, SaveStep, StepReply, StepRequest
+from leaseforge.tasks.step_results import read_placeholder
+from leaseforge.tasks.step_runner import StepRunner
 from leaseforge.tasks.step_values import Suspension
 
 
@@ -34,26 +37,36 @@ class MemorySteps:
         self.children: list[NewJob] = []
         self._outcomes = {check_step_name(name, "steps"): outcome for name, outcome in outcomes.items()}
         self._numbers = {name: -number for number, name in enumerate(self._outcomes, 1)}
+        self._signals: set[str] = set()
 
     def answer(self, request: StepRequest, deliver: Deliver, *, restart: bool = False) -> None:
         """Loads or saves. With `restart` it then stops the attempt, so that the task has to start again."""
-        if not request.name:
+        if isinstance(request, LoadSteps):
             supplied = [
                 _step(self._numbers[name], StepKind.RUN, name, outcome) for name, outcome in self._outcomes.items()
             ]
             deliver(StepReply(steps=StoredSteps({(step.kind, step.name): step for step in supplied + self.steps})))
-        elif sum(len(step.value or b"") for step in self.steps) + len(request.result or b"") > MAX_TOTAL_BYTES:
+        elif not isinstance(request, SaveStep) or any(step.name == request.name for step in self.steps):
+            deliver(StepReply())
+        elif not self._has_room(request.result):
             deliver(StepReply(ResultCode.REFUSED))
         else:
-            self._add(StepKind.RUN, request.name, request.error or _Encoded(request.result or b""))
+            self._add(StepKind.RUN, request.name, request.error or _Encoded(request.result))
             deliver(StepReply(ResultCode.FENCED if restart and not request.error else ResultCode.OK))
+
+    def _has_room(self, result: bytes) -> bool:
+        size = sum(len(step.value or b"") for step in self.steps) + len(result)
+        return size <= MAX_TOTAL_BYTES or not result or bool(read_placeholder(result))
 
     def end_wait(self, suspension: Suspension) -> bool:
         """Ends a wait with its outcome. Returns False if there is none. Raises BadInput if it does not fit the wait."""
         kind, name = suspension.wait.kind, suspension.wait.name
-        if kind is not StepKind.SLEEP and name not in self._outcomes:
+        key = name if name in self._outcomes else suspension.wait.signal
+        if kind is not StepKind.SLEEP and key not in self._outcomes:
             return False
-        outcome = None if kind is StepKind.SLEEP else self._outcomes[name]
+        outcome = None if kind is StepKind.SLEEP else self._outcomes[key]
+        if key != name:
+            self._signals.add(key)
         self.children += suspension.children
         if outcome is StepTimeout or isinstance(outcome, StepTimeout):
             self.steps.append(Step(len(self.steps) + 1, kind, name, StepState.TIMED_OUT, datetime.now(UTC)))
@@ -70,7 +83,7 @@ class MemorySteps:
     def warn_of_misspelled_names(self, unused_steps: Container[int]) -> None:
         """Warns if a function ran although an unused outcome has a similar name. Others may be for another branch."""
         ran = [step.name for step in self.steps if step.kind is StepKind.RUN]
-        reached = {step.name for step in self.steps}
+        reached = {step.name for step in self.steps} | self._signals
         for name, number in self._numbers.items():
             if number in unused_steps and name not in reached and (similar := similar_name(name, ran)):
                 warnings.warn(
@@ -79,6 +92,15 @@ class MemorySteps:
 
     def _add(self, kind: StepKind, name: str, outcome: object, children: tuple[Child, ...] = ()) -> None:
         self.steps.append(_step(len(self.steps) + 1, kind, name, outcome, children))
+
+
+def warn_of_changed_types(runner: StepRunner | None) -> None:
+    """Warns of each step of an attempt whose result has a string in place of another type."""
+    for name, value_type in runner.changed_types.items() if runner else ():
+        warnings.warn(
+            f"step {name!r} returns a string in place of {value_type}: give its function a return annotation",
+            stacklevel=1,
+        )
 
 
 class _Encoded(bytes):
@@ -120,15 +142,15 @@ def _decision(name: str, outcome: object) -> dict[str, Any]:
 
 
 def _children(suspension: Suspension, outcome: object) -> tuple[Child, ...]:
-    name, jobs = suspension.wait.name, suspension.children
+    name, children = suspension.wait.name, suspension.wait.children
     outcomes = [outcome] if suspension.is_call else outcome
-    if not isinstance(outcomes, list | tuple) or len(outcomes) != len(jobs):
-        raise _misfit(name, f"a list of {len(jobs)} results")
+    if not isinstance(outcomes, list | tuple) or len(outcomes) != len(children):
+        raise _misfit(name, f"a list of {len(children)} results")
     return tuple(
-        Child(job.id, job.queue, "dead", error=error)
+        replace(child, state="dead", error=error)
         if (error := _error(result))
-        else Child(job.id, job.queue, "completed", result if isinstance(result, bytes) else _encode(name, result))
-        for job, result in zip(jobs, outcomes, strict=True)
+        else replace(child, state="completed", result=result if isinstance(result, bytes) else _encode(name, result))
+        for child, result in zip(children, outcomes, strict=True)
     )
 
 

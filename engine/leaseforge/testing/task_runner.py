@@ -22,9 +22,9 @@ from leaseforge.tasks.definition import AnyTask, Task, build_job
 from leaseforge.tasks.django_connections import share_async_connections, share_connections
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
-from leaseforge.tasks.step_runner import Deliver, StepRequest
+from leaseforge.tasks.step_requests import Deliver, SaveStep, StepRequest
 from leaseforge.tasks.step_values import Suspension
-from leaseforge.testing.memory_steps import MemorySteps
+from leaseforge.testing.memory_steps import MemorySteps, warn_of_changed_types
 from leaseforge_worker.jobs.buffers import ProgressBuffer
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
@@ -129,6 +129,7 @@ async def run_task_async(
                 claimed_job.stop = Stop.CANCELLED
             await _run_attempt(claimed_job, registry, state, memory)
             _copy_progress(claimed_job.progress, progress)
+            warn_of_changed_types(claimed_job.steps)
             if not _continues(claimed_job, memory):
                 memory.warn_of_misspelled_names(claimed_job.unused_steps or ())
                 return _task_result(claimed_job, recorder, memory, progress)
@@ -216,7 +217,7 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
     settlements = SettlementQueues(claimed_jobs)
 
     def submit_step(job: ClaimedJob, request: StepRequest, deliver: Deliver) -> None:
-        if request.name:
+        if isinstance(request, SaveStep):
             job.reset_failures()
         memory.answer(request, deliver, restart=job.steps is not None and not job.steps.is_parallel)
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.core.transitions.follow_ups import ForwardResult, _Waiting, forward_follow_ups
+from leaseforge.core.transitions.follow_ups import ForwardResult, OutboxEntry, forward_follow_ups
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge.store.call import Plan
 from leaseforge_worker.loops.follow_up_forwarder import EVERY_S, FollowUpForwarder
@@ -98,7 +98,8 @@ async def test_a_queue_that_was_asked_for_is_emptied_at_once() -> None:
 
 
 async def test_blocked_follow_ups_wait_for_the_next_round_and_are_logged_once() -> None:
-    harness = ForwarderHarness(a=[ForwardResult(1, 0, 3), ForwardResult(0, 0, 3), ForwardResult(0, 0, 3)])
+    blocked, only_new_entries = ForwardResult(0, 0, 3, is_blocked=True), ForwardResult(0, 0, 1)
+    harness = ForwarderHarness(a=[ForwardResult(1, 0, 3), blocked, blocked], b=[only_new_entries])
 
     with capture_logs() as logs:
         await harness.forwarder.run_once()
@@ -145,10 +146,10 @@ async def test_a_script_that_fails_in_one_queue_is_logged_and_the_others_go_on()
 def test_a_target_whose_script_fails_keeps_its_follow_ups_in_the_outbox() -> None:
     plan = forward_follow_ups("a")
     next(plan)
-    entry = _Waiting("parent", "b", ("id", "next", b"", 0, 0, b""), None)
+    entry = OutboxEntry("parent", "b", ("id", "next", b"", 0, 0, b""), None)
     plan.send((1, [entry], 0))
 
     with pytest.raises(StopIteration) as ended:
         plan.throw(ScriptFault("wrong type"))
 
-    assert ended.value.value == ForwardResult(0, 0, 1)
+    assert ended.value.value == ForwardResult(0, 0, 1, is_blocked=True)

@@ -6,7 +6,8 @@ from functools import partial
 
 from leaseforge.model.jobs import ResultCode
 from leaseforge.tasks.registry import Registry
-from leaseforge.tasks.step_runner import Deliver, StepReply, StepRequest, StepRunner
+from leaseforge.tasks.step_requests import Deliver, StepReply, StepRequest
+from leaseforge.tasks.step_runner import StepRunner
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.jobs.steps import create_step_runner

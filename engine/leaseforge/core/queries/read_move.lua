@@ -8,5 +8,5 @@
 local function read_move(K, A)
   local record = read_record(A[1], 'moved_from')
   local entry = ignore_damage(redis.pcall('HGET', K.outbox, A[1]))
-  return { record and record[2] or '', type(entry) == 'string' and string.sub(entry, 5, 9) == 'move:' and 1 or 0 }
+  return { record and record[2] or '', type(entry) == 'string' and read_entry(entry).kind == 'move' and 1 or 0 }
 end

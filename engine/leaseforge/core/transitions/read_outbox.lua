@@ -17,7 +17,7 @@ local function read_oldest(K, order_key, limit, entries)
       return
     end
     local entry = redis.call('HGET', K.outbox, id)
-    if entry and outbox_order_key(entry) == order_key then
+    if entry and read_entry(entry).order_key == order_key then
       found, entries[#entries + 1] = found + 1, entry
     else
       redis.call('ZREM', order_key, id)
@@ -29,10 +29,11 @@ local function read_outbox(K, A)
   local sample = redis.call('HRANDFIELD', K.outbox, A[1], 'WITHVALUES')
   local entries, shares = {}, {}
   for i = 1, #sample, 2 do
-    local order_key = outbox_order_key(sample[i + 1])
+    local entry = read_entry(sample[i + 1])
+    local order_key = entry.order_key
     if type(redis.pcall('ZSCORE', order_key, sample[i])) == 'string' then
       shares[order_key] = (shares[order_key] or 0) + 1
-    elseif string.sub(sample[i], 1, 7) ~= 'cancel:' or redis.call('HEXISTS', K.outbox, string.sub(sample[i], 8)) == 0 then
+    elseif entry.kind ~= 'cancel' or redis.call('HEXISTS', K.outbox, string.sub(sample[i], 8)) == 0 then
       entries[#entries + 1] = sample[i + 1]
     end
   end

@@ -8,28 +8,28 @@
 -- flags allow-oom
 -- uses queue, outbox
 local function remove_forwarded(K, A)
-  local left = 0
+  local removed = 0
   for i = 1, #A, 3 do
-    local entry = redis.call('HGET', K.outbox, A[i])
-    local is_move = entry and string.sub(entry, 5, 9) == 'move:'
+    local id, origin, refusal = A[i], A[i + 1], A[i + 2]
+    local packed = redis.call('HGET', K.outbox, id)
+    local entry = packed and read_entry(packed)
     -- A job can be moved again under its id, so a late caller must not remove the newer entry.
-    if entry and (not is_move or struct.unpack('>I4c0', entry) == A[i + 1]) then
-      local batch = batch_of_outgoing(entry)
-      redis.call('HDEL', K.outbox, A[i])
-      ignore_damage(redis.pcall('ZREM', outbox_order_key(entry), A[i]))
-      if batch then
-        count_member(batch, 'open', A[i + 2] ~= '' and 'removed' or nil)
+    if entry and (entry.kind ~= 'move' or entry.origin == origin) then
+      redis.call('HDEL', K.outbox, id)
+      ignore_damage(redis.pcall('ZREM', entry.order_key, id))
+      if entry.batch then
+        count_member(entry.batch, 'open', refusal ~= '' and 'removed' or nil)
       end
-      left = left + 1
-      if is_move then
-        changed(A[i])
-      elseif A[i + 2] ~= '' then
-        refuse_follow_up(A[i + 1], A[i + 2])
-        receive_reply(A[i + 1], A[i], failed_outcome('refused', 'refused', A[i + 2]))
-      elseif A[i + 1] ~= 'reply:' and A[i + 1] ~= 'cancel:' then
+      removed = removed + 1
+      if entry.kind == 'move' then
+        changed(id)
+      elseif refusal ~= '' then
+        refuse_follow_up(origin, refusal)
+        receive_reply(origin, id, failed_outcome('refused', 'refused', refusal))
+      elseif entry.kind == 'follow_up' then
         count('forwarded')
       end
     end
   end
-  return left
+  return removed
 end

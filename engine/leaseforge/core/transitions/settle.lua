@@ -94,11 +94,8 @@ local function read_follow_ups(K, parent, token, packed)
           own[#own + 1] = fields[i]
         end
       else
-        local entry = struct.pack('>I4c0', #parent, parent)
-        for i = 1, 7 do
-          entry = entry .. struct.pack('>I4c0', #fields[i], fields[i])
-        end
-        outgoing[#outgoing + 1] = { id = fields[2], entry = entry, batch = batch_of_outgoing(entry) }
+        local entry = pack_entry({ parent, unpack(fields) })
+        outgoing[#outgoing + 1] = { id = fields[2], entry = entry, batch = read_entry(entry).batch }
       end
       fields = {}
     end

@@ -83,7 +83,7 @@ def test_late_forwarder_of_an_earlier_move_removes_nothing(live_queue: LiveQueue
 
     live_queue.run(remove_forwarded_call("line", [(job_id, "move:earlier", "")]))
 
-    assert live_queue.run(forward_follow_ups("line")).moved == 1
+    assert live_queue.run(forward_follow_ups("line")).forwarded == 1
 
 
 def test_journal_keeps_the_job_until_it_has_arrived(live_queue: LiveQueue, runner: Runner) -> None:

@@ -93,16 +93,6 @@ local function flush_batches()
   batch_changes = nil
 end
 
--- Returns the name of the batch of an entry in the outbox, or nil. The entry's last string holds the optional fields.
-local function batch_of_outgoing(entry)
-  local packed, at = '', 1
-  while at <= #entry do
-    packed, at = struct.unpack('>I4c0', entry, at)
-  end
-  local extra = packed ~= '' and cmsgpack.unpack(packed)
-  return extra and extra.batch_queue and extra.batch_queue .. '/' .. extra.batch or nil
-end
-
 -- Returns the state of the `then` job of a batch if it still waits: scheduled or deleted.
 local function waiting_state(name)
   local job = read_record(string.match(name, '/(.*)$'), 'waits')

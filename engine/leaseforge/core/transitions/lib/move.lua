@@ -46,12 +46,8 @@ local function move(K, id, action_id, to_queue)
     extra.at_ms = int_or_zero(redis.call('ZSCORE', K[job.state], id))
   end
   local position = string.format('move:%016d:%03d', NOW_US, totals.moved or 0)
-  local entry = { position, to_queue, id, job.type or 'unknown', payload, text(int_or_zero(job.priority)), '0',
-    cmsgpack.pack(extra) }
-  for i, value in ipairs(entry) do
-    entry[i] = struct.pack('>I4', #value) .. value
-  end
-  add_to_outbox(K, id, table.concat(entry))
+  add_to_outbox(K, id, pack_entry({ position, to_queue, id, job.type or 'unknown', payload,
+    text(int_or_zero(job.priority)), '0', cmsgpack.pack(extra) }))
   leave_state(job, 'moved')
   delete_jobs({ id })
   count('moved')

@@ -1,6 +1,7 @@
 -- Reads and changes the steps of a job, in the hash `job:<id>:steps`. A step is named `<kind>:<name>`.
 --
--- The first outcome of a step stands. Only rewind.lua removes one. A damaged step counts as missing.
+-- The first outcome of a step stands, except a rejected signal. Only rewind.lua removes one.
+-- A damaged step counts as missing.
 -- uses records, settings, index, notify, journal, batch
 -- flush 0 after end_wait: if has_resumed_job then wake({ wake = PREFIX .. 'wake' }) end
 
@@ -28,7 +29,7 @@ local function unpack_table(packed)
 end
 
 -- A step has its number `n`, its `state`, and the times `started` and `ended`. A wait also has its deadline `due`, and
--- may have a `question`, the number of its `open` children, and the flags `has_failure` and `skipped`.
+-- may have more: see "Steps" in the Redis layout.
 local function unpack_step(packed)
   local step = unpack_table(packed)
   return step and type(step.n) == 'number' and step or nil
@@ -70,6 +71,18 @@ end
 -- A wait takes an answer only before its deadline, so that the sender and the task always agree.
 local function is_open(step)
   return step.state == 'waiting' and int_or_zero(step.due) > NOW
+end
+
+-- Returns the waits for a signal by name, the names of those that have its value, and the value.
+local function read_signal_waits(id, signal)
+  local waits, answered = {}, {}
+  for name, step in pairs((read_all_steps(id, { signal = true }))) do
+    if (step.signal or name) == signal then
+      waits[name] = step
+      answered[#answered + 1] = step.state == 'done' and name or nil
+    end
+  end
+  return waits, answered, answered[1] and read_step_value(id, 'value:' .. answered[1])
 end
 
 local function has_room(step_bytes, value)

@@ -1,0 +1,27 @@
+-- review_signal: notes whether a running job rejects or accepts the signal of its wait
+--
+-- Another signal may replace a rejected one: see signal_job.lua.
+--
+-- keys guard
+-- ARGV[1] id        text  the job
+-- ARGV[2] token     text  the token it was claimed with
+-- ARGV[3] name      text  kind and name of the wait
+-- ARGV[4] value     bytes the value that the task has read
+-- ARGV[5] rejection text  why the value does not fit; empty: the task accepts it
+-- returns ok, fenced, conflict (the wait has another value by now)
+-- flags allow-oom
+-- uses queue
+local function review_signal(K, A)
+  local job, name = load_claimed_job(A[1], A[2]), A[3]
+  if not job then
+    return 'fenced'
+  end
+  local step = read_step(job.id, name)
+  if not step or (read_step_value(job.id, 'value:' .. name) or '') ~= A[4] then
+    return 'conflict'
+  end
+  step.rejection = A[5] ~= '' and A[5] or nil
+  write_step(job.id, name, step)
+  steps_changed(job.id)
+  return 'ok'
+end

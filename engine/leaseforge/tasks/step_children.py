@@ -1,0 +1,106 @@
+"""Gives each job of `map` and `call` its child, in every attempt and after a retry."""
+
+import uuid
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any
+
+from leaseforge.model import payloads
+from leaseforge.model.claim import Claim
+from leaseforge.model.jobs import NewJob, Seconds
+from leaseforge.model.limits import MAX_FOLLOW_UP_BYTES
+from leaseforge.model.steps import MAX_CHILDREN, Child, Step, StepKind, Wait
+from leaseforge.model.validation import check_job
+from leaseforge.tasks.context import as_follow_up
+from leaseforge.tasks.step_results import decode_stored
+from leaseforge.tasks.step_values import BadStep, Suspension, step_failed, wait_ms
+
+
+def open_wait(
+    name: str, jobs: Sequence[NewJob], timeout: Seconds, parent: Claim, earlier: Sequence[Child], *, is_call: bool
+) -> Suspension:
+    """Opens a wait for child jobs. `earlier` are its children before a retry.
+
+    A completed child does not run again. Another child keeps its id, unless its job has changed.
+    """
+    if len(jobs) > MAX_CHILDREN:
+        raise BadStep(f"has more than {MAX_CHILDREN} jobs: use several calls of `map`, or a batch")
+    new_jobs = [_child_job(job, parent) for job in jobs]
+    if sum(len(job.payload) for job in new_jobs) > MAX_FOLLOW_UP_BYTES:
+        raise BadStep(f"has more than {MAX_FOLLOW_UP_BYTES >> 20} MiB of payloads: pass ids, not documents")
+    digests, parent_digest = [_digest(job) for job in new_jobs], _digest(parent)
+    has_new_payload = any(child.parent_digest not in ("", parent_digest) for child in earlier)
+    matches = _match_by_digest(earlier, digests) if has_new_payload else _match(earlier, digests)
+    children, to_create, unfinished = [], [], []
+    for job, digest, match in zip(new_jobs, digests, matches, strict=True):
+        child = Child(job.id, job.queue, digest=digest, parent_digest=parent_digest)
+        if match is not None and match.state == "completed":
+            child = replace(child, id=match.id, queue=match.queue)
+        elif match is not None and (match.digest, match.queue) == (digest, job.queue):
+            child = replace(child, id=match.id)
+            unfinished.append(child)
+            # Only if it no longer exists. It needs a new idempotency key, because its queue may still know the first.
+            to_create.append(replace(job, id=match.id, idempotency_key=job.id))
+        else:
+            to_create.append(job)
+        children.append(child)
+    wait = Wait(StepKind.CHILDREN, name, wait_ms(timeout, "timeout"), children=tuple(children))
+    return Suspension(wait, tuple(to_create), is_call, tuple(unfinished))
+
+
+def read_results(step: Step, jobs: Sequence[NewJob], *, return_exceptions: bool) -> list[Any]:
+    """Returns the result of each job, decoded by its task. Raises StepFailed for the first failed one."""
+    if len(step.children) != len(jobs):
+        raise BadStep(
+            f"started {len(step.children)} jobs, and now has {len(jobs)}: "
+            "build the list from the payload and from results of steps only"
+        )
+    children = [child for child in _match(step.children, [_digest(_check_type(job)) for job in jobs]) if child]
+    if len(children) != len(jobs):
+        raise BadStep("has other jobs than it started: deploy the earlier code, or retry the job with `from_step`")
+    results = []
+    for child, job in zip(children, jobs, strict=True):
+        if child.error is None:
+            decode = payloads.decode_result if job.task is None else job.task.decode_result
+            results.append(decode_stored(decode, child.result, empty=b""))
+        elif return_exceptions:
+            results.append(step_failed(step.name, child.error))
+        else:
+            raise step_failed(step.name, child.error)
+    return results
+
+
+def _match(children: Sequence[Child], digests: Sequence[str]) -> Sequence[Child | None]:
+    """Returns the child of each job. If no job has moved, the position counts: a deploy may change all payloads."""
+    known = {child.digest for child in children}
+    has_moved = any(
+        digest in known and digest != child.digest for child, digest in zip(children, digests, strict=False)
+    )
+    return _match_by_digest(children, digests) if has_moved or len(children) != len(digests) else children
+
+
+def _match_by_digest(children: Sequence[Child], digests: Sequence[str]) -> Sequence[Child | None]:
+    """Equal jobs take their children in order."""
+    by_digest: dict[str, list[Child]] = {}
+    for child in children:
+        by_digest.setdefault(child.digest, []).append(child)
+    return [by_digest[digest].pop(0) if by_digest.get(digest) else None for digest in digests]
+
+
+def _digest(job: NewJob | Claim) -> str:
+    return sha256(job.type.encode() + b" " + payloads.sort_keys(job.payload)).hexdigest()[:16]
+
+
+def _check_type(job: object) -> NewJob:
+    if not isinstance(job, NewJob):
+        raise BadStep(f"needs jobs, not {type(job).__name__}: create them with `your_task.job(...)`")
+    return job
+
+
+def _child_job(job: NewJob, parent: Claim) -> NewJob:
+    check_job(_check_type(job))
+    if job.unique_key is not None or job.idempotency_key is not None or job.has_chosen_id:
+        raise BadStep("has a job with id, unique or idempotency_key: leave them out, because children start only once")
+    # A new id, because the same job may be in the list twice, or in a constant that every parent uses.
+    return as_follow_up(replace(job, id=str(uuid.uuid4())), parent)

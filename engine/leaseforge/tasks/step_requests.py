@@ -1,0 +1,54 @@
+"""What the steps of an attempt ask of Redis, and the reply. An isolated task sends these to its worker as data."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.steps import Child, StepError, StoredSteps
+
+
+class LoadSteps(msgspec.Struct, frozen=True, tag=True):
+    """Reads all steps of the job."""
+
+
+class SaveStep(msgspec.Struct, frozen=True, tag=True):
+    """Stores a result or an error. `is_joint`: the step failed together with the one stored before it."""
+
+    name: str
+    result: bytes = b""
+    error: StepError | None = None
+    duration_ms: int = 0
+    is_joint: bool = False
+
+
+class RetryChildren(msgspec.Struct, frozen=True, tag=True):
+    """Runs the dead and cancelled ones of these children again."""
+
+    children: tuple[Child, ...]
+
+
+class ReviewSignal(msgspec.Struct, frozen=True, tag=True):
+    """Notes why the value of a wait does not fit its type. Without a `rejection`, the task has accepted it."""
+
+    name: str
+    value: bytes
+    rejection: str = ""
+
+
+StepRequest = LoadSteps | SaveStep | RetryChildren | ReviewSignal
+
+
+class StepReply(msgspec.Struct, frozen=True):
+    """`fault` says why the call itself failed. `missing_children` are the ids of the children that no longer exist.
+
+    `code` is ok, refused (no room left), fenced (the attempt must stop) or conflict (the task must start again).
+    """
+
+    code: ResultCode = ResultCode.OK
+    steps: StoredSteps | None = None
+    fault: str = ""
+    missing_children: frozenset[str] = frozenset()
+
+
+Deliver = Callable[[StepReply], None]

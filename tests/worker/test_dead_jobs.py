@@ -7,14 +7,21 @@ import weakref
 from pathlib import Path
 
 import pytest
+import structlog
+from structlog.testing import capture_logs
 
 from leaseforge import Context, task
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER
+from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs.error_copies import copy_error, rebuild_error
+from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support import eventually
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.sentry import SENTRY_SETUP, sentry_events
+from tests.worker.builders import Clock, claimed, exchanged, held
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
 
 SHOP = """
@@ -140,3 +147,80 @@ async def test_sentry_gets_one_event_for_each_dead_job(store, redis_url, process
     assert "slow" in [frame["function"] for frame in timeout["stacktrace"]["frames"]]
     assert errors["no_exception"][0]["type"] == "bad_result"
     assert worker.output().count(" is dead") == (len(events) if log_events else 0)
+
+
+CUSTOMERS = """
+import asyncio
+from leaseforge import task
+
+sentry_sdk.set_tag("region", "eu")
+
+def serve(name, fails):
+    if name:
+        sentry_sdk.set_user({"id": name})
+        sentry_sdk.get_current_scope().set_extra(name, 1)
+        sentry_sdk.add_breadcrumb(category="shop", message=name)
+    if fails:
+        raise LookupError(name)
+
+@task
+def thread(name: str, fails: bool): serve(name, fails)
+@task
+async def coroutine(name: str, fails: bool): serve(name, fails)
+@task(isolate=True)
+def isolated(name: str, fails: bool): serve(name, fails)
+@task(isolate=True)
+async def isolated_coroutine(name: str, fails: bool): serve(name, fails)
+"""
+
+
+async def test_the_event_of_a_dead_job_has_its_own_sentry_scope(store, redis_url, processes, tmp_path):
+    (tmp_path / "shop.py").write_text(SENTRY_SETUP + CUSTOMERS)
+    types = ["thread", "coroutine", "isolated", "isolated_coroutine"]
+    visits = [{"name": "ada", "fails": False}, {"name": "bob", "fails": True}, {"name": "", "fails": True}]
+    jobs = [new_job(name, visit, max_attempts=1) for name in types for visit in visits]
+    await enqueue(store, *jobs)
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LOG_EVENTS": "1"}
+
+    processes([*LEASEFORGE, "worker", "shop", "--concurrency", "1"], cwd=tmp_path, env=env)
+    await eventually(lambda: len(sentry_events(tmp_path)) == 2 * len(types), within_s=90)
+
+    events = {event["tags"]["job_id"]: event for event in sentry_events(tmp_path)}
+    for job, visit in zip(jobs, visits * len(types), strict=True):
+        if visit["fails"]:
+            event, names = events[job.id], [visit["name"]] if visit["name"] else []
+            assert (event["tags"]["region"], event["tags"]["job_type"]) == ("eu", job.type)
+            assert list(event.get("user", {}).values()) == names
+            assert [crumb["message"] for crumb in event["breadcrumbs"]["values"]] == names
+            assert [name for name in ("ada", "bob") if name in event["extra"]] == names
+
+
+async def test_the_log_record_of_a_dead_job_has_its_own_logging_context(store, redis_url, monkeypatch):
+    seen = {}
+
+    def read_context(record):
+        seen[record.job_id] = structlog.contextvars.get_contextvars()
+
+    @task(max_attempts=1)
+    def fail(ctx: Context) -> None:
+        structlog.contextvars.bind_contextvars(**{ctx.job_id: 1})
+        raise LookupError
+
+    monkeypatch.setattr(logging.getLogger(DEAD_JOBS_LOGGER), "filters", [read_context])
+    ids = await enqueue(store, new_job("fail"), new_job("fail"))
+
+    async with a_worker(redis_url, fail):
+        await eventually(lambda: len(seen) == 2)
+
+    assert seen == {job_id: {job_id: 1} for job_id in ids}
+
+
+def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
+    job = held(Clock(), claimed("log_in"))
+    job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.FAIL, error_kind="KeyError", max_attempts=1)
+
+    with capture_logs() as logs:
+        answer = exchanged(states=[None], settled=[ResultCode.ALREADY_DONE])
+        JobRecorder(Monitor().metrics).settled([job], [job.settlement], answer)
+
+    assert [(line["event"], line["job_id"]) for line in logs] == [("job_dead", job.claim.id)]

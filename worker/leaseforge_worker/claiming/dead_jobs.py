@@ -4,6 +4,7 @@ import logging
 import threading
 import traceback
 from collections.abc import Mapping
+from contextvars import Context
 from queue import SimpleQueue
 
 from leaseforge.core.transitions.worker import Settlement
@@ -13,19 +14,25 @@ from leaseforge.observability import sentry
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
 from leaseforge_worker.jobs.error_copies import ErrorCopy, rebuild_error
 from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.variables import AttemptVariables
 
 MAX_WAITING = 1000
 """Further reports are dropped, because each one keeps the variables of its task in memory."""
 CLOSE_S = 2.0
 """Time for the last reports when the worker stops, and again for Sentry to send them."""
 
-_Report = tuple[Mapping[str, str], Settlement, BaseException | list[ErrorCopy] | None]
+_Raised = BaseException | list[ErrorCopy] | None
+_Report = tuple[Context, Mapping[str, str], Settlement, _Raised]
 
 
 class DeadJobReporter:
-    """Reports in a thread, because a log handler may wait for a mail server."""
+    """Reports in a thread, because a log handler may wait for a mail server.
+
+    A report runs in the context variables of its attempt, so it has that job's Sentry scope and logging context.
+    """
 
     def __init__(self) -> None:
+        self._variables = AttemptVariables()
         self._reports: SimpleQueue[_Report | None] = SimpleQueue()
         self._thread: threading.Thread | None = None
 
@@ -35,7 +42,8 @@ class DeadJobReporter:
         sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
         if not (sentry.is_active() or _is_logged()) or self._reports.qsize() >= MAX_WAITING:
             return
-        self._reports.put((job.log_fields, settlement, job.error))
+        variables = self._variables.create(None) if job.variables is None else job.variables.copy()
+        self._reports.put((variables, job.log_fields, settlement, job.error))
         if self._thread is None:
             thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
             try:
@@ -54,7 +62,7 @@ class DeadJobReporter:
     def _run(self) -> None:
         while (report := self._reports.get()) is not None:
             try:
-                _send(*report)
+                report[0].run(_send, *report[1:])
             except Exception:  # a log handler or filter of the program failed
                 traceback.print_exc(limit=-3)
             del report  # frees the task's variables while waiting
@@ -66,12 +74,12 @@ def _is_logged() -> bool:
     return logger.isEnabledFor(logging.ERROR) and has_program_handler(logger)
 
 
-def _send(fields: Mapping[str, str], settlement: Settlement, raised: BaseException | list[ErrorCopy] | None) -> None:
+def _send(fields: Mapping[str, str], settlement: Settlement, raised: _Raised) -> None:
     summary = ErrorCopy("builtins", settlement.error_kind, redact_and_cut(settlement.error_message, MAX_MESSAGE_BYTES))
     error = raised if isinstance(raised, BaseException) else rebuild_error(raised or [summary])
     if settlement.timed_out:  # the task raised only because the worker stopped it
         error = TimeoutError(summary.message).with_traceback(error.__traceback__)
-    sentry.capture(error, {"job_id": fields["job_id"], "job_type": fields["type"], "queue": fields["queue"]})
+    sentry.capture(error, sentry.job_tags(fields["job_id"], fields["type"], fields["queue"]))
     if _is_logged():
         logger = logging.getLogger(DEAD_JOBS_LOGGER)
         message, arguments = (

@@ -77,7 +77,9 @@ class JobRecorder:
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
-            job.error = None  # its traceback refers to the job
+            elif job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_spared:
+                self._log_failure(job, settlement, JobState.DEAD)  # the first reply, which had the state, was lost
+            job.error = job.variables = None  # they refer to the job
 
     def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.

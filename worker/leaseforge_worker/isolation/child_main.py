@@ -26,7 +26,7 @@ from typing import Any
 from leaseforge.model.config import read_settings
 from leaseforge.model.jobs import Options
 from leaseforge.model.text import truncate
-from leaseforge.observability import tracing
+from leaseforge.observability import sentry, tracing
 from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge.tasks.app import App
@@ -63,6 +63,7 @@ from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.error_copies import copy_error
 from leaseforge_worker.jobs.outcomes import Failure
 from leaseforge_worker.jobs.steps import end_with_steps
+from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.runtime import forks
 from leaseforge_worker.runtime.event_loop import run_to_end
 from leaseforge_worker.runtime.interrupts import interruptible_main_thread
@@ -114,7 +115,7 @@ class Child:
         self._registry = Registry()
         self._tasks: dict[str, AnyTask] = {}
         self._runner = asyncio.Runner()
-        self._context = contextvars.copy_context()
+        self._variables = AttemptVariables()
         self._state: object = NO_STATE
         self._is_exiting = asyncio.Event()
 
@@ -141,6 +142,7 @@ class Child:
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS
                 )
+            self._variables = AttemptVariables()  # now with the values that the imports have set
             lifespan = run_to_end(self._loop, self._start_lifespan()) if self._registry.app.lifespan else None
         except BaseException as error:  # a module of the author may raise anything, even SystemExit
             self._writer.send(TaskUnavailable(_describe(error)))
@@ -170,7 +172,7 @@ class Child:
         async def hold() -> None:
             try:
                 async with run_lifespan(self._registry.app) as self._state:
-                    self._context = contextvars.copy_context()
+                    self._variables = AttemptVariables()
                     started.set_result(None)
                     await self._is_exiting.wait()
             finally:
@@ -197,15 +199,16 @@ class Child:
         failure: Failure | None = None
         result: Any = None
         limits = Limits(run.isolation)
+        task = self._tasks[run.job.type]
+        variables = self._variables.create(run.job, task.is_async)
         try:
-            task = self._tasks[run.job.type]
             limits.set()
             try:
-                payload = task.decode(run.job.payload)
+                payload = variables.run(task.decode, run.job.payload)
             except BadPayload as bad:
                 failure = outcomes.bad_payload(bad)
             else:
-                result, error = self._call_handler(task, run, payload)
+                result, error = self._call_handler(task, run, payload, variables)
         except BaseException as raised:
             error = raised
         finally:
@@ -216,23 +219,25 @@ class Child:
         run.close()
         must_replace = run.interrupted or isinstance(error, MemoryError) or growth.exceeds(run.isolation)
         if error is not None:
-            failure = outcomes.failure_from(error, self._tasks.get(run.job.type))
-        body: bytes | Failure | Suspension = failure or outcomes.encode_result(result)
+            failure = outcomes.failure_from(error, task)
+        body: bytes | Failure | Suspension = failure or variables.run(outcomes.encode_result, result)
         unused_steps = None
         if run.steps is not None:
             log_fields = {"job_id": run.job.id, "type": run.job.type, "queue": run.job.queue}
-            body = end_with_steps(run.steps, body, self._tasks.get(run.job.type), log_fields)
+            body = end_with_steps(run.steps, body, task, log_fields)
             error, unused_steps = run.steps.error or error, run.steps.unused_steps
         if isinstance(body, Suspension):
             return Suspended(body, must_replace, unused_steps)
         if isinstance(body, Failure):
-            return Raised(body.cut(), must_replace, [] if error is None else copy_error(error))
+            errors = [] if error is None else copy_error(error)
+            return Raised(body.cut(), must_replace, errors, variables.run(sentry.export_scope))
         return Returned(body, run.follow_ups.take(), must_replace, unused_steps)
 
-    def _call_handler(self, task: AnyTask, run: ChildRun, payload: Any) -> tuple[Any, BaseException | None]:
-        """Calls the handler with new context variables. Returns its result and the error that it raised."""
+    def _call_handler(
+        self, task: AnyTask, run: ChildRun, payload: Any, variables: contextvars.Context
+    ) -> tuple[Any, BaseException | None]:
+        """Calls the handler. Returns its result and the error that it raised."""
         context, handler = Context(run.job, run, self._state), self._registry.handler(task.name)
-        variables = self._context.copy() if task.is_async else contextvars.Context()
         variables.run(current_job.set, run.job)
         variables.run(tracing.enter_span, *run.trace)
         if task.is_async:

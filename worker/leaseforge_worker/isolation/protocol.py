@@ -137,6 +137,7 @@ class Raised(msgspec.Struct, tag=True):
     failure: Failure
     must_replace: bool
     errors: list[ErrorCopy] = []
+    sentry_scope: bytes = b""
 
 
 ToChild = Begin | Run | StepAnswer | Renewed | StopRun | InterruptRun | ShowStack | Exit

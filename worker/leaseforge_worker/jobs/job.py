@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from contextvars import Context
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
@@ -86,6 +87,8 @@ class ClaimedJob(msgspec.Struct, eq=False):
     """The encoded result, the failure, or the wait of a step."""
     error: BaseException | list[ErrorCopy] | None = None
     """The handler's exception. It is kept for error trackers while the job may end dead."""
+    variables: Context | None = None
+    """The handler's context variables. The report of a dead job runs in them."""
     has_crashed: bool = False
     """True if its child process died."""
     settlement: Settlement | None = None

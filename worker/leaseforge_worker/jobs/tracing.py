@@ -8,8 +8,8 @@ a crash. If one call claims several jobs, the span `task.claim_batch` describes 
 linked with the spans of the jobs.
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final
 
 from opentelemetry.context import Context, attach
 from opentelemetry.trace import Link, Span, SpanContext, SpanKind, Tracer, set_span_in_context
@@ -65,7 +65,7 @@ class JobTrace:
 
 
 class JobTraces:
-    """Records the spans of one worker. All methods except `call` belong to the event loop."""
+    """Records the spans of one worker. All methods belong to the event loop."""
 
     def __init__(self, recording: Recording, worker: str) -> None:
         self._tracer: Tracer = recording.tracer
@@ -111,11 +111,6 @@ class JobTraces:
         """Makes the span of the attempt the current one in these context variables."""
         if job.trace is not None:
             attach(job.trace.context)
-
-    def call(self, job: ClaimedJob, function: Callable[[], Any]) -> Any:
-        """Calls a function with the span of the attempt as the current one. Used in threads of handlers."""
-        self.enter(job)
-        return function()
 
     def ended(self, job: ClaimedJob) -> None:
         """The attempt has ended. Its settlement has the outcome."""

@@ -13,7 +13,7 @@ import structlog
 
 from leaseforge.model.jobs import NO_OPTIONS
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge.observability import log_events
+from leaseforge.observability import log_events, sentry
 from leaseforge.observability.logging import current_job
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask
@@ -26,6 +26,7 @@ from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import end_with_steps
+from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.recycling import RecyclingLimits
 from leaseforge_worker.running.slots import Slots
@@ -87,7 +88,8 @@ class Attempts:
         self._loop = loop
         self._loop_thread_id = threading.get_ident()
         self._fork_depth = forks.depth
-        self._context = copy_context()
+        self._variables = AttemptVariables()
+        self._worker_variables = copy_context()
         self._threads = HandlerThreads(size=slots.count, loop=loop, deliver=self._from_thread)
         steps = StepRequests(tasks, submit_step)
         self._create_steps = steps.create_runner
@@ -151,7 +153,7 @@ class Attempts:
                 # The next claim cancels it, by the clock of Redis.
                 job.stop, job.end = Stop.RELEASED, outcomes.STOPPED
             elif task is None:
-                job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._context.copy())
+                job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._worker_variables.copy())
             elif task.isolation is not None:
                 self._children.submit(job, task.isolation)
             else:
@@ -159,15 +161,14 @@ class Attempts:
                 self._begin(job)
                 job.create_steps = self._create_steps
                 context = Context(claim, job, self._state)
+                job.variables = self._variables.create(claim, task.is_async)
+                if traces is not None:
+                    job.variables.run(traces.enter, job)
                 if task.is_async:
-                    # Its own copy of the worker's context: this code may run at the end of another job's handler.
-                    around = self._context.copy()
-                    if traces is not None:
-                        around.run(traces.enter, job)
-                    job.task = self._loop.create_task(self._call_coroutine(job, task, context, payload), context=around)
+                    coroutine = self._call_coroutine(job, task, context, payload)
+                    job.task = self._loop.create_task(coroutine, context=job.variables)
                 else:
-                    call = partial(self._tasks.handler(task.name), context, payload)
-                    self._threads.submit(job, call if traces is None else partial(traces.call, job, call))
+                    self._threads.submit(job, job.variables, partial(self._tasks.handler(task.name), context, payload))
         except BadPayload as error:
             job.end = outcomes.bad_payload(error)
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
@@ -195,8 +196,8 @@ class Attempts:
             job.settlement = outcomes.unstorable(job, error)
 
         # Record the attempt.
-        if job.error is not None and not job.may_end_dead:
-            job.error = None  # frees the task's variables
+        if job.settlement is None or not job.settlement.error_kind or not job.may_end_dead:
+            job.error = job.variables = None  # frees the task's variables
         if traces is not None:
             traces.ended(job)
         if job.deadline:
@@ -249,8 +250,8 @@ class Attempts:
             with suppress(asyncio.CancelledError):
                 await job.steps.finish()
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
-        current_job.set(None)  # the worker's code goes on with the same context variables
-        self.stopper.end(job, end)
+        # The worker logs, sets timers and starts the next job outside the variables of this job.
+        self._worker_variables.copy().run(self.stopper.end, job, end)
 
     def _from_thread(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """A `def` handler has ended. Runs on the event loop."""
@@ -270,7 +271,11 @@ class Attempts:
                 job.follow_up(follow_up)
             job.resume(end.result)
             return
-        job.error = end.errors if isinstance(end, Raised) else None
+        if isinstance(end, Raised):
+            job.error = end.errors
+            if end.sentry_scope:
+                job.variables = self._variables.create(job.claim)
+                job.variables.run(sentry.import_scope, end.sentry_scope)
         job.has_crashed = isinstance(end, Crashed)
         if job.has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)

@@ -80,11 +80,10 @@ class JobTraces:
         links = [Link(batch.get_span_context())] if batch is not None and batch.is_recording() else []
         for job in jobs:
             claim = job.claim
-            attributes = facts(
-                claim.id,
+            attributes = _facts(
+                claim,
                 "claim",
                 {
-                    "messaging.destination.name": claim.queue,
                     "leaseforge.task": claim.type,
                     "leaseforge.attempt": claim.attempt,
                     "leaseforge.worker": self._worker,
@@ -103,7 +102,7 @@ class JobTraces:
         if trace is None or not trace.is_recorded or trace.execute is not None:
             return
         claim = job.claim
-        attributes = facts(claim.id, "execute", {"leaseforge.task": claim.type, "leaseforge.attempt": claim.attempt})
+        attributes = _facts(claim, "execute", {"leaseforge.task": claim.type, "leaseforge.attempt": claim.attempt})
         trace.execute = self._tracer.start_span("task.execute", trace.parent, SpanKind.CONSUMER, attributes)
         trace.context = set_span_in_context(trace.execute, _NOTHING)
 
@@ -141,18 +140,18 @@ class JobTraces:
         span = self._tracer.start_span(
             "task.acknowledge",
             trace.parent,
-            attributes=facts(claim.id, "settle", more),
+            attributes=_facts(claim, "settle", more),
             start_time=trace.ended_ns or None,
         )
         if answer is ResultCode.FENCED:
             failed(span, "fenced", "")
         inside = set_span_in_context(span, _NOTHING)
         if state is JobState.RETRYING:
-            about = facts(claim.id, "schedule", {"leaseforge.delay_ms": settlement.delay_ms})
+            about = _facts(claim, "schedule", {"leaseforge.delay_ms": settlement.delay_ms})
             self._tracer.start_span("retry.schedule", inside, attributes=about).end()
         elif state is JobState.DEAD:
             reason = settlement.permanent or ("poison" if settlement.outcome is Outcome.CRASH else "attempts_exhausted")
-            about = facts(claim.id, "transition", {"leaseforge.reason": reason})
+            about = _facts(claim, "transition", {"leaseforge.reason": reason})
             self._tracer.start_span("dlq.transition", inside, attributes=about).end()
         if settlement.follow_ups and answer is ResultCode.OK:
             self._follow_ups(settlement, trace.ended_ns)
@@ -205,3 +204,7 @@ class JobTraces:
                 self._tracer.start_span(
                     "task.enqueue", context_with_parent(parent), SpanKind.PRODUCER, about, start_time=since_ns or None
                 ).end()
+
+
+def _facts(claim: Claim, operation: str, more: Facts) -> Facts:
+    return facts(claim.id, operation, {"messaging.destination.name": claim.queue, **more})

@@ -93,6 +93,8 @@ def test_what_handlers_do_and_enqueue_goes_on_in_the_trace(installation: Install
         ("task.execute", "process"),
         ("task.acknowledge", "settle"),
     }
+    of_workers = [span for span in spans if span.name in ("task.claim", "task.execute", "task.acknowledge")]
+    assert {span.attributes["messaging.destination.name"] for span in of_workers} == {"default", "elsewhere"}
 
 
 def test_a_job_without_a_trace_gets_one_of_its_own_for_all_attempts(

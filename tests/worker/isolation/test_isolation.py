@@ -171,7 +171,7 @@ async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tm
         "exit": "exit_status_1",
         "kill": "SIGKILL",
         "half a reply": "exit_status_0",
-        "closed": "SIGKILL",
+        "closed": "exit_status_70",
     }
 
     for how, kind in deaths.items():

@@ -12,7 +12,7 @@ import faulthandler
 import importlib
 import io
 import os
-import select
+import selectors
 import signal
 import socket
 import sys
@@ -247,22 +247,24 @@ class Child:
     def _listen(self) -> None:
         """Handles messages from the worker, and sends the progress of the handler while there are none."""
         try:
+            selector = selectors.DefaultSelector()  # `select.select` refuses descriptors above 1,023
+            selector.register(self._channel, selectors.EVENT_READ)
             while True:
                 run = self._current
                 wait_s = None if run is None or run.ended else SEND_EVERY_S
-                if not select.select([self._channel], [], [], wait_s)[0]:
+                if not selector.select(wait_s):
                     if run is not None:
                         run.send_progress()
                     continue
                 for body in self._frames.feed(self._read()):
                     self._handle(decode_to_child(body))
-        except EOFError:
-            pass
+        except (EOFError, ConnectionError):
+            # The worker is gone: ends this process and the programs that its handlers started.
+            os.killpg(0, signal.SIGKILL)
         except BaseException:  # for example, a handler closed the socket
             traceback.print_exc()
         finally:
-            # The worker is gone: ends this process and the programs that its handlers started.
-            os.killpg(0, signal.SIGKILL)
+            os._exit(os.EX_SOFTWARE)  # not SIGKILL, which would look like a lack of memory
 
     def _handle(self, message: ToChild) -> None:
         match message:

@@ -122,7 +122,8 @@ class TaskProcess(asyncio.Protocol):
         with self._signals:
             if self._reaped:
                 return ""
-            os.kill(self.pid, DUMP_SIGNAL)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, DUMP_SIGNAL)
         time.sleep(_DUMP_S)
         with self._signals:
             if self._reaped:
@@ -172,9 +173,12 @@ class TaskProcess(asyncio.Protocol):
         await self._loop.create_unix_connection(lambda: self, sock=self._ours)
 
     def _reap(self) -> None:
-        # Until the process is reaped, no other process gets its id. So its group can be killed safely.
-        with contextlib.suppress(ChildProcessError, AttributeError):  # not every system has waitid
-            os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+        if hasattr(os, "waitid"):
+            # Until the process is reaped, no other process gets its id. So its group can be killed safely.
+            with contextlib.suppress(ChildProcessError):
+                os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+        else:  # macOS before Python 3.13. The id stays in use while the group has members
+            self._process.wait()
         with self._signals:
             self._kill_group()
             returncode = self._process.wait()

@@ -1,0 +1,76 @@
+"""Isolated tasks on a system without the calls of Linux, and in a worker with many open files."""
+
+import os
+import resource
+import signal
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from leaseforge.model.validation import new_job
+from tests.support.leaseforge_processes import start_worker
+from tests.worker import isolated_tasks as tasks
+from tests.worker.workers import ended, enqueue
+
+LIKE_MACOS = """
+import os, resource, select, signal, socket, sys, time
+MISSING = {
+    os: "waitid pidfd_open pipe2 eventfd memfd_create fdatasync sched_getaffinity getresuid posix_fadvise splice",
+    resource: "prlimit RUSAGE_THREAD",
+    select: "epoll",
+    signal: "sigtimedwait sigwaitinfo pidfd_send_signal SIGRTMIN SIGPWR",
+    socket: "SOCK_CLOEXEC SOCK_NONBLOCK SO_PEERCRED TCP_KEEPIDLE TCP_USER_TIMEOUT",
+    time: "pthread_getcpuclockid CLOCK_BOOTTIME",
+}
+for module, names in MISSING.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+
+def hide_proc(event, arguments):
+    if event == "open" and str(arguments[0]).startswith("/proc/"):
+        raise FileNotFoundError(arguments[0])
+
+sys.addaudithook(hide_proc)
+"""
+TASKS = """
+import os, time
+from leaseforge import task
+
+@task(isolate=True, memory_mb=100, cpu_time=10)
+def isolated(): return hasattr(os, "waitid")
+@task
+def thread(): return hasattr(os, "waitid")
+@task(isolate=True, timeout=0.05, max_attempts=1, interrupt=False)
+def hangs(): time.sleep(600)
+"""
+
+
+@pytest.mark.slow
+async def test_a_worker_runs_without_the_calls_that_macos_lacks(store, processes, redis_url, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(LIKE_MACOS)
+    (tmp_path / "shop.py").write_text(TASKS)
+    program = (sys.executable, "-P", "-m", "leaseforge_cli")  # a new interpreter, which reads sitecustomize
+    env = {"PYTHONPATH": str(tmp_path)}
+    worker = start_worker(processes, redis_url, "shop", "--max-memory", "100000", program=program, env=env)
+
+    ids = await enqueue(store, *map(new_job, ["isolated", "thread", "hangs"]))
+
+    isolated, thread, hangs = [await ended(store, job_id, within_s=60) for job_id in ids]
+    assert (isolated.result, thread.result, hangs.error.kind) == (b"false", b"false", "timeout")
+    worker.signal(signal.SIGTERM)
+    assert worker.wait() == 0
+    assert "Traceback" not in worker.output()
+
+
+async def test_an_isolated_task_runs_while_the_worker_has_over_1023_open_files(running):
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with ExitStack() as stack:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 2048), hard))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
+        for _ in range(1024):
+            stack.callback(os.close, os.open(os.devnull, os.O_RDONLY))
+
+        settlement = await running(tasks.who).settlement("who")
+
+    assert (settlement.outcome, settlement.error_message) == ("complete", "")

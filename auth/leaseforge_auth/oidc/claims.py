@@ -11,7 +11,6 @@ from leaseforge_auth.access.queues import Queues
 from leaseforge_auth.oidc.errors import SsoDenied
 from leaseforge_auth.oidc.settings import OidcSettings, normalise_email
 
-MAX_GROUPS = 10_000
 _NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._@+-]+", re.ASCII)
 _NAME_CHARACTERS = 64
 
@@ -21,6 +20,7 @@ class Person:
     """A user of the provider, identified by issuer and subject. The other fields may change.
 
     `email` is '' if the provider sent none. `name` then names the account, and never grants a role.
+    `has_unknown_groups` means that the provider sent a reference in place of the groups.
     """
 
     issuer: str
@@ -28,6 +28,7 @@ class Person:
     email: str
     groups: frozenset[str]
     name: str = ""
+    has_unknown_groups: bool = False
 
     @property
     def digest(self) -> str:
@@ -50,8 +51,7 @@ def digest_of(issuer: str, claim: object) -> str:
 def needs_userinfo(claims: Mapping[str, Any], settings: OidcSettings) -> bool:
     """Returns whether the ID token lacks claims that the userinfo endpoint may have."""
     needs_email = not claims.get("email") or ("email_verified" not in claims and not settings.trust_email)
-    needs_groups = bool(settings.admin_groups or settings.operator_groups)
-    return needs_email or (needs_groups and claim_at(claims, settings.groups_claim) is None)
+    return needs_email or (settings.has_groups and claim_at(claims, settings.groups_claim) is None)
 
 
 def merge_userinfo(claims: Mapping[str, Any], userinfo: Mapping[str, Any], settings: OidcSettings) -> Mapping[str, Any]:
@@ -66,9 +66,8 @@ def merge_userinfo(claims: Mapping[str, Any], userinfo: Mapping[str, Any], setti
         merged |= {name: userinfo.get(name) for name in ("email", "email_verified")}
     elif "email_verified" not in claims and claims["email"] != userinfo.get("email"):
         merged.pop("email_verified", None)
-    root = settings.groups_claim.partition(".")[0]
-    if claim_at(claims, settings.groups_claim) is None and root in userinfo and settings.groups_claim not in userinfo:
-        merged[root] = userinfo[root]
+    groups = claim_at(claims, settings.groups_claim)
+    merged[settings.groups_claim] = claim_at(userinfo, settings.groups_claim) if groups is None else groups
     return merged
 
 
@@ -76,15 +75,16 @@ def read_person(claims: Mapping[str, Any], settings: OidcSettings) -> Person:
     """Reads the user from verified claims. Raises SsoDenied without a verified e-mail address or a username."""
     email, name = (_text(claims.get(claim)).strip() for claim in ("email", "preferred_username"))
     groups = groups_at(claims, settings.groups_claim)
+    has_unknown_groups = not groups and claim_at(claims, f"_claim_names.{settings.groups_claim}") is not None
     # Entra ID sends no address for accounts without a mailbox.
     if not email and 0 < len(name) <= 254 and name.isprintable():
-        return Person(settings.issuer, claims["sub"], "", groups, name)
+        return Person(settings.issuer, claims["sub"], "", groups, name, has_unknown_groups)
     if not email or "@" not in email or len(email) > 254 or not email.isprintable():
         raise SsoDenied("no_email", "the provider sent no valid e-mail address for your account")
     # Some providers send the flag as a string.
     if not settings.trust_email and claims.get("email_verified") not in (True, "true"):
         raise SsoDenied("email_not_verified", f"the provider has not verified your e-mail address {email}")
-    return Person(settings.issuer, claims["sub"], email, groups)
+    return Person(settings.issuer, claims["sub"], email, groups, has_unknown_groups=has_unknown_groups)
 
 
 def roles_for(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
@@ -93,6 +93,8 @@ def roles_for(person: Person, settings: OidcSettings) -> tuple[Role, ...]:
         return listed
     if queues_for(person, settings):
         return (Role.OPERATOR,)
+    if person.has_unknown_groups and settings.queue_groups:  # the user may be in one of them
+        return ()
     # Else users could avoid the check of their address by removing it.
     return settings.default_roles if person.email or settings.trust_email else ()
 
@@ -119,7 +121,7 @@ def groups_at(claims: Mapping[str, Any], path: str) -> frozenset[str]:
     if isinstance(found, str):
         return frozenset({found})
     if isinstance(found, list):
-        return frozenset(group for group in found[:MAX_GROUPS] if isinstance(group, str))
+        return frozenset(group for group in found if isinstance(group, str))
     return frozenset()
 
 

@@ -264,6 +264,11 @@ class OidcSettings:
         return bool(self.issuer)
 
     @property
+    def has_groups(self) -> bool:
+        """True if a user's groups affect their access."""
+        return bool(self.admin_groups or self.operator_groups or self.queue_groups)
+
+    @property
     def provider(self) -> str:
         """Display name of the provider."""
         return self.provider_name or urlsplit(self.issuer).hostname or ""

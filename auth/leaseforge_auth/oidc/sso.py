@@ -252,7 +252,9 @@ class SingleSignOn:
         claims = await read_id_token(
             id_token, expected, find_key=self._provider.key, access_token=access_token, now_s=self._clock()
         )
-        if needs_userinfo(claims, self.settings) and metadata.userinfo_endpoint and access_token:
+        if needs_userinfo(claims, self.settings) and metadata.userinfo_endpoint:
+            if not access_token:
+                raise SsoUnavailable("provider_answer", "the provider sent no access token for the user information")
             response = await self._provider.fetcher.get(metadata.userinfo_endpoint, bearer=access_token)
             if response.status != 200:
                 message = f"the provider responded with status {response.status} to the request for user information"
@@ -271,8 +273,7 @@ class SingleSignOn:
                 raise SsoDenied("account_disabled", f"the account {signed.username} is disabled or has ended")
             case ResultCode.EMPTY:
                 message = f"no role is assigned to {person.email or person.name}"
-                settings = self.settings
-                if not person.groups and (settings.admin_groups or settings.operator_groups or settings.queue_groups):
+                if not person.groups and self.settings.has_groups:
                     message += (
                         f". The provider sent no groups in the claim {self.settings.groups_claim}: "
                         "check LEASEFORGE_OIDC_GROUPS_CLAIM and LEASEFORGE_OIDC_SCOPES"

@@ -164,6 +164,7 @@ def test_the_id_token_wins_over_userinfo_but_for_what_it_lacks() -> None:
 
     assert merged["name"] == "Ada"
     assert groups_at(merged, "realm.groups") == {"a"}
+    assert merge_userinfo(VERIFIED | {"groups": None}, {"sub": "1", "groups": ["a"]}, settings())["groups"] == ["a"]
 
 
 @pytest.mark.parametrize(

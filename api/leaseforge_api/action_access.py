@@ -3,9 +3,9 @@
 from typing import Any
 
 from litestar import Request
-from litestar.di import NamedDependency
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.route_access import (
     AUDIT,
     CHECKS_QUEUES,
@@ -21,10 +21,16 @@ from leaseforge_control.actions.context import ActionContext
 RULE = "rule"
 
 
-def performs(rule: ActionRule, **opt: Any) -> Declaration:
+class ActionDeclaration(Declaration):
+    """Keyword arguments for the decorator of a route that runs an action."""
+
+    status_code: int
+
+
+def performs(rule: ActionRule, *, status_code: int = 200, **opt: Any) -> ActionDeclaration:
     """Declares a route that runs an action. The middleware checks the permission and audits the request."""
     audit = {AUDIT: rule.audit} if rule.is_audited else {}
-    return confirms(rule, **audit, **{RULE: rule}, **opt)
+    return {**confirms(rule, **audit, **{RULE: rule}, **opt), "status_code": status_code}
 
 
 def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
@@ -33,7 +39,7 @@ def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
     return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
 
 
-def action_context(request: Request[Any, Any, Any], store: NamedDependency[Store]) -> ActionContext:
+def action_context(request: Request[Any, Any, Any], store: StoreDep) -> ActionContext:
     """Builds the first argument of an action, for a route declared with `performs`."""
     return context_of(request.scope, store)
 

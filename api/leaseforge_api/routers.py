@@ -9,7 +9,7 @@ from leaseforge_api.auth.routes import auth_router
 from leaseforge_api.batches.routes import batches_router
 from leaseforge_api.bulk.routes import bulk_router
 from leaseforge_api.dead.routes import dead_router
-from leaseforge_api.delayed.routes import scheduled_router
+from leaseforge_api.delayed.routes import delayed_router
 from leaseforge_api.events.routes import events_router
 from leaseforge_api.incidents.routes import incidents_router
 from leaseforge_api.jobs.action_routes import job_actions_router
@@ -22,6 +22,7 @@ from leaseforge_api.metrics.routes import metrics_router
 from leaseforge_api.openapi.routes import openapi_router
 from leaseforge_api.queues.routes import queues_router
 from leaseforge_api.schedules.routes import schedules_router
+from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.server.query_check import QueryCheck
 from leaseforge_api.steps.routes import steps_router
 from leaseforge_api.system.routes import system_router
@@ -42,7 +43,7 @@ def create_api_router() -> Router:
             auth_router,
             bulk_router,
             schedules_router,
-            scheduled_router,
+            delayed_router,
             dead_router,
             events_router,
             incidents_router,
@@ -64,6 +65,7 @@ def create_api_router() -> Router:
             users_router,
             workers_router,
         ],
+        dto=JsonBody,
         opt={AUTH: "bearer"},
         before_request=QueryCheck().check,
     )

@@ -13,6 +13,7 @@ from litestar.params import FromQuery
 
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import action_context
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
@@ -218,11 +219,11 @@ class RequestContext:
         return replace(message, entry=self.audit_link())
 
 
+Ctx = NamedDependency[RequestContext]
+
+
 async def provide_context(
-    request: ConsoleRequest,
-    console: NamedDependency[Console],
-    store: NamedDependency[Store],
-    live: NamedDependency[Live],
+    request: ConsoleRequest, console: NamedDependency[Console], store: StoreDep, live: NamedDependency[Live]
 ) -> RequestContext:
     """Provides the dependency `ctx`. Clears the cached snapshot once for each action of the user."""
 
@@ -236,6 +237,6 @@ async def provide_context(
 
 
 @get("/live", **any_identity())
-async def stream_layout(ctx: NamedDependency[RequestContext], section: FromQuery[str] = "") -> Response[Any]:
+async def stream_layout(ctx: Ctx, section: FromQuery[str] = "") -> Response[Any]:
     """Updates sidebar and bell on pages without live regions. It also lets them notice that the session has ended."""
     return await ctx.render_live("layouts/app.html", LivePage(SNAPSHOT_ONLY, PageInfo("", section), lambda *_: None))

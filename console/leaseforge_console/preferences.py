@@ -7,13 +7,12 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from litestar import Response, get, post
 from litestar.connection import ASGIConnection
-from litestar.di import NamedDependency
 from litestar.exceptions import ValidationException
 from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.store import set_time_zone
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.layout import KEYS_COOKIE, THEME_COOKIE, THEMES, PageInfo
 from leaseforge_console.paths import ACCOUNT
@@ -44,14 +43,14 @@ def time_zone_middleware(app: ASGIApp) -> ASGIApp:
 
 
 @get("/time-zone", **any_identity())
-async def show_time_zones(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def show_time_zones(ctx: Ctx) -> Response[str]:
     """Shows the time zone dialog."""
     options = [(name, name.replace("_", " ")) for name in sorted(_time_zones())]
     return await ctx.render_dialog("layouts/time_zone.html", options, PageInfo("Time zone", "account"))
 
 
 @post("/time-zone", **any_identity())
-async def save_time_zone(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def save_time_zone(ctx: Ctx) -> Response[Any]:
     """Saves the time zone in the account."""
     name = (await ctx.form()).text("time_zone")
     if name not in _time_zones():
@@ -61,7 +60,7 @@ async def save_time_zone(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 
 
 @post("/theme", **any_identity())
-async def save_theme(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def save_theme(ctx: Ctx) -> Response[Any]:
     """Saves the theme in a cookie."""
     theme = (await ctx.form()).text("theme")
     if theme not in THEMES:
@@ -70,7 +69,7 @@ async def save_theme(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 
 
 @post("/keys", **any_identity())
-async def save_shortcuts(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def save_shortcuts(ctx: Ctx) -> Response[Any]:
     """Turns single-key shortcuts on or off (WCAG 2.1.4)."""
     keys = (await ctx.form()).text("keys")
     if keys not in ("on", "off"):

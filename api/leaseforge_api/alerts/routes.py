@@ -5,18 +5,16 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 from msgspec import Struct, field
 
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep
 from leaseforge_api.field_types import Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.paging import PageResponse
 from leaseforge_api.redaction import redact
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import alerts as actions
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.alerts.model import AlertFilter, AlertRule
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import list_rules
@@ -47,22 +45,17 @@ class AlertTestResponse(Struct, frozen=True):
 
 
 @get("/", summary="List alert rules", **permission(Permission.SYSTEM_READ))
-async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[AlertRuleResponse]:
+async def index(store: StoreDep, page: PageDep) -> PageResponse[AlertRuleResponse]:
     """All rules, sorted by name."""
     rules = await store.run(list_rules(with_damaged=True))
     return page.response([_response(rule) for rule in page.slice(rules)], len(rules))
 
 
-@put(
-    "/{alert:str}",
-    summary="Save an alert rule",
-    dto=JsonBody[AlertRuleRequest],
-    **performs(catalog.ALERT_SAVE),
-)
+@put("/{alert:str}", summary="Save an alert rule", **performs(catalog.ALERT_SAVE))
 async def save(
     alert: FromPath[str],
     data: JSONBody[AlertRuleRequest],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     alert_sender: NamedDependency[AlertSender],
 ) -> AlertRuleResponse:
     """Creates or replaces a rule. A new URL also gets the incidents that are already open."""
@@ -70,16 +63,10 @@ async def save(
     return redact(response, context.identity, Permission.SYSTEM_READ, keep=("name", "filter"))
 
 
-@post(
-    "/{alert:str}/test",
-    summary="Test an alert rule",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.ALERT_TEST),
-)
+@post("/{alert:str}/test", summary="Test an alert rule", **performs(catalog.ALERT_TEST))
 async def send_test(
     alert: FromPath[str],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     alert_sender: NamedDependency[AlertSender],
     data: JSONBody[ActionRequest | None] = None,
 ) -> AlertTestResponse:
@@ -88,8 +75,8 @@ async def send_test(
     return AlertTestResponse(error is None, error)
 
 
-@delete("/{alert:str}", summary="Delete an alert rule", **performs(catalog.ALERT_DELETE))
-async def remove(alert: FromPath[str], context: NamedDependency[ActionContext]) -> None:
+@delete("/{alert:str}", summary="Delete an alert rule", **performs(catalog.ALERT_DELETE, status_code=204))
+async def remove(alert: FromPath[str], context: ActionCtx) -> None:
     """Deletes a rule. Its destination gets no further messages."""
     await actions.delete_rule(context, alert)
 

@@ -11,8 +11,8 @@ from litestar.response import Stream
 
 from leaseforge.store.async_store import Store
 from leaseforge_api.audit.schemas import AuditPage
+from leaseforge_api.dependencies import PageDep, StoreDep
 from leaseforge_api.field_types import unix_ms
-from leaseforge_api.paging import PageRequest
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import Result
@@ -37,9 +37,7 @@ async def audit_filter(
 
 
 @get("/", summary="List audited actions", **permission(Permission.AUDIT_READ))
-async def index(
-    store: NamedDependency[Store], actions: NamedDependency[Filter], page: NamedDependency[PageRequest]
-) -> AuditPage:
+async def index(store: StoreDep, actions: NamedDependency[Filter], page: PageDep) -> AuditPage:
     """Actions, newest first. If a page has few results, `next` continues the search."""
     found = await search(store, actions, before=page.offset or None, limit=page.limit)
     following = None if found.next_before is None else page.cursor_for(found.next_before)
@@ -47,7 +45,7 @@ async def index(
 
 
 @get("/export", summary="Export the audit trail as JSON lines", **permission(Permission.AUDIT_READ))
-async def as_lines(store: NamedDependency[Store], actions: NamedDependency[Filter]) -> Stream:
+async def as_lines(store: StoreDep, actions: NamedDependency[Filter]) -> Stream:
     """All matching actions, oldest first, with one JSON object per line."""
     headers = {"Content-Disposition": f'attachment; filename="{FILE_NAME}"'}
     return Stream(_lines(store, actions), media_type=MEDIA_TYPE, headers=headers)

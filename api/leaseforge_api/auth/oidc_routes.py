@@ -12,13 +12,12 @@ from litestar.response import Redirect
 
 from leaseforge_api.auth.routes import issue_token
 from leaseforge_api.auth.schemas import ExchangeRequest, LoginResponse, LogoutRequest
-from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.dependencies import SessionsDep
 from leaseforge_auth.access.route_access import public
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.oidc.errors import SsoLost
 from leaseforge_auth.oidc.settings import CALLBACK_PATH, LOGIN_PATH
 from leaseforge_auth.oidc.sso import SingleSignOn
-from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_auth.tokens.access_tokens import AccessTokens
 
 SEE_OTHER: Final = 303
@@ -50,17 +49,11 @@ async def start(
     return Redirect(started.url, status_code=SEE_OTHER, cookies=[started.cookie])
 
 
-@get(
-    "/callback",
-    summary="Finish single sign-on",
-    status_code=SEE_OTHER,
-    security=[{}],
-    **public(audit="login.sso"),
-)
+@get("/callback", summary="Finish single sign-on", status_code=SEE_OTHER, security=[{}], **public(audit="login.sso"))
 async def finish(
     request: Request[Any, Any, Any],
     sso: NamedDependency[SingleSignOn],
-    sessions: NamedDependency[Sessions],
+    sessions: SessionsDep,
     client_address: NamedDependency[str],
 ) -> Redirect:
     """Finishes the login when the provider redirects back: opens a session, or redirects with a one-time `code`."""
@@ -84,7 +77,6 @@ async def finish(
     "/exchange",
     summary="Exchange a login code for a token",
     status_code=200,
-    dto=JsonBody[ExchangeRequest],
     security=[{}],
     **public(audit="login.sso"),
 )
@@ -104,6 +96,7 @@ async def exchange(
     "/backchannel-logout",
     summary="Receive a logout from the provider",
     status_code=200,
+    dto=None,  # the body is a form
     security=[{}],
     **public(audit="logout.sso"),
 )

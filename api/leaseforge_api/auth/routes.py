@@ -18,31 +18,23 @@ from leaseforge_api.auth.schemas import (
     login_response,
     user,
 )
+from leaseforge_api.dependencies import ApiTokensDep, IdentityDep, UsersDep
 from leaseforge_api.field_types import instant_of
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import permissions_of
 from leaseforge_auth.access.route_access import any_identity, public
 from leaseforge_auth.accounts.password_login import PasswordLogin
 from leaseforge_auth.accounts.store import Account
-from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotAuthenticated
 from leaseforge_auth.oidc.settings import LOGIN_PATH
 from leaseforge_auth.oidc.sso import SingleSignOn
 from leaseforge_auth.tokens.access_tokens import AccessTokens
-from leaseforge_auth.tokens.api_tokens import ApiTokens, VerifiedToken
+from leaseforge_auth.tokens.api_tokens import VerifiedToken
 from leaseforge_auth.tokens.jwt import Claims
 
 
-@post(
-    "/login",
-    summary="Log in with a password",
-    status_code=200,
-    dto=JsonBody[LoginRequest],
-    security=[{}],
-    **public(audit="login"),
-)
+@post("/login", summary="Log in with a password", status_code=200, security=[{}], **public(audit="login"))
 async def login(
     data: JSONBody[LoginRequest],
     password_login: NamedDependency[PasswordLogin],
@@ -80,7 +72,7 @@ def login_methods(
 
 
 @get("/me", summary="Show your account", sync_to_thread=False, **any_identity())
-def me(request: Request[Identity, Claims | VerifiedToken, Any], identity: NamedDependency[Identity]) -> Me:
+def me(request: Request[Identity, Claims | VerifiedToken, Any], identity: IdentityDep) -> Me:
     """The account of the token and its current permissions."""
     shown = user(identity)
     ends_ms = request.auth.expires_at_ms
@@ -95,9 +87,7 @@ def me(request: Request[Identity, Claims | VerifiedToken, Any], identity: NamedD
     **any_identity(audit="token.refresh", logged_in=True),
 )
 async def refresh(
-    request: Request[Identity, Claims, Any],
-    identity: NamedDependency[Identity],
-    tokens: NamedDependency[AccessTokens],
+    request: Request[Identity, Claims, Any], identity: IdentityDep, tokens: NamedDependency[AccessTokens]
 ) -> LoginResponse:
     """Replaces the token with a new one, until 7 days after the login. The old token ends."""
     return login_response(await tokens.refresh(request.auth, now_s=time.time()), identity)
@@ -107,15 +97,14 @@ async def refresh(
     "/password",
     summary="Change your password",
     status_code=200,
-    dto=JsonBody[PasswordRequest],
     **any_identity(audit="password.change", logged_in=True),
 )
 async def change_password(
     data: JSONBody[PasswordRequest],
     request: Request[Identity, Any, Any],
-    identity: NamedDependency[Identity],
+    identity: IdentityDep,
     password_login: NamedDependency[PasswordLogin],
-    users: NamedDependency[Users],
+    users: UsersDep,
     tokens: NamedDependency[AccessTokens],
     client_address: NamedDependency[str],
 ) -> LoginResponse:
@@ -136,7 +125,7 @@ async def change_password(
 async def logout(
     request: Request[Identity, Claims | VerifiedToken, Any],
     tokens: NamedDependency[AccessTokens],
-    api_tokens: NamedDependency[ApiTokens],
+    api_tokens: ApiTokensDep,
 ) -> None:
     """Ends the access token or API token of this request."""
     if isinstance(request.auth, VerifiedToken):

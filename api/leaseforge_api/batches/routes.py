@@ -4,7 +4,6 @@ import asyncio
 from typing import Any
 
 from litestar import Request, Response, Router, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 
 from leaseforge.core.queries.jobs import get_job
@@ -12,21 +11,21 @@ from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import NewJob, ResultCode
 from leaseforge_api.action_access import performs
 from leaseforge_api.batches.schemas import BatchRequest, MembersRequest
+from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import IdempotencyKey, JobRequest, convert_jobs, job_from
 from leaseforge_api.jobs.routes import check_readable, trace_of
 from leaseforge_api.jobs.schemas import JobResponse, gone_job_response, job_response_for
-from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
+from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_auth.access.identity import Identity
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import add_to_batch, create_batch
 
 
-@post("/", summary="Create a batch", dto=JsonBody[BatchRequest], **performs(catalog.JOB_ENQUEUE))
+@post("/", summary="Create a batch", **performs(catalog.JOB_ENQUEUE, status_code=201))
 async def create(
     data: JSONBody[BatchRequest],
     request: Request[Identity, Any, Any],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     idempotency_key: IdempotencyKey = None,
 ) -> Response[JobResponse]:
     """Stores the members and returns the `then` job, whose id is the id of the batch.
@@ -56,18 +55,12 @@ async def create(
     return Response(shown, status_code=201 if is_new else 200, headers={"Location": location})
 
 
-@post(
-    "/{job_id:str}/jobs",
-    summary="Add jobs to a batch",
-    status_code=204,
-    dto=JsonBody[MembersRequest],
-    **performs(catalog.JOB_ENQUEUE),
-)
+@post("/{job_id:str}/jobs", summary="Add jobs to a batch", **performs(catalog.JOB_ENQUEUE, status_code=204))
 async def add_members(
     job_id: FromPath[str],
     data: JSONBody[MembersRequest],
     request: Request[Identity, Any, Any],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     idempotency_key: IdempotencyKey = None,
 ) -> None:
     """Adds members to a batch that has not ended. The same jobs with the same key are added once."""

@@ -8,7 +8,6 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 
 from leaseforge.features.bulk.actions import get_operation, list_operations
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
 from leaseforge_api.bulk.schemas import (
     BulkOperationRequest,
@@ -20,28 +19,21 @@ from leaseforge_api.bulk.schemas import (
     to_bulk_pace,
     to_bulk_request,
 )
+from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep
 from leaseforge_api.jobs.requests import IdempotencyKey
-from leaseforge_api.paging import PageRequest, PageResponse
-from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.paging import PageResponse
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.bulk import abort_operation, create_operation, pause_operation, run_operation
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.background.wakeup import WakeupEvent
 
 
-@post(
-    "/",
-    summary="Create a bulk operation",
-    status_code=202,
-    dto=JsonBody[BulkOperationRequest],
-    **performs(catalog.BULK_CREATE),
-)
+@post("/", summary="Create a bulk operation", **performs(catalog.BULK_CREATE, status_code=202))
 async def create(
     data: JSONBody[BulkOperationRequest],
     request: Request[Any, Any, Any],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     bulk_wakeup: NamedDependency[WakeupEvent],
     idempotency_key: IdempotencyKey = None,
 ) -> Response[BulkOperationResponse]:
@@ -62,30 +54,22 @@ async def create(
 
 
 @get("/", summary="List bulk operations", **permission(Permission.JOBS_READ))
-async def index(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest]
-) -> PageResponse[BulkOperationResponse]:
+async def index(store: StoreDep, page: PageDep) -> PageResponse[BulkOperationResponse]:
     """Bulk operations of the last 7 days, the newest first."""
     found = await store.run(list_operations(offset=page.offset, limit=page.limit))
     return page.response([operation_response(operation) for operation in found.items], found.total)
 
 
 @get("/{operation_id:str}", summary="Show a bulk operation", **permission(Permission.JOBS_READ))
-async def show(operation_id: FromPath[str], store: NamedDependency[Store]) -> BulkOperationResponse:
+async def show(operation_id: FromPath[str], store: StoreDep) -> BulkOperationResponse:
     """One bulk operation; the counts of a running one are at most about a second old."""
     return operation_response(await store.run(get_operation(operation_id)))
 
 
-@post(
-    "/{operation_id:str}/run",
-    summary="Run a bulk operation",
-    status_code=200,
-    dto=JsonBody[BulkRun],
-    **performs(catalog.BULK_RUN),
-)
+@post("/{operation_id:str}/run", summary="Run a bulk operation", **performs(catalog.BULK_RUN))
 async def run(
     operation_id: FromPath[str],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     bulk_wakeup: NamedDependency[WakeupEvent],
     data: JSONBody[BulkRun | None] = None,
 ) -> BulkOperationResponse:
@@ -96,33 +80,17 @@ async def run(
     )
 
 
-@post(
-    "/{operation_id:str}/pause",
-    summary="Pause a bulk operation",
-    status_code=200,
-    dto=JsonBody[BulkStep],
-    **performs(catalog.BULK_PAUSE),
-)
+@post("/{operation_id:str}/pause", summary="Pause a bulk operation", **performs(catalog.BULK_PAUSE))
 async def pause(
-    operation_id: FromPath[str],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[BulkStep | None] = None,
+    operation_id: FromPath[str], context: ActionCtx, data: JSONBody[BulkStep | None] = None
 ) -> BulkOperationResponse:
     """Pauses the operation: no more jobs are changed after the response. Run it again to continue."""
     return changed_operation_response(context.identity, await pause_operation(context, operation_id))
 
 
-@post(
-    "/{operation_id:str}/abort",
-    summary="Abort a bulk operation",
-    status_code=200,
-    dto=JsonBody[BulkStep],
-    **performs(catalog.BULK_ABORT),
-)
+@post("/{operation_id:str}/abort", summary="Abort a bulk operation", **performs(catalog.BULK_ABORT))
 async def abort(
-    operation_id: FromPath[str],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[BulkStep | None] = None,
+    operation_id: FromPath[str], context: ActionCtx, data: JSONBody[BulkStep | None] = None
 ) -> BulkOperationResponse:
     """Ends the operation: no more jobs are changed after the response. Jobs already changed stay changed."""
     return changed_operation_response(context.identity, await abort_operation(context, operation_id))

@@ -12,6 +12,7 @@ from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job
 from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.events.feed import EventFeed
 from leaseforge_api.events.job_stream import follow_job
 from leaseforge_api.events.schemas import EventTopic
@@ -47,11 +48,11 @@ LastEventId = Annotated[
 )
 async def watch(
     request: Request[Identity, Any, Any],
-    identity: NamedDependency[Identity],
+    identity: IdentityDep,
     event_feed: NamedDependency[EventFeed],
     live: NamedDependency[Live],
     token_validity: NamedDependency[TokenValidity],
-    store: NamedDependency[Store],
+    store: StoreDep,
     topics: Topics = None,
     job: FollowedJob = None,
     last_event_id: LastEventId = None,

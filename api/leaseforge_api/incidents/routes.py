@@ -3,19 +3,16 @@
 from typing import Annotated, Literal
 
 from litestar import Router, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep, UsersDep
 from leaseforge_api.incidents.schemas import AssignRequest, IncidentResponse, MuteRequest, incident_response
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.paging import PageResponse
 from leaseforge_api.redaction import redact
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.accounts.users import Users
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.actions.context import ActionContext
@@ -26,9 +23,7 @@ InState = Annotated[Literal["open", "closed"], QueryParameter(name="state", desc
 
 
 @get("/incidents", summary="List incidents", **permission(Permission.SYSTEM_READ))
-async def index(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest], in_state: InState = "open"
-) -> PageResponse[IncidentResponse]:
+async def index(store: StoreDep, page: PageDep, in_state: InState = "open") -> PageResponse[IncidentResponse]:
     """The open incidents, or the latest 1,000 closed ones. Newest first."""
     total, records = await store.run(
         list_incidents(is_closed=in_state == "closed", offset=page.offset, limit=page.limit)
@@ -39,57 +34,34 @@ async def index(
 @post(
     "/incidents/{incident_id:str}/acknowledge",
     summary="Acknowledge an incident",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
     **performs(catalog.INCIDENT_ACKNOWLEDGE),
 )
 async def acknowledge(
-    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
+    incident_id: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> IncidentResponse:
     """Shows others that you have seen the incident. It stays open."""
     return _changed(context, await actions.acknowledge(context, incident_id))
 
 
-@post(
-    "/incidents/{incident_id:str}/mute",
-    summary="Mute an incident",
-    status_code=200,
-    dto=JsonBody[MuteRequest],
-    **performs(catalog.INCIDENT_MUTE),
-)
+@post("/incidents/{incident_id:str}/mute", summary="Mute an incident", **performs(catalog.INCIDENT_MUTE))
 async def mute(
-    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[MuteRequest | None] = None
+    incident_id: FromPath[str], context: ActionCtx, data: JSONBody[MuteRequest | None] = None
 ) -> IncidentResponse:
     """Hides the incident from the overview and the bell, for a time or until its count doubles."""
     return _changed(context, await actions.mute(context, incident_id, data.seconds if data else None))
 
 
-@post(
-    "/incidents/{incident_id:str}/unmute",
-    summary="Unmute an incident",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.INCIDENT_UNMUTE),
-)
+@post("/incidents/{incident_id:str}/unmute", summary="Unmute an incident", **performs(catalog.INCIDENT_UNMUTE))
 async def unmute(
-    incident_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
+    incident_id: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> IncidentResponse:
     """Ends a mute."""
     return _changed(context, await actions.unmute(context, incident_id))
 
 
-@post(
-    "/incidents/{incident_id:str}/assign",
-    summary="Assign an incident",
-    status_code=200,
-    dto=JsonBody[AssignRequest],
-    **performs(catalog.INCIDENT_ASSIGN),
-)
+@post("/incidents/{incident_id:str}/assign", summary="Assign an incident", **performs(catalog.INCIDENT_ASSIGN))
 async def assign(
-    incident_id: FromPath[str],
-    context: NamedDependency[ActionContext],
-    users: NamedDependency[Users],
-    data: JSONBody[AssignRequest],
+    incident_id: FromPath[str], context: ActionCtx, users: UsersDep, data: JSONBody[AssignRequest]
 ) -> IncidentResponse:
     """Names the user who handles the incident."""
     return _changed(context, await actions.assign(context, users, incident_id, data.assignee))

@@ -9,6 +9,7 @@ from msgspec import UNSET
 
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, JobReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (
     ActionRequest,
@@ -20,9 +21,7 @@ from leaseforge_api.jobs.requests import (
     RevealRequest,
 )
 from leaseforge_api.jobs.schemas import JobResponse, revealed_contents, revealed_value
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.jobs import (
     cancel_job,
     delete_kept_job,
@@ -35,16 +34,10 @@ from leaseforge_control.actions.jobs import (
 )
 from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import JobReader, step_value
+from leaseforge_control.jobs.reader import step_value
 
 
-@post(
-    "/{job_id:str}/retry",
-    summary="Retry a job",
-    status_code=200,
-    dto=JsonBody[RetryRequest],
-    **performs(catalog.JOB_RETRY),
-)
+@post("/{job_id:str}/retry", summary="Retry a job", **performs(catalog.JOB_RETRY))
 async def retry(job: NamedDependency[JobAction], data: JSONBody[RetryRequest | None] = None) -> JobResponse:
     """Makes a dead job ready again with all its attempts. A repeated request with the same key has no effect."""
     return await retry_with_payload(job, data)
@@ -60,66 +53,33 @@ async def retry_with_payload(job: JobAction, data: RetryRequest | None) -> JobRe
     )
 
 
-@post(
-    "/{job_id:str}/requeue",
-    summary="Requeue an ended job",
-    status_code=200,
-    dto=JsonBody[RequeueRequest],
-    **performs(catalog.JOB_REQUEUE),
-)
+@post("/{job_id:str}/requeue", summary="Requeue an ended job", **performs(catalog.JOB_REQUEUE))
 async def requeue(job: NamedDependency[JobAction], data: JSONBody[RequeueRequest | None] = None) -> JobResponse:
     """Runs a completed, cancelled or dead job once more. Its result is cleared."""
     return await job.run_and_show("requeue", partial(requeue_job, from_step=data.from_step if data else None))
 
 
-@post(
-    "/{job_id:str}/reprioritise",
-    summary="Reprioritise a job",
-    status_code=200,
-    dto=JsonBody[ReprioritiseRequest],
-    **performs(catalog.JOB_REPRIORITISE),
-)
+@post("/{job_id:str}/reprioritise", summary="Reprioritise a job", **performs(catalog.JOB_REPRIORITISE))
 async def reprioritise(job: NamedDependency[JobAction], data: JSONBody[ReprioritiseRequest]) -> JobResponse:
     """Changes the priority of a ready, scheduled or retrying job. It keeps its due time."""
     return await job.run_and_show("reprioritise", partial(reprioritise_job, priority=data.priority))
 
 
-@post(
-    "/{job_id:str}/reschedule",
-    summary="Reschedule a job",
-    status_code=200,
-    dto=JsonBody[RescheduleRequest],
-    **performs(catalog.JOB_RESCHEDULE),
-)
+@post("/{job_id:str}/reschedule", summary="Reschedule a job", **performs(catalog.JOB_RESCHEDULE))
 async def reschedule(job: NamedDependency[JobAction], data: JSONBody[RescheduleRequest]) -> JobResponse:
     """Holds a ready, scheduled or retrying job until a time. It keeps its attempts."""
     return await job.run_and_show("reschedule", partial(reschedule_job, at=data.at, delay=data.delay_seconds))
 
 
-@post(
-    "/{job_id:str}/cancel",
-    summary="Cancel a job",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.JOB_CANCEL),
-)
+@post("/{job_id:str}/cancel", summary="Cancel a job", **performs(catalog.JOB_CANCEL))
 async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Cancels a waiting job at once. A running job gets a stop request and has `cancel_requested` until it stops."""
     return await job.run_and_show("cancel", cancel_job)
 
 
-@post(
-    "/{job_id:str}/reveal",
-    summary="Reveal a job's payload and result",
-    status_code=200,
-    dto=JsonBody[RevealRequest],
-    **performs(catalog.JOB_REVEAL),
-)
+@post("/{job_id:str}/reveal", summary="Reveal a job's payload and result", **performs(catalog.JOB_REVEAL))
 async def reveal(
-    job_id: FromPath[str],
-    data: JSONBody[RevealRequest],
-    context: NamedDependency[ActionContext],
-    job_reader: NamedDependency[JobReader],
+    job_id: FromPath[str], data: JSONBody[RevealRequest], context: ActionCtx, job_reader: JobReaderDep
 ) -> Revealed:
     """Shows payload and result, or a step's value, without masking. The audit trail records who did this and why."""
     if data.step is not None:
@@ -129,12 +89,9 @@ async def reveal(
     return Revealed(**await run_sized(content_size(job), revealed_contents, job))
 
 
-@delete("/{job_id:str}", summary="Delete a job", **performs(catalog.JOB_DELETE))
+@delete("/{job_id:str}", summary="Delete a job", **performs(catalog.JOB_DELETE, status_code=204))
 async def remove(
-    job_id: FromPath[str],
-    context: NamedDependency[ActionContext],
-    job_reader: NamedDependency[JobReader],
-    erase: FromQuery[bool] = False,
+    job_id: FromPath[str], context: ActionCtx, job_reader: JobReaderDep, erase: FromQuery[bool] = False
 ) -> None:
     """Deletes a job that is not running. It can be restored for 24 hours.
 
@@ -143,13 +100,7 @@ async def remove(
     await delete_kept_job(context, job_reader, job_id, erase=erase)
 
 
-@post(
-    "/{job_id:str}/restore",
-    summary="Restore a deleted job",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.JOB_RESTORE),
-)
+@post("/{job_id:str}/restore", summary="Restore a deleted job", **performs(catalog.JOB_RESTORE))
 async def restore(job: NamedDependency[JobAction], data: JSONBody[ActionRequest | None] = None) -> JobResponse:
     """Returns a deleted job to its previous state. Fails with 409 if another job has taken its unique key."""
     return await job.run_and_show("restore", restore_job)

@@ -1,20 +1,17 @@
 """Routes that find related jobs: the family of a job, and the search fields that tasks declare."""
 
 from litestar import Router, get
-from litestar.di import NamedDependency
 from litestar.params import FromPath
 from msgspec import Struct
 
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
-from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import IdentityDep, JobReaderDep, PageDep, StoreDep
 from leaseforge_api.field_types import Instant, instant
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
-from leaseforge_api.paging import PageRequest, PageResponse
-from leaseforge_auth.access.identity import Identity
+from leaseforge_api.paging import PageResponse
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_control.jobs.reader import JobReader
 
 
 class FamilyMemberResponse(Struct, frozen=True):
@@ -52,10 +49,7 @@ class SearchFieldResponse(Struct, frozen=True):
 
 @get("/{job_id:str}/family", summary="Show a job's family", **permission(Permission.JOBS_READ))
 async def show_family(
-    job_id: FromPath[str],
-    store: NamedDependency[Store],
-    job_reader: NamedDependency[JobReader],
-    identity: NamedDependency[Identity],
+    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep
 ) -> FamilyResponse:
     """The job's ancestors, up to 200 of their follow-ups and up to 200 members of its batch, without payloads."""
     family = await store.run(get_family(await job_reader.get_job(job_id, with_deleted=True)))
@@ -74,9 +68,7 @@ async def show_family(
 
 
 @get("/search-fields", summary="List search fields", **permission(Permission.JOBS_READ))
-async def search_fields(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest]
-) -> PageResponse[SearchFieldResponse]:
+async def search_fields(store: StoreDep, page: PageDep) -> PageResponse[SearchFieldResponse]:
     """The payload fields that a query can name, such as `order` in `order:4711`, sorted by name and job type."""
     fields = await store.run(list_search_fields())
     items = [SearchFieldResponse(field.name, field.type, instant(field.since)) for field in page.slice(fields)]

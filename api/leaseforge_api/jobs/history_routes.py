@@ -4,18 +4,16 @@ from datetime import datetime
 from typing import Annotated
 
 from litestar import Router, get
-from litestar.di import NamedDependency
 from litestar.params import QueryParameter
 from msgspec import Struct
 
 from leaseforge.model.jobs import JobState
+from leaseforge_api.dependencies import IdentityDep, JobReaderDep, PageDep
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
-from leaseforge_api.paging import PageRequest, QueueFilter
-from leaseforge_auth.access.identity import Identity
+from leaseforge_api.paging import QueueFilter
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_control.jobs.reader import JobReader
 
 
 class HistoryPage(Struct, frozen=True):
@@ -27,9 +25,9 @@ class HistoryPage(Struct, frozen=True):
 
 @get("/history", summary="Search ended jobs", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
 async def search_history(
-    job_reader: NamedDependency[JobReader],
-    identity: NamedDependency[Identity],
-    page: NamedDependency[PageRequest],
+    job_reader: JobReaderDep,
+    identity: IdentityDep,
+    page: PageDep,
     queue: QueueFilter = None,
     in_state: Annotated[
         JobState | None, QueryParameter(name="state", description="completed, dead or cancelled.")

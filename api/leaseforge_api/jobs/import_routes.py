@@ -4,17 +4,16 @@ import asyncio
 from typing import Annotated
 
 from litestar import post
-from litestar.di import NamedDependency
 from litestar.params import JSONBody
 from msgspec import Meta, Struct
 
 from leaseforge.model import limits
 from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import BulkResult, EnqueueManyResponse, convert_jobs
-from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
+from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_jobs
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job
 
@@ -28,12 +27,10 @@ class ImportRequest(Struct, frozen=True, forbid_unknown_fields=True):
 @post(
     "/import",
     summary="Import exported jobs",
-    status_code=200,
-    dto=JsonBody[ImportRequest],
     request_max_body_size=MAX_BULK_BODY_BYTES,
     **performs(catalog.JOB_ENQUEUE),
 )
-async def import_jobs(data: JSONBody[ImportRequest], context: NamedDependency[ActionContext]) -> EnqueueManyResponse:
+async def import_jobs(data: JSONBody[ImportRequest], context: ActionCtx) -> EnqueueManyResponse:
     """Enqueues the jobs under new ids that derive from the old ones. A job that was imported before is a duplicate."""
 
     def convert(index: int, job: ExportedJob) -> NewJob:

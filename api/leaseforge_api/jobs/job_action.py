@@ -4,13 +4,14 @@ import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from litestar.di import NamedDependency, Provide
+from litestar.di import Provide
 from litestar.params import FromPath
 from msgspec import structs
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, ResultCode
+from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobResponse, changed_job_response
 from leaseforge_control.actions.context import ActionContext
@@ -50,9 +51,7 @@ class JobAction:
             return structs.replace(await changed_job_response(identity, before, before=before), status="gone")
 
 
-def _job_action(
-    job_id: FromPath[str], context: NamedDependency[ActionContext], idempotency_key: IdempotencyKey = None
-) -> JobAction:
+def _job_action(job_id: FromPath[str], context: ActionCtx, idempotency_key: IdempotencyKey = None) -> JobAction:
     return JobAction(job_id, context, idempotency_key)
 
 

@@ -5,21 +5,14 @@ from litestar.di import NamedDependency
 from msgspec import UNSET, structs
 
 from leaseforge.model.query import JobQuery
-from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import IdentityDep, PageDep, StoreDep
 from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
-from leaseforge_api.paging import PageRequest
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
 
 @get("/", summary="List jobs", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def index(
-    store: NamedDependency[Store],
-    identity: NamedDependency[Identity],
-    job_query: NamedDependency[JobQuery],
-    page: NamedDependency[PageRequest],
-) -> JobPage:
+async def index(store: StoreDep, identity: IdentityDep, job_query: NamedDependency[JobQuery], page: PageDep) -> JobPage:
     """Jobs of all queues that match, without payloads. A producer sees its own jobs only.
 
     A request checks up to about 5,000 jobs. Follow `next` until it is null, even after an empty page.

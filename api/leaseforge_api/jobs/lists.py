@@ -4,7 +4,7 @@ from collections import Counter
 from datetime import datetime
 from typing import Annotated
 
-from litestar.di import NamedDependency, Provide
+from litestar.di import Provide
 from litestar.params import QueryParameter
 from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
@@ -16,6 +16,7 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
@@ -94,7 +95,7 @@ FinishedUntil = Annotated[datetime | None, QueryParameter(description="Ended bef
 
 
 async def read_query(
-    store: NamedDependency[Store],
+    store: StoreDep,
     q: QueryText = "",
     queue: QueueFilter = None,
     in_states: States = None,

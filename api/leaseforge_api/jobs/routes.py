@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 from litestar import Litestar, Request, Router, get, post
 from litestar.datastructures import Headers
-from litestar.di import NamedDependency
 from litestar.openapi import ResponseSpec
 from litestar.params import FromPath, JSONBody
 from litestar.types import ASGIApp, Receive, Scope, Send
@@ -19,6 +18,7 @@ from leaseforge.model.trace_context import TraceContext, read_headers
 from leaseforge.observability import tracing
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import context_of, performs
+from leaseforge_api.dependencies import ActionCtx, IdentityDep, JobReaderDep, PageDep, StoreDep
 from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.requests import (
     BulkResult,
@@ -37,19 +37,17 @@ from leaseforge_api.jobs.schemas import (
     job_response_for,
     log_line_response,
 )
-from leaseforge_api.paging import PageRequest, PageResponse
-from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES, JsonBody
+from leaseforge_api.paging import PageResponse
+from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import can_view, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.jobs.reader import JobReader
 
 _REFUSED = "the Idempotency-Key was used for another job in the last 24 h"
 
@@ -57,9 +55,8 @@ _REFUSED = "the Idempotency-Key was used for another job in the last 24 h"
 @post(
     "/",
     summary="Enqueue a job",
-    dto=JsonBody[JobRequest],
     responses={201: ResponseSpec(JobResponse, description=HTTPStatus.CREATED.description, generate_examples=False)},
-    **performs(catalog.JOB_ENQUEUE),
+    **performs(catalog.JOB_ENQUEUE, status_code=201),
 )
 async def enqueue(
     data: JSONBody[JobRequest], request: Request[Identity, Any, Any], idempotency_key: IdempotencyKey = None
@@ -104,18 +101,11 @@ def _job_response(job: JobResponse, status: int, location: str) -> ASGIApp:
     return respond
 
 
-@post(
-    "/bulk",
-    summary="Enqueue many jobs",
-    status_code=200,
-    dto=JsonBody[EnqueueManyRequest],
-    request_max_body_size=MAX_BULK_BODY_BYTES,
-    **performs(catalog.JOB_ENQUEUE),
-)
+@post("/bulk", summary="Enqueue many jobs", request_max_body_size=MAX_BULK_BODY_BYTES, **performs(catalog.JOB_ENQUEUE))
 async def enqueue_many(
     data: JSONBody[EnqueueManyRequest],
     request: Request[Identity, Any, Any],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     idempotency_key: IdempotencyKey = None,
 ) -> EnqueueManyResponse:
     """Enqueues up to 1,000 jobs and returns a result for each. An idempotency key covers all jobs by position."""
@@ -129,9 +119,7 @@ async def enqueue_many(
 
 
 @get("/{job_id:str}", summary="Show a job", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def show(
-    job_id: FromPath[str], job_reader: NamedDependency[JobReader], request: Request[Identity, Any, Any]
-) -> JobResponse:
+async def show(job_id: FromPath[str], job_reader: JobReaderDep, request: Request[Identity, Any, Any]) -> JobResponse:
     """Shows one job, from the Postgres journal if Redis no longer has it. Producers can read only their own jobs."""
     identity = request.user  # faster than a dependency: with two of them, Litestar starts a task for each
     job = check_readable(identity, await job_reader.get_job(job_id))
@@ -143,11 +131,7 @@ async def show(
     "/{job_id:str}/log", summary="List a job's log lines", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN)
 )
 async def log_lines(
-    job_id: FromPath[str],
-    store: NamedDependency[Store],
-    job_reader: NamedDependency[JobReader],
-    identity: NamedDependency[Identity],
-    page: NamedDependency[PageRequest],
+    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep, page: PageDep
 ) -> PageResponse[LogLineResponse]:
     """Log lines of the job's attempts, oldest first. The last 200 lines are kept."""
     job = check_readable(identity, await job_reader.get_job(job_id))

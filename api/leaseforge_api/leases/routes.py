@@ -9,19 +9,17 @@ from litestar.params import FromPath, JSONBody, QueryParameter
 
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.features.leases.running import list_running
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep
 from leaseforge_api.field_types import instant_or_none
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_api.leases.schemas import RestartRequest, RunningLease, StackResponse, lease_response
-from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
-from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.leases import inspect_job, restart_job
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.snapshot_cache import read_snapshot
@@ -32,11 +30,7 @@ WorkerFilter = Annotated[str | None, QueryParameter(max_length=256, description=
 
 @get("/", summary="List leases", **permission(Permission.JOBS_READ))
 async def index(
-    store: NamedDependency[Store],
-    page: NamedDependency[PageRequest],
-    queue: QueueFilter = None,
-    job_type: TypeFilter = None,
-    worker: WorkerFilter = None,
+    store: StoreDep, page: PageDep, queue: QueueFilter = None, job_type: TypeFilter = None, worker: WorkerFilter = None
 ) -> PageResponse[RunningLease]:
     """Running jobs, the longest running first. Covers up to 50,000 jobs."""
     snapshot = await read_snapshot(store)
@@ -47,28 +41,16 @@ async def index(
     return page.response([lease_response(lease) for lease in leases], len(matches))
 
 
-@post(
-    "/{job_id:str}/stack",
-    summary="Show a job's stack",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.JOB_INSPECT),
-)
+@post("/{job_id:str}/stack", summary="Show a job's stack", **performs(catalog.JOB_INSPECT))
 async def stack(
-    job_id: FromPath[str], context: NamedDependency[ActionContext], data: JSONBody[ActionRequest | None] = None
+    job_id: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> StackResponse:
     """Asks the job's worker where its code is, and waits up to 8 seconds. Has no local variables; masks secrets."""
     _, found = await inspect_job(context, job_id)
     return StackResponse(found.status, found.text or None, found.message or None, instant_or_none(found.captured_at))
 
 
-@post(
-    "/{job_id:str}/restart",
-    summary="Restart a running job",
-    status_code=200,
-    dto=JsonBody[RestartRequest],
-    **performs(catalog.JOB_RESTART),
-)
+@post("/{job_id:str}/restart", summary="Restart a running job", **performs(catalog.JOB_RESTART))
 async def restart(job: NamedDependency[JobAction], data: JSONBody[RestartRequest | None] = None) -> JobResponse:
     """Ends the lease, fences its worker and makes the job ready, without counting a failure.
 

@@ -22,7 +22,7 @@ from leaseforge.features.statistics.history import (
 from leaseforge.features.statistics.releases import list_releases
 from leaseforge.features.statistics.trends import MAX_HISTORY_S, compare_types, get_history
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import PageDep, StoreDep
 from leaseforge_api.field_types import instant, unix_s
 from leaseforge_api.metrics.schemas import (
     HistoryResponse,
@@ -33,7 +33,7 @@ from leaseforge_api.metrics.schemas import (
     point_response,
     type_response,
 )
-from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
+from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 
@@ -44,7 +44,7 @@ Period = Annotated[int, QueryParameter(ge=1, le=MAX_HISTORY_S, description="Leng
 
 @get("/throughput", summary="Show throughput", **permission(Permission.METRICS_READ))
 async def throughput(
-    store: NamedDependency[Store],
+    store: StoreDep,
     from_at: Annotated[
         datetime | None, QueryParameter(name="from", description="Default: 15 minutes before `to`.")
     ] = None,
@@ -73,8 +73,8 @@ async def throughput(
 
 @get("/types", summary="List job types", **permission(Permission.METRICS_READ))
 async def types(
-    store: NamedDependency[Store],
-    page: NamedDependency[PageRequest],
+    store: StoreDep,
+    page: PageDep,
     seconds: Annotated[
         int, QueryParameter(ge=1, le=DAY_S, description="Period in seconds up to now, at most one day.")
     ] = _DEFAULT_S,
@@ -91,7 +91,7 @@ async def types(
 @get("/history", summary="Show run and wait times", **permission(Permission.METRICS_READ))
 async def history(
     history_lock: NamedDependency[asyncio.Lock],
-    store: NamedDependency[Store],
+    store: StoreDep,
     seconds: Period = DAY_S,
     ago: Annotated[int, QueryParameter(ge=0, le=MAX_HISTORY_S, description="Seconds since the period ended.")] = 0,
     job_type: Annotated[str | None, QueryParameter(name="type", description="Default: all types.")] = None,
@@ -109,8 +109,8 @@ async def history(
 @get("/trends", summary="Compare job types with last week", **permission(Permission.METRICS_READ))
 async def trends(
     history_lock: NamedDependency[asyncio.Lock],
-    store: NamedDependency[Store],
-    page: NamedDependency[PageRequest],
+    store: StoreDep,
+    page: PageDep,
     seconds: Period = DAY_S,
     ago: Annotated[
         int, QueryParameter(ge=1, le=MAX_HISTORY_S, description="Seconds since the earlier period ended.")
@@ -127,7 +127,7 @@ async def trends(
 
 
 @get("/releases", summary="List releases", **permission(Permission.METRICS_READ))
-async def releases(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[ReleaseResponse]:
+async def releases(store: StoreDep, page: PageDep) -> PageResponse[ReleaseResponse]:
     """The latest 500 releases that workers reported, newest first."""
     found = await store.run(list_releases())
     return page.response([ReleaseResponse(name, instant(at)) for at, name in page.slice(found[::-1])], len(found))

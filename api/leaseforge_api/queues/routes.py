@@ -3,7 +3,6 @@
 from typing import Annotated
 
 from litestar import Router, get, patch, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
@@ -16,8 +15,9 @@ from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, StoreDep
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
-from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.paging import PageResponse
 from leaseforge_api.queues.schemas import (
     ConfigureRequest,
     PurgeRequest,
@@ -29,8 +29,6 @@ from leaseforge_api.queues.schemas import (
     queue,
 )
 from leaseforge_api.redaction import redact
-from leaseforge_api.server.bodies import JsonBody
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
@@ -43,7 +41,7 @@ State = Annotated[JobState, QueryParameter(name="state", description="Jobs in th
 
 
 @get("/", summary="List queues", **permission(Permission.QUEUES_READ))
-async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest]) -> PageResponse[Queue]:
+async def index(store: StoreDep, page: PageDep) -> PageResponse[Queue]:
     """All queues by name."""
     snapshot = Snapshot.of(await store.run(list_queues()), await store.run(list_all_workers()))
     infos = snapshot.queues
@@ -53,18 +51,14 @@ async def index(store: NamedDependency[Store], page: NamedDependency[PageRequest
 
 
 @get("/{name:str}", summary="Show a queue", **permission(Permission.QUEUES_READ))
-async def show(name: FromPath[str], store: NamedDependency[Store]) -> Queue:
+async def show(name: FromPath[str], store: StoreDep) -> Queue:
     """One queue."""
     return await _shown(store, name)
 
 
 @get("/{name:str}/jobs", summary="List a queue's jobs", **permission(Permission.JOBS_READ))
 async def jobs(
-    name: FromPath[str],
-    store: NamedDependency[Store],
-    page: NamedDependency[PageRequest],
-    identity: NamedDependency[Identity],
-    in_state: State = JobState.READY,
+    name: FromPath[str], store: StoreDep, page: PageDep, identity: IdentityDep, in_state: State = JobState.READY
 ) -> PageResponse[JobResponse]:
     """The queue's jobs in one state, without payloads.
 
@@ -78,86 +72,43 @@ async def jobs(
 
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
 async def composition(
-    name: FromPath[str],
-    store: NamedDependency[Store],
-    identity: NamedDependency[Identity],
-    in_state: State = JobState.READY,
+    name: FromPath[str], store: StoreDep, identity: IdentityDep, in_state: State = JobState.READY
 ) -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, keys, creators and priorities from a sample."""
     return limit_composition(identity, await store.run(get_composition(name, in_state)))
 
 
 @get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))
-async def held_keys(
-    name: FromPath[str], store: NamedDependency[Store], page: NamedDependency[PageRequest]
-) -> PageResponse[HeldKey]:
+async def held_keys(name: FromPath[str], store: StoreDep, page: PageDep) -> PageResponse[HeldKey]:
     """The keys with held jobs, the key with the most jobs first."""
     found = await store.run(list_held_keys(name, offset=page.offset, limit=page.limit))
     return page.response(list(found.items), found.total)
 
 
-@patch(
-    "/{name:str}",
-    summary="Change a queue's limits",
-    dto=JsonBody[ConfigureRequest],
-    **performs(catalog.QUEUE_CONFIGURE),
-)
-async def configure(
-    name: FromPath[str],
-    data: JSONBody[ConfigureRequest],
-    context: NamedDependency[ActionContext],
-) -> Queue:
+@patch("/{name:str}", summary="Change a queue's limits", **performs(catalog.QUEUE_CONFIGURE))
+async def configure(name: FromPath[str], data: JSONBody[ConfigureRequest], context: ActionCtx) -> Queue:
     """Changes the queue's concurrency limit, rate limit and retention. Changes apply at once."""
     await configure_queue(context, name, data.changes())
     return await _changed(context, name)
 
 
-@post(
-    "/{name:str}/pause",
-    summary="Pause a queue",
-    status_code=200,
-    dto=JsonBody[QueuePauseRequest],
-    **performs(catalog.QUEUE_PAUSE),
-)
-async def pause(
-    name: FromPath[str],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[QueuePauseRequest | None] = None,
-) -> Queue:
+@post("/{name:str}/pause", summary="Pause a queue", **performs(catalog.QUEUE_PAUSE))
+async def pause(name: FromPath[str], context: ActionCtx, data: JSONBody[QueuePauseRequest | None] = None) -> Queue:
     """Stops claims from the queue, or of one key. Running jobs continue. A second pause only replaces the end."""
     await pause_queue(context, name, data.until if data else None, _key_of(data))
     return await _changed(context, name)
 
 
-@post(
-    "/{name:str}/resume",
-    summary="Resume a queue",
-    status_code=200,
-    dto=JsonBody[QueueAction],
-    **performs(catalog.QUEUE_RESUME),
-)
-async def resume(
-    name: FromPath[str],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[QueueAction | None] = None,
-) -> Queue:
+@post("/{name:str}/resume", summary="Resume a queue", **performs(catalog.QUEUE_RESUME))
+async def resume(name: FromPath[str], context: ActionCtx, data: JSONBody[QueueAction | None] = None) -> Queue:
     """Lets workers claim jobs of the queue, or of one key, again. Resuming the queue leaves its keys paused."""
     await resume_queue(context, name, _key_of(data))
     return await _changed(context, name)
 
 
-@post(
-    "/{name:str}/purge",
-    summary="Purge a queue",
-    status_code=200,
-    dto=JsonBody[PurgeRequest],
-    **performs(catalog.QUEUE_PURGE),
-)
+@post("/{name:str}/purge", summary="Purge a queue", **performs(catalog.QUEUE_PURGE))
 async def purge(
-    name: FromPath[str],
-    store: NamedDependency[Store],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[PurgeRequest | None] = None,
+    name: FromPath[str], store: StoreDep, context: ActionCtx, data: JSONBody[PurgeRequest | None] = None
 ) -> PurgeResponse:
     """Deletes the queue's ready and held jobs: those that existed at `frozen`, or those that exist now."""
     info = await store.run(get_queue(name))

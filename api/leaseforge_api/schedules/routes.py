@@ -5,7 +5,6 @@ import uuid
 from typing import Annotated
 
 from litestar import Router, delete, get, post, put
-from litestar.di import NamedDependency
 from litestar.params import FromPath, HeaderParameter, JSONBody, QueryParameter
 from msgspec import UNSET
 
@@ -15,11 +14,11 @@ from leaseforge.model.errors import BadInput, FieldProblem, ScheduleNotFound
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.schedule import MAX_PREVIEW, build_schedule
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, StoreDep
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
-from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
+from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_api.redaction import redact
 from leaseforge_api.schedules.schemas import (
     PauseScheduleRequest,
@@ -31,7 +30,6 @@ from leaseforge_api.schedules.schemas import (
     run_response,
     schedule_response,
 )
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -54,9 +52,7 @@ ActionKey = Annotated[
 
 
 @get("/schedules", summary="List schedules", **permission(Permission.SCHEDULES_READ))
-async def index(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest], queue: QueueFilter = None
-) -> PageResponse[ScheduleResponse]:
+async def index(store: StoreDep, page: PageDep, queue: QueueFilter = None) -> PageResponse[ScheduleResponse]:
     """Schedules by queue and name, each with its last 20 runs."""
     found = await store.run(list_schedules(queue=queue, offset=page.offset, limit=page.limit))
     # Evaluating 100 cron expressions would block the event loop.
@@ -79,21 +75,14 @@ def preview(
 
 @get("/schedules/{schedule:str}", summary="Show a schedule", **permission(Permission.SCHEDULES_READ))
 async def show(
-    schedule: FromPath[str], store: NamedDependency[Store], identity: NamedDependency[Identity], queue: InQueue = None
+    schedule: FromPath[str], store: StoreDep, identity: IdentityDep, queue: InQueue = None
 ) -> ScheduleResponse:
     """One schedule with its last 50 runs."""
     return await _shown(identity, await store.run(get_schedule(schedule, queue=queue)))
 
 
-@put(
-    "/schedules/{schedule:str}",
-    summary="Save a schedule",
-    dto=JsonBody[ScheduleRequest],
-    **performs(catalog.SCHEDULE_SAVE),
-)
-async def save(
-    schedule: FromPath[str], data: JSONBody[ScheduleRequest], context: NamedDependency[ActionContext]
-) -> ScheduleResponse:
+@put("/schedules/{schedule:str}", summary="Save a schedule", **performs(catalog.SCHEDULE_SAVE))
+async def save(schedule: FromPath[str], data: JSONBody[ScheduleRequest], context: ActionCtx) -> ScheduleResponse:
     """Creates or replaces a schedule. Its runs and its pause stay. Also needs `jobs:enqueue`."""
     with api_field_names():
         when = data.to_schedule()
@@ -101,16 +90,10 @@ async def save(
     return await _shown(context.identity, info)
 
 
-@post(
-    "/schedules/{schedule:str}/pause",
-    summary="Pause a schedule",
-    status_code=200,
-    dto=JsonBody[PauseScheduleRequest],
-    **performs(catalog.SCHEDULE_PAUSE),
-)
+@post("/schedules/{schedule:str}/pause", summary="Pause a schedule", **performs(catalog.SCHEDULE_PAUSE))
 async def pause(
     schedule: FromPath[str],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     data: JSONBody[PauseScheduleRequest | None] = None,
     queue: InQueue = None,
 ) -> ScheduleResponse:
@@ -119,33 +102,18 @@ async def pause(
     return await _shown(context.identity, info)
 
 
-@post(
-    "/schedules/{schedule:str}/resume",
-    summary="Resume a schedule",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.SCHEDULE_RESUME),
-)
+@post("/schedules/{schedule:str}/resume", summary="Resume a schedule", **performs(catalog.SCHEDULE_RESUME))
 async def resume(
-    schedule: FromPath[str],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[ActionRequest | None] = None,
-    queue: InQueue = None,
+    schedule: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None, queue: InQueue = None
 ) -> ScheduleResponse:
     """Ends a pause. The schedule continues with its next future due time."""
     return await _shown(context.identity, await actions.resume_schedule(context, schedule, queue))
 
 
-@post(
-    "/schedules/{schedule:str}/run",
-    summary="Run a schedule now",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.SCHEDULE_RUN),
-)
+@post("/schedules/{schedule:str}/run", summary="Run a schedule now", **performs(catalog.SCHEDULE_RUN))
 async def run(
     schedule: FromPath[str],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     data: JSONBody[ActionRequest | None] = None,
     queue: InQueue = None,
     idempotency_key: ActionKey = None,
@@ -154,16 +122,10 @@ async def run(
     return run_response(await actions.run_schedule(context, schedule, queue, _action_id(context, idempotency_key)))
 
 
-@post(
-    "/schedules/{schedule:str}/skip",
-    summary="Skip a schedule's next run",
-    status_code=200,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.SCHEDULE_SKIP),
-)
+@post("/schedules/{schedule:str}/skip", summary="Skip a schedule's next run", **performs(catalog.SCHEDULE_SKIP))
 async def skip(
     schedule: FromPath[str],
-    context: NamedDependency[ActionContext],
+    context: ActionCtx,
     data: JSONBody[ActionRequest | None] = None,
     queue: InQueue = None,
     idempotency_key: ActionKey = None,
@@ -173,12 +135,8 @@ async def skip(
     return await _shown(context.identity, info)
 
 
-@delete(
-    "/schedules/{schedule:str}",
-    summary="Delete a schedule",
-    **performs(catalog.SCHEDULE_DELETE),
-)
-async def remove(schedule: FromPath[str], context: NamedDependency[ActionContext], queue: InQueue = None) -> None:
+@delete("/schedules/{schedule:str}", summary="Delete a schedule", **performs(catalog.SCHEDULE_DELETE, status_code=204))
+async def remove(schedule: FromPath[str], context: ActionCtx, queue: InQueue = None) -> None:
     """Deletes a schedule and its list of runs. Its jobs stay."""
     await actions.delete_schedule(context, schedule, queue)
 

@@ -39,7 +39,9 @@ class JsonBody(AbstractDTO[T]):
     def decode_bytes(self, value: bytes) -> T:
         """The body as the handler's type. Raises UnsupportedContentType and BadInput."""
         check_content_type(self.asgi_connection.headers.get("content-type", ""))
-        return read_json(value, self.model_type)
+        data = self.asgi_connection.route_handler.parsed_fn_signature.parameters["data"]
+        body: T = read_json(value, data.args[0] if data.is_optional else data.annotation)
+        return body
 
     @classmethod
     def generate_field_definitions(cls, model_type: type[Any]) -> Any:

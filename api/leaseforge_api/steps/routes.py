@@ -1,18 +1,16 @@
 """Routes that show the steps of a job and answer its waits."""
 
 from litestar import Router, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
 from leaseforge.core.queries.steps import MAX_APPROVALS, get_step, list_approvals, list_steps
 from leaseforge.model.steps import StepNotFound
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, IdentityDep, JobReaderDep, PageDep, StoreDep
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.jobs.routes import check_readable
-from leaseforge_api.paging import PageRequest, PageResponse, QueueFilter
-from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_api.steps.schemas import (
     ApprovalResponse,
     DecisionRequest,
@@ -21,15 +19,13 @@ from leaseforge_api.steps.schemas import (
     approval_response,
     step_response,
 )
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.steps import decide_step, signal_job, skip_step
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.jobs.reader import JobReader, step_value
+from leaseforge_control.jobs.reader import step_value
 
 _STEP = "/jobs/{job_id:str}/steps/{number:int}"
 
@@ -40,11 +36,7 @@ _STEP = "/jobs/{job_id:str}/steps/{number:int}"
     **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN),
 )
 async def index(
-    job_id: FromPath[str],
-    store: NamedDependency[Store],
-    job_reader: NamedDependency[JobReader],
-    identity: NamedDependency[Identity],
-    page: NamedDependency[PageRequest],
+    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep, page: PageDep
 ) -> PageResponse[StepResponse]:
     """Finished steps and the open wait by number, without values. Empty if only the journal still has the job."""
     job = check_readable(identity, await job_reader.get_job(job_id))
@@ -56,11 +48,7 @@ async def index(
 
 @get(_STEP, summary="Show a step", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
 async def show(
-    job_id: FromPath[str],
-    number: FromPath[int],
-    store: NamedDependency[Store],
-    job_reader: NamedDependency[JobReader],
-    identity: NamedDependency[Identity],
+    job_id: FromPath[str], number: FromPath[int], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep
 ) -> StepResponse:
     """Shows one step. Callers who may read the job's result also get the masked value."""
     job = check_readable(identity, await job_reader.get_job(job_id))
@@ -71,14 +59,8 @@ async def show(
     return await run_sized(len(value or b""), step_response, step, value)
 
 
-@post(
-    "/jobs/{job_id:str}/signals",
-    summary="Signal a job",
-    status_code=204,
-    dto=JsonBody[SignalRequest],
-    **performs(catalog.JOB_SIGNAL),
-)
-async def signal(job_id: FromPath[str], data: JSONBody[SignalRequest], context: NamedDependency[ActionContext]) -> None:
+@post("/jobs/{job_id:str}/signals", summary="Signal a job", **performs(catalog.JOB_SIGNAL, status_code=204))
+async def signal(job_id: FromPath[str], data: JSONBody[SignalRequest], context: ActionCtx) -> None:
     """Gives a job the value that it waits for, or will wait for. Producers can signal only their own jobs.
 
     The same value again has no effect. Another value is a conflict, and a wait that is over answers `too-late`.
@@ -86,44 +68,24 @@ async def signal(job_id: FromPath[str], data: JSONBody[SignalRequest], context: 
     await signal_job(context, job_id, data.name, b"null" if data.value is UNSET else bytes(data.value))
 
 
-@post(
-    f"{_STEP}/decision",
-    summary="Decide an approval",
-    status_code=204,
-    dto=JsonBody[DecisionRequest],
-    **performs(catalog.STEP_DECIDE),
-)
+@post(f"{_STEP}/decision", summary="Decide an approval", **performs(catalog.STEP_DECIDE, status_code=204))
 async def decide(
-    job_id: FromPath[str],
-    number: FromPath[int],
-    data: JSONBody[DecisionRequest],
-    context: NamedDependency[ActionContext],
+    job_id: FromPath[str], number: FromPath[int], data: JSONBody[DecisionRequest], context: ActionCtx
 ) -> None:
     """Approves or rejects in your name. The first decision stands; repeating it has no effect."""
     await decide_step(context, job_id, number, approved=data.approved)
 
 
-@post(
-    f"{_STEP}/skip",
-    summary="Skip a wait",
-    status_code=204,
-    dto=JsonBody[ActionRequest],
-    **performs(catalog.STEP_SKIP),
-)
+@post(f"{_STEP}/skip", summary="Skip a wait", **performs(catalog.STEP_SKIP, status_code=204))
 async def skip(
-    job_id: FromPath[str],
-    number: FromPath[int],
-    context: NamedDependency[ActionContext],
-    data: JSONBody[ActionRequest | None] = None,
+    job_id: FromPath[str], number: FromPath[int], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> None:
     """Ends a sleep now. At any other wait the task gets `StepTimeout`, and open children are cancelled."""
     await skip_step(context, job_id, number)
 
 
 @get("/approvals", summary="List open approvals", **permission(Permission.JOBS_READ))
-async def approvals(
-    store: NamedDependency[Store], page: NamedDependency[PageRequest], queue: QueueFilter = None
-) -> PageResponse[ApprovalResponse]:
+async def approvals(store: StoreDep, page: PageDep, queue: QueueFilter = None) -> PageResponse[ApprovalResponse]:
     """Jobs that wait for a person, the nearest deadline first. The pages end after 1,000; `total` counts all."""
     found = await store.run(list_approvals(queue, offset=page.offset, limit=page.limit))
     response = page.response([approval_response(each) for each in found.items], min(found.total, MAX_APPROVALS))

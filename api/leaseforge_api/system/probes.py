@@ -10,6 +10,7 @@ from litestar.params import SkipValidation
 from leaseforge.model.errors import StoreError
 from leaseforge.observability.metrics import has_bearer_token
 from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.metrics.server_metrics import CONTENT_TYPE, Scrapes
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Alive, Health
@@ -29,13 +30,13 @@ def livez(request: Request[Any, Any, Any]) -> Response[Alive]:
 
 
 @get("/health", **public())
-async def health(store: NamedDependency[Store]) -> Response[Health]:
+async def health(store: StoreDep) -> Response[Health]:
     """Fails with 503 if Redis is not available."""
     return await _health(store, "ok")
 
 
 @get("/ready", **public())
-async def ready(request: Request[Any, Any, Any], store: NamedDependency[Store]) -> Response[Health]:
+async def ready(request: Request[Any, Any, Any], store: StoreDep) -> Response[Health]:
     """Fails with 503 if Redis is not available or the server is stopping.
 
     While jobs cannot be copied to Postgres, the server is ready but `degraded`.

@@ -13,8 +13,8 @@ from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.workers.model import WorkerState, separate_claimed_ahead
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
-from leaseforge.store.async_store import Store
 from leaseforge_api.compat import repeat_with_old_kinds
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.settings import ServerSettings
 from leaseforge_api.system.schemas import Stats, SystemHealth, Version, finding, journal_health, redis_health
 from leaseforge_api.version import VERSION
@@ -32,7 +32,7 @@ def version(server_settings: NamedDependency[SkipValidation[ServerSettings]]) ->
 
 
 @get("/stats", summary="Show statistics", **permission(Permission.SYSTEM_READ))
-async def stats(store: NamedDependency[Store]) -> Stats:
+async def stats(store: StoreDep) -> Stats:
     """Totals over all queues and workers."""
     workers = await store.run(list_all_workers())
     infos = separate_claimed_ahead(await store.run(list_queues()), workers)
@@ -58,9 +58,7 @@ async def stats(store: NamedDependency[Store]) -> Stats:
 
 
 @get("/health", summary="Show system health", **permission(Permission.SYSTEM_READ))
-async def health(
-    request: Request[Any, Any, Any], store: NamedDependency[Store], live: NamedDependency[Live]
-) -> SystemHealth:
+async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDependency[Live]) -> SystemHealth:
     """State of Redis and of the Postgres journal, and current problems.
 
     Fails with 503 without Redis. `/health` needs no login.

@@ -16,9 +16,9 @@ from leaseforge.model.errors import BadInput, FieldProblem, JobNotFound
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import is_job_id
-from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge_api.action_access import context_of, performs
+from leaseforge_api.dependencies import IdentityDep, StoreDep
 from leaseforge_api.errors import MEDIA_TYPE, problem_of
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import IdempotencyKey, job_from
@@ -57,7 +57,6 @@ def answer_error(request: Request[Any, Any, Any], error: Exception) -> Response[
 @post(
     "/enqueue",
     summary="Enqueue a TaskForge job",
-    status_code=200,
     media_type="text/plain",
     dto=AnyTypeBody,
     request_max_body_size=MAX_BODY_BYTES,
@@ -82,9 +81,7 @@ async def enqueue(
 
 
 @get("/jobs/{job_id:str}", summary="Show a TaskForge job", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def show(
-    job_id: FromPath[str], store: NamedDependency[Store], identity: NamedDependency[Identity]
-) -> TaskForgeJob:
+async def show(job_id: FromPath[str], store: StoreDep, identity: IdentityDep) -> TaskForgeJob:
     """Shows one job. Producers can read only their own jobs. An invalid id gets status 400."""
     if not is_job_id(job_id):
         raise BadInput([FieldProblem("id", "must be a UUID in lower-case hex with hyphens")])
@@ -93,20 +90,15 @@ async def show(
 
 @get("/dlq", summary="List dead TaskForge jobs", **permission(Permission.DLQ_READ))
 async def dead(
-    store: NamedDependency[Store],
-    identity: NamedDependency[Identity],
+    store: StoreDep,
+    identity: IdentityDep,
     limit: Annotated[int, QueryParameter(ge=1, le=MAX_LISTED, description="How many at most.")] = MAX_LISTED,
 ) -> list[TaskForgeJob]:
     """The dead jobs of all queues, newest first."""
     return [await taskforge_job(job, identity) for job in await store.run(_dead(limit))]
 
 
-@post(
-    "/dlq/{job_id:str}/retry",
-    summary="Retry a dead TaskForge job",
-    status_code=200,
-    **performs(catalog.DLQ_RETRY),
-)
+@post("/dlq/{job_id:str}/retry", summary="Retry a dead TaskForge job", **performs(catalog.DLQ_RETRY))
 async def retry(job: NamedDependency[JobAction]) -> TaskForgeJob:
     """Makes a dead job ready again with all its attempts. Fails with 409 if it is not dead."""
     before = await job.run("retry", retry_job)

@@ -3,22 +3,18 @@
 from typing import Annotated
 
 from litestar import Router, delete, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody, QueryParameter
 from msgspec import UNSET
 
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ActionCtx, ApiTokensDep, IdentityDep, PageDep
 from leaseforge_api.field_types import instant_of
-from leaseforge_api.paging import PageRequest, PageResponse
-from leaseforge_api.server.bodies import JsonBody
+from leaseforge_api.paging import PageResponse
 from leaseforge_api.tokens.schemas import NewTokenResponse, Token, TokenRequest, instant_or_never, token
-from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.tokens import create_token, revoke_token
 
 OwnerFilter = Annotated[
@@ -28,10 +24,7 @@ OwnerFilter = Annotated[
 
 @get("/", summary="List API tokens", **any_identity())
 async def index(
-    identity: NamedDependency[Identity],
-    api_tokens: NamedDependency[ApiTokens],
-    page: NamedDependency[PageRequest],
-    of: OwnerFilter = "",
+    identity: IdentityDep, api_tokens: ApiTokensDep, page: PageDep, of: OwnerFilter = ""
 ) -> PageResponse[Token]:
     """Your own tokens, newest first. Other users' tokens need `tokens:read`."""
     is_own = identity.kind != "api_token" and of in ("", identity.username)
@@ -42,18 +35,8 @@ async def index(
     return page.response([token(one) for one in found], total)
 
 
-@post(
-    "/",
-    summary="Create an API token",
-    status_code=201,
-    dto=JsonBody[TokenRequest],
-    **performs(catalog.TOKEN_CREATE),
-)
-async def create(
-    data: JSONBody[TokenRequest],
-    context: NamedDependency[ActionContext],
-    api_tokens: NamedDependency[ApiTokens],
-) -> NewTokenResponse:
+@post("/", summary="Create an API token", **performs(catalog.TOKEN_CREATE, status_code=201))
+async def create(data: JSONBody[TokenRequest], context: ActionCtx, api_tokens: ApiTokensDep) -> NewTokenResponse:
     """Creates a token. Only this response shows it. A service token needs `tokens:write`."""
     created = await create_token(
         context,
@@ -70,10 +53,8 @@ async def create(
     )
 
 
-@delete("/{token_id:str}", summary="Revoke an API token", **performs(catalog.TOKEN_REVOKE))
-async def revoke(
-    token_id: FromPath[str], context: NamedDependency[ActionContext], api_tokens: NamedDependency[ApiTokens]
-) -> None:
+@delete("/{token_id:str}", summary="Revoke an API token", **performs(catalog.TOKEN_REVOKE, status_code=204))
+async def revoke(token_id: FromPath[str], context: ActionCtx, api_tokens: ApiTokensDep) -> None:
     """Revokes a token at once, on every server. Other users' tokens need `tokens:write`."""
     await revoke_token(context, api_tokens, token_id)
 

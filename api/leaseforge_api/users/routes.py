@@ -3,37 +3,30 @@
 from typing import Any
 
 from litestar import Request, Response, Router, delete, get, patch, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
 from leaseforge_api.action_access import performs
-from leaseforge_api.paging import PageRequest, PageResponse
+from leaseforge_api.dependencies import ActionCtx, PageDep, SessionsDep, UsersDep
+from leaseforge_api.paging import PageResponse
 from leaseforge_api.redaction import redact
-from leaseforge_api.server.bodies import JsonBody
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.accounts.users import Users
-from leaseforge_auth.sessions.sessions import Sessions
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.users import change_user, create_user, delete_user, end_session, log_out_user
 
 
 @get("/", summary="List users", **permission(Permission.USERS_READ))
-async def index(users: NamedDependency[Users], page: NamedDependency[PageRequest]) -> PageResponse[Account]:
+async def index(users: UsersDep, page: PageDep) -> PageResponse[Account]:
     """All accounts by name."""
     found, total = await users.listed(offset=page.offset, limit=page.limit)
     return page.response([account(info) for info in found], total)
 
 
-@post("/", summary="Create a user", dto=JsonBody[UserRequest], **performs(catalog.USER_CREATE))
+@post("/", summary="Create a user", **performs(catalog.USER_CREATE, status_code=201))
 async def create(
-    data: JSONBody[UserRequest],
-    request: Request[Any, Any, Any],
-    context: NamedDependency[ActionContext],
-    users: NamedDependency[Users],
+    data: JSONBody[UserRequest], request: Request[Any, Any, Any], context: ActionCtx, users: UsersDep
 ) -> Response[Account]:
     """Creates an account."""
     await create_user(
@@ -50,22 +43,14 @@ async def create(
 
 
 @get("/{username:str}", summary="Show a user", **permission(Permission.USERS_READ))
-async def show(username: FromPath[str], users: NamedDependency[Users]) -> Account:
+async def show(username: FromPath[str], users: UsersDep) -> Account:
     """One account."""
     return account(await users.show(username))
 
 
-@patch(
-    "/{username:str}",
-    summary="Change a user",
-    dto=JsonBody[UserChangeRequest],
-    **performs(catalog.USER_CHANGE),
-)
+@patch("/{username:str}", summary="Change a user", **performs(catalog.USER_CHANGE))
 async def change(
-    username: FromPath[str],
-    data: JSONBody[UserChangeRequest],
-    context: NamedDependency[ActionContext],
-    users: NamedDependency[Users],
+    username: FromPath[str], data: JSONBody[UserChangeRequest], context: ActionCtx, users: UsersDep
 ) -> Account:
     """Changes roles, queues, password or end date, or disables the account. Its sessions and access tokens end."""
     await change_user(
@@ -82,31 +67,20 @@ async def change(
     return redact(response, context.identity, Permission.USERS_READ, keep=("username", "disabled"))
 
 
-@delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE))
-async def remove(
-    username: FromPath[str], context: NamedDependency[ActionContext], users: NamedDependency[Users]
-) -> None:
+@delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE, status_code=204))
+async def remove(username: FromPath[str], context: ActionCtx, users: UsersDep) -> None:
     """Deletes an account with its sessions, access tokens and personal API tokens."""
     await delete_user(context, users, username)
 
 
-@post(
-    "/{username:str}/logout",
-    summary="Log a user out everywhere",
-    status_code=204,
-    **performs(catalog.USER_LOGOUT),
-)
-async def log_out_everywhere(
-    username: FromPath[str], context: NamedDependency[ActionContext], users: NamedDependency[Users]
-) -> None:
+@post("/{username:str}/logout", summary="Log a user out everywhere", **performs(catalog.USER_LOGOUT, status_code=204))
+async def log_out_everywhere(username: FromPath[str], context: ActionCtx, users: UsersDep) -> None:
     """Ends all sessions, access tokens and personal API tokens of an account at once."""
     await log_out_user(context, users, username)
 
 
 @get("/{username:str}/sessions", summary="List a user's sessions", **permission(Permission.USERS_READ))
-async def sessions_of(
-    username: FromPath[str], users: NamedDependency[Users], sessions: NamedDependency[Sessions]
-) -> list[Session]:
+async def sessions_of(username: FromPath[str], users: UsersDep, sessions: SessionsDep) -> list[Session]:
     """Up to 50 browser sessions of an account, newest first."""
     info = await users.show(username)
     return [session(one) for one in await sessions.listed(info.username)]
@@ -115,13 +89,10 @@ async def sessions_of(
 @delete(
     "/{username:str}/sessions/{session_id:str}",
     summary="End a user's session",
-    **performs(catalog.SESSION_REVOKE),
+    **performs(catalog.SESSION_REVOKE, status_code=204),
 )
 async def revoke_session(
-    username: FromPath[str],
-    session_id: FromPath[str],
-    context: NamedDependency[ActionContext],
-    users: NamedDependency[Users],
+    username: FromPath[str], session_id: FromPath[str], context: ActionCtx, users: UsersDep
 ) -> None:
     """Ends one session of an account."""
     await end_session(context, users, username, session_id)

@@ -9,15 +9,14 @@ from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
 from leaseforge_api.action_access import performs
+from leaseforge_api.dependencies import ApiTokensDep, SessionsDep, UsersDep
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.accounts.password_login import PasswordLogin
-from leaseforge_auth.accounts.users import Users
 from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotAuthenticated, TryAgainLater
 from leaseforge_auth.sessions.sessions import Sessions
-from leaseforge_auth.tokens.api_tokens import ApiTokens
 from leaseforge_console import htmx
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import duration
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
@@ -29,11 +28,11 @@ from leaseforge_control.actions.users import end_session, log_out_user
 
 @get("/account", **any_identity())
 async def show_account(
-    ctx: NamedDependency[RequestContext],
+    ctx: Ctx,
     password_login: NamedDependency[PasswordLogin],
-    users: NamedDependency[Users],
-    sessions: NamedDependency[Sessions],
-    api_tokens: NamedDependency[ApiTokens],
+    users: UsersDep,
+    sessions: SessionsDep,
+    api_tokens: ApiTokensDep,
 ) -> Response[str]:
     """Shows the user's permissions, sessions and API tokens."""
     user = await users.show(ctx.user)
@@ -46,17 +45,17 @@ async def show_account(
 
 
 @get("/account/password", **any_identity())
-async def show_password_form(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def show_password_form(ctx: Ctx) -> Response[str]:
     """Shows the form."""
     return await _password_form(ctx, {}, 200)
 
 
 @post("/account/password", **any_identity(audit="password.change"))
 async def change_password(
-    ctx: NamedDependency[RequestContext],
+    ctx: Ctx,
     password_login: NamedDependency[PasswordLogin],
-    users: NamedDependency[Users],
-    sessions: NamedDependency[Sessions],
+    users: UsersDep,
+    sessions: SessionsDep,
     client_address: NamedDependency[str],
 ) -> Response[Any]:
     """Changes the password. All sessions end, and this browser gets a new one."""
@@ -89,12 +88,7 @@ async def change_password(
 
 
 @post("/account/sessions/{session_id:str}/end", **performs(catalog.OWN_SESSION_REVOKE))
-async def end_own_session(
-    ctx: NamedDependency[RequestContext],
-    users: NamedDependency[Users],
-    sessions: NamedDependency[Sessions],
-    session_id: FromPath[str],
-) -> Response[Any]:
+async def end_own_session(ctx: Ctx, users: UsersDep, sessions: SessionsDep, session_id: FromPath[str]) -> Response[Any]:
     """Ends one session, which may be the current one."""
     await end_session(ctx.action, users, ctx.user, session_id)
     if session_id == sessions.public_id(ctx.request.auth):
@@ -103,15 +97,13 @@ async def end_own_session(
 
 
 @get("/account/logout", **any_identity())
-async def confirm_sign_out(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def confirm_sign_out(ctx: Ctx) -> Response[str]:
     """Shows the dialog."""
     return await ctx.render_dialog("account/confirm_logout.html", None, PageInfo("Sign out everywhere", "account"))
 
 
 @post("/account/logout", **performs(catalog.OWN_USER_LOGOUT))
-async def sign_out_everywhere(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], sessions: NamedDependency[Sessions]
-) -> Response[Any]:
+async def sign_out_everywhere(ctx: Ctx, users: UsersDep, sessions: SessionsDep) -> Response[Any]:
     """Ends all of the user's sessions, access tokens and personal API tokens."""
     await log_out_user(ctx.action, users, ctx.user)
     return _redirect_to_login(ctx, sessions)

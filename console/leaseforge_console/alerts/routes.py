@@ -9,12 +9,12 @@ from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import edits
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
@@ -46,47 +46,39 @@ class RuleForm:
 
 
 @get("/alerts", **permission(Permission.SYSTEM_READ))
-async def list_alerts(ctx: NamedDependency[RequestContext], store: NamedDependency[Store]) -> Response[str]:
+async def list_alerts(ctx: Ctx, store: StoreDep) -> Response[str]:
     """Lists all rules with the result of their last message."""
     rules = await store.run(list_rules(with_damaged=True))
     return await ctx.render("alerts/index.html", rules, PageInfo("Alerts", "alerts"))
 
 
 @get("/alerts/new", **confirms(catalog.ALERT_SAVE))
-async def new_alert(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def new_alert(ctx: Ctx) -> Response[str]:
     """Shows the empty form."""
     return await _render_form(ctx, RuleForm(is_new=True))
 
 
 @post("/alerts/new", **performs(catalog.ALERT_SAVE))
-async def create_alert(
-    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender]
-) -> Response[Any]:
+async def create_alert(ctx: Ctx, alert_sender: NamedDependency[AlertSender]) -> Response[Any]:
     """Creates a rule."""
     return await _save(ctx, alert_sender, (await ctx.form()).text("name").strip(), is_new=True)
 
 
 @get("/alerts/rules/{alert:str}/edit", **confirms(catalog.ALERT_SAVE))
-async def edit_alert(
-    ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
-) -> Response[str]:
+async def edit_alert(ctx: Ctx, store: StoreDep, alert: FromPath[str]) -> Response[str]:
     """Shows the form of a rule."""
     rule = await store.run(get_rule(alert))
     return await _render_form(ctx, RuleForm(is_new=False, name=rule.name, filter=rule.filter, seen=_seen(rule.filter)))
 
 
 @post("/alerts/rules/{alert:str}/edit", **performs(catalog.ALERT_SAVE))
-async def update_alert(
-    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
-) -> Response[Any]:
+async def update_alert(ctx: Ctx, alert_sender: NamedDependency[AlertSender], alert: FromPath[str]) -> Response[Any]:
     """Changes a rule."""
     return await _save(ctx, alert_sender, alert, is_new=False)
 
 
 @post("/alerts/rules/{alert:str}/test", **performs(catalog.ALERT_TEST))
-async def send_test_alert(
-    ctx: NamedDependency[RequestContext], alert_sender: NamedDependency[AlertSender], alert: FromPath[str]
-) -> Response[Any]:
+async def send_test_alert(ctx: Ctx, alert_sender: NamedDependency[AlertSender], alert: FromPath[str]) -> Response[Any]:
     """Sends a test message."""
     if error := await actions.send_test(ctx.action, alert_sender, alert):
         return ctx.refuse(ALERTS, f"The test failed: {error}.")
@@ -94,16 +86,14 @@ async def send_test_alert(
 
 
 @get("/alerts/rules/{alert:str}/delete", **confirms(catalog.ALERT_DELETE))
-async def confirm_delete_alert(
-    ctx: NamedDependency[RequestContext], store: NamedDependency[Store], alert: FromPath[str]
-) -> Response[str]:
+async def confirm_delete_alert(ctx: Ctx, store: StoreDep, alert: FromPath[str]) -> Response[str]:
     """Asks before deleting."""
     await store.run(check_rule_exists(alert))
     return await ctx.render_dialog("alerts/confirm_delete.html", alert, PageInfo("Delete alert rule", "alerts"))
 
 
 @post("/alerts/rules/{alert:str}/delete", **performs(catalog.ALERT_DELETE))
-async def delete_alert(ctx: NamedDependency[RequestContext], alert: FromPath[str]) -> Response[Any]:
+async def delete_alert(ctx: Ctx, alert: FromPath[str]) -> Response[Any]:
     """Deletes a rule."""
     await actions.delete_rule(ctx.action, alert)
     return ctx.redirect(ALERTS, f"Deleted {alert}.")

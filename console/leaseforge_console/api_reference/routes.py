@@ -3,17 +3,16 @@
 from typing import Any
 
 from litestar import MediaType, Request, Response, get
-from litestar.di import NamedDependency
 
 from leaseforge_api.openapi.routes import openapi_json
 from leaseforge_api.server.response_sender import INLINE_IMAGES
 from leaseforge_auth.access.route_access import any_identity
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 
 
 @get("/api", **any_identity(**{INLINE_IMAGES: True}))
-async def show_api(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def show_api(ctx: Ctx) -> Response[str]:
     """Shows Swagger UI. Its requests use a bearer token, never the session."""
     return await ctx.render("api_reference/index.html", None, PageInfo("API", "api"))
 

@@ -4,7 +4,6 @@ from dataclasses import replace
 from typing import Annotated
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import QueryParameter
 from litestar.response import Stream
 
@@ -16,15 +15,13 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.lines import FILE_NAME, MEDIA_TYPE, as_line
 from leaseforge_auth.audit.search import Found, export, search
 from leaseforge_console.audit.views import PAGE_SIZE, AuditQuery, audit_page
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
 
 
 @get("/audit", **permission(Permission.AUDIT_READ))
-async def show_audit(
-    ctx: NamedDependency[RequestContext], before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None
-) -> Response[str]:
+async def show_audit(ctx: Ctx, before: Annotated[int | None, QueryParameter(ge=1, le=2**53)] = None) -> Response[str]:
     """Lists matching actions, newest first."""
     query = AuditQuery(ctx.request.query_params)
     errors: dict[str, str] = {}
@@ -40,7 +37,7 @@ async def show_audit(
 
 
 @get("/audit/export", **permission(Permission.AUDIT_READ))
-async def export_audit(ctx: NamedDependency[RequestContext]) -> Stream:
+async def export_audit(ctx: Ctx) -> Stream:
     """Downloads all matching actions as JSON lines, oldest first."""
     rows = export(ctx.store, AuditQuery(ctx.request.query_params).export_filter())
     headers = {"Content-Disposition": f'attachment; filename="{FILE_NAME}"', "Cache-Control": "no-store"}

@@ -29,7 +29,7 @@ from leaseforge_console import htmx, undo
 from leaseforge_console.bulk import forms, views
 from leaseforge_console.bulk.views import OperationView
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
@@ -88,9 +88,7 @@ async def read_results(store: Store, operation: BulkOperation) -> OperationView:
 
 @get("/operations", **permission(Permission.JOBS_READ))
 async def show_operations(
-    ctx: NamedDependency[RequestContext],
-    tab: Annotated[str, QueryParameter(name="state")] = "",
-    offset: FromQuery[int] = 0,
+    ctx: Ctx, tab: Annotated[str, QueryParameter(name="state")] = "", offset: FromQuery[int] = 0
 ) -> Response[Any]:
     """Lists the operations of the last 7 days."""
     if tab not in views.TABS:
@@ -106,7 +104,7 @@ async def show_operations(
 
 
 @get("/operations/{operation_id:str}", **permission(Permission.JOBS_READ))
-async def show_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+async def show_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]:
     """Shows progress and results."""
     topic = Topic(_load_operation, (operation_id, ctx.console.cache))
     return await ctx.render_live(
@@ -115,9 +113,7 @@ async def show_operation(ctx: NamedDependency[RequestContext], operation_id: Fro
 
 
 @get("/operations/new", **confirms(catalog.BULK_CREATE))
-async def new_operation(
-    ctx: NamedDependency[RequestContext], action: FromQuery[BulkAction], q: FromQuery[str] = ""
-) -> Response[str]:
+async def new_operation(ctx: Ctx, action: FromQuery[BulkAction], q: FromQuery[str] = "") -> Response[str]:
     """The target of links to a bulk action. It creates nothing."""
     request = BulkRequest(action, parse_query(q), ctx.user)
     if action not in forms.CHANGE_FIELDS:
@@ -141,9 +137,7 @@ async def _render_new(
 
 
 @post("/operations", **performs(catalog.BULK_CREATE))
-async def create_operation(
-    ctx: NamedDependency[RequestContext], bulk_wakeup: NamedDependency[WakeupEvent]
-) -> Response[Any]:
+async def create_operation(ctx: Ctx, bulk_wakeup: NamedDependency[WakeupEvent]) -> Response[Any]:
     """Counts the selected jobs and opens the confirmation. It changes no job."""
     form = await ctx.form()
     request = forms.read_request(form, ctx.user)
@@ -201,9 +195,7 @@ def _form_key(request: BulkRequest) -> tuple[object, ...]:
 
 @get("/operations/{operation_id:str}/run", **confirms(catalog.BULK_RUN))
 async def confirm_run(
-    ctx: NamedDependency[RequestContext],
-    operation_id: FromPath[str],
-    is_recount: Annotated[bool, QueryParameter(name="recount")] = False,
+    ctx: Ctx, operation_id: FromPath[str], is_recount: Annotated[bool, QueryParameter(name="recount")] = False
 ) -> Response[Any]:
     """Asks before starting or continuing."""
     view = await _read_permitted(ctx, operation_id)
@@ -217,7 +209,7 @@ async def confirm_run(
 
 @post("/operations/{operation_id:str}/run", **performs(catalog.BULK_RUN))
 async def run_operation(
-    ctx: NamedDependency[RequestContext], operation_id: FromPath[str], bulk_wakeup: NamedDependency[WakeupEvent]
+    ctx: Ctx, operation_id: FromPath[str], bulk_wakeup: NamedDependency[WakeupEvent]
 ) -> Response[Any]:
     """Starts or continues the operation. Asks again if the dialog is no longer true."""
     view, form = await _read_permitted(ctx, operation_id), await ctx.form()
@@ -272,28 +264,28 @@ async def _render_run(
 
 
 @post("/operations/{operation_id:str}/pause", **performs(catalog.BULK_PAUSE))
-async def pause_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+async def pause_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]:
     """Pauses a running operation."""
     await actions.pause_operation(ctx.action, operation_id)
     return ctx.redirect(_page_of(operation_id), "Operation paused.")
 
 
 @post("/operations/{operation_id:str}/discard", **performs(catalog.BULK_ABORT))
-async def discard_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+async def discard_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]:
     """Discards an operation that was never run. Closing the confirmation does this too, so it shows no toast."""
     await actions.discard_operation(ctx.action, operation_id)
     return ctx.redirect(_page_of(operation_id))
 
 
 @get("/operations/{operation_id:str}/abort", **confirms(catalog.BULK_ABORT))
-async def confirm_abort(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[str]:
+async def confirm_abort(ctx: Ctx, operation_id: FromPath[str]) -> Response[str]:
     """Asks before aborting."""
     view = await _read_permitted(ctx, operation_id)
     return await ctx.render_dialog("bulk/confirm_abort.html", view, PageInfo("Abort operation", "operations"))
 
 
 @post("/operations/{operation_id:str}/abort", **performs(catalog.BULK_ABORT))
-async def abort_operation(ctx: NamedDependency[RequestContext], operation_id: FromPath[str]) -> Response[Any]:
+async def abort_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any]:
     """Ends the operation. Changed jobs stay changed."""
     await actions.abort_operation(ctx.action, operation_id)
     return ctx.redirect(ctx.page_behind_dialog(_page_of(operation_id)), "Operation aborted.")

@@ -3,7 +3,6 @@
 from typing import Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.error_groups import read_largest_groups
@@ -17,7 +16,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.bulk.routes import read_results
 from leaseforge_console.bulk.views import OperationView
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.dead import views
 from leaseforge_console.forms import MAX_TEXT
 from leaseforge_console.layout import PageInfo
@@ -40,9 +39,7 @@ async def _load(store: Store, _snapshot: Snapshot, queue: str | None) -> _Data:
 
 
 @get(["/failed", "/dlq"], **permission(Permission.DLQ_READ))
-async def list_errors(
-    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", offset: FromQuery[int] = 0
-) -> Response[Any]:
+async def list_errors(ctx: Ctx, q: FromQuery[str] = "", offset: FromQuery[int] = 0) -> Response[Any]:
     """Lists the error groups, and the test retries that wait for a decision."""
     search = q.strip()[:MAX_TEXT]
 
@@ -54,7 +51,7 @@ async def list_errors(
 
 
 @post("/failed/known", **performs(catalog.DLQ_MARK_KNOWN))
-async def mark_known(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def mark_known(ctx: Ctx) -> Response[Any]:
     """Marks an error group as known."""
     form = await ctx.form()
     await mark_error_group(ctx.action, form.text("queue"), form.text("group"), known=True)

@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.due_times import count_due
@@ -17,7 +16,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.delayed.views import DELAYED, RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
 from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
 from leaseforge_console.jobs.views import JobList
@@ -58,10 +57,7 @@ async def _read_due_times(store: Store, now: datetime, queues: list[str], second
 
 @get("/delayed", **permission(Permission.DELAYED_READ))
 async def list_delayed(
-    ctx: NamedDependency[RequestContext],
-    q: FromQuery[str] = "",
-    cursor: FromQuery[str] = "",
-    seconds: FromQuery[int] = 0,
+    ctx: Ctx, q: FromQuery[str] = "", cursor: FromQuery[str] = "", seconds: FromQuery[int] = 0
 ) -> Response[Any]:
     """Lists the delayed jobs that match `q`. `seconds` is the range of the chart."""
     search, seconds = q.strip(), seconds if seconds in RANGES else 0

@@ -4,16 +4,15 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, QueryParameter
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import UsersDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_auth.accounts.users import Users
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.flash import Link
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
@@ -57,7 +56,7 @@ async def load_incidents(store: Store, snapshot: Snapshot, is_closed: bool, offs
 
 @get("/incidents", **permission(Permission.SYSTEM_READ))
 async def show_incidents(
-    ctx: NamedDependency[RequestContext],
+    ctx: Ctx,
     tab: Annotated[str, QueryParameter(name="state")] = "open",
     offset: Annotated[int, QueryParameter(ge=0, le=10_000)] = 0,
 ) -> Response[Any]:
@@ -67,20 +66,20 @@ async def show_incidents(
 
 
 @post("/incidents/{incident_id:str}/acknowledge", **performs(catalog.INCIDENT_ACKNOWLEDGE))
-async def acknowledge_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
+async def acknowledge_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Acknowledges an incident."""
     await actions.acknowledge(ctx.action, incident_id)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Acknowledged the incident.")
 
 
 @get("/incidents/{incident_id:str}/mute", **confirms(catalog.INCIDENT_MUTE))
-async def confirm_mute(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
+async def confirm_mute(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Asks for the length of the mute."""
     return await ctx.render_dialog("incidents/confirm_mute.html", await ctx.store.run(get_incident(incident_id)), _PAGE)
 
 
 @post("/incidents/{incident_id:str}/mute", **performs(catalog.INCIDENT_MUTE))
-async def mute_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
+async def mute_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Mutes an incident."""
     length = (await ctx.form()).text("length") or "hour"
     if length not in _MUTE_S:
@@ -91,14 +90,14 @@ async def mute_incident(ctx: NamedDependency[RequestContext], incident_id: FromP
 
 
 @post("/incidents/{incident_id:str}/unmute", **performs(catalog.INCIDENT_UNMUTE))
-async def unmute_incident(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
+async def unmute_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Ends a mute."""
     await actions.unmute(ctx.action, incident_id)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Unmuted the incident.")
 
 
 @get("/incidents/{incident_id:str}/assign", **confirms(catalog.INCIDENT_ASSIGN))
-async def confirm_assign(ctx: NamedDependency[RequestContext], incident_id: FromPath[str]) -> Response[Any]:
+async def confirm_assign(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     """Asks for the assignee."""
     record = await ctx.store.run(get_incident(incident_id))
     page = {"record": record, "assignee": record.assignee or ctx.identity.username, "error": ""}
@@ -106,9 +105,7 @@ async def confirm_assign(ctx: NamedDependency[RequestContext], incident_id: From
 
 
 @post("/incidents/{incident_id:str}/assign", **performs(catalog.INCIDENT_ASSIGN))
-async def assign_incident(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], incident_id: FromPath[str]
-) -> Response[Any]:
+async def assign_incident(ctx: Ctx, users: UsersDep, incident_id: FromPath[str]) -> Response[Any]:
     """Assigns an incident, or removes the assignment."""
     assignee = (await ctx.form()).text("assignee")
     try:

@@ -5,7 +5,6 @@ from collections.abc import Awaitable
 from typing import Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath
 from msgspec import Struct, field
 
@@ -13,9 +12,10 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState, ResultCode
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import JobReaderDep
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx, undo
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import state_label
 from leaseforge_console.forms import FromForm
 from leaseforge_console.layout import PageInfo
@@ -23,7 +23,6 @@ from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import jobs as actions
-from leaseforge_control.jobs.reader import JobReader
 
 _WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
 _ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {
@@ -51,60 +50,52 @@ class ActionForm(Struct, frozen=True):
 
 
 @get("/jobs/{job_id:str}/retry", **confirms(catalog.JOB_RETRY))
-async def confirm_retry(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_retry(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason, and warns about a job that crashed workers."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "retry")
 
 
 @post("/jobs/{job_id:str}/retry", **performs(catalog.JOB_RETRY))
-async def retry_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def retry_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Retries a failed job."""
     action = actions.retry_job(ctx.action, job_id, action_id=data.action_id("retry"), from_step=data.from_step)
     return await run_action(ctx, job_id, action, "Job retried.")
 
 
 @get("/jobs/{job_id:str}/promote", **confirms(catalog.JOB_PROMOTE))
-async def confirm_promote(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_promote(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Asks for a reason."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "promote")
 
 
 @post("/jobs/{job_id:str}/promote", **performs(catalog.JOB_PROMOTE))
-async def promote_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def promote_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Makes a scheduled or retrying job ready now."""
     action = actions.promote_job(ctx.action, job_id, action_id=data.action_id("promote"))
     return await run_action(ctx, job_id, action, "The job is ready to run.")
 
 
 @get("/jobs/{job_id:str}/requeue", **confirms(catalog.JOB_REQUEUE))
-async def confirm_requeue(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_requeue(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Warns that the job repeats its work."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "requeue")
 
 
 @post("/jobs/{job_id:str}/requeue", **performs(catalog.JOB_REQUEUE))
-async def requeue_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def requeue_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Runs an ended job again."""
     action = actions.requeue_job(ctx.action, job_id, action_id=data.action_id("requeue"), from_step=data.from_step)
     return await run_action(ctx, job_id, action, "The job will run again.")
 
 
 @get("/jobs/{job_id:str}/cancel", **confirms(catalog.JOB_CANCEL))
-async def confirm_cancel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_cancel(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Explains what cancelling does in the current state."""
     return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "cancel")
 
 
 @post("/jobs/{job_id:str}/cancel", **performs(catalog.JOB_CANCEL))
-async def cancel_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def cancel_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Cancels a job. Does not stop a running job that the user saw waiting."""
     was_waiting = data.state in _WAITING
     states = _WAITING if was_waiting else _ALLOWED_STATES["cancel"]
@@ -114,9 +105,7 @@ async def cancel_job(
 
 
 @get("/jobs/{job_id:str}/delete", **confirms(catalog.JOB_DELETE))
-async def confirm_delete(
-    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
-) -> Response[str]:
+async def confirm_delete(ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str]) -> Response[str]:
     """Says whether the deletion can be undone."""
     job = await job_reader.get_job(job_id, with_deleted=True)
     notice = "This cannot be undone." if job.deletion or job.is_in_journal else await undo.deletion_notice(ctx.store)
@@ -125,10 +114,7 @@ async def confirm_delete(
 
 @post("/jobs/{job_id:str}/delete", **performs(catalog.JOB_DELETE))
 async def delete_job(
-    ctx: NamedDependency[RequestContext],
-    job_reader: NamedDependency[JobReader],
-    job_id: FromPath[str],
-    data: FromForm[ActionForm],
+    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], data: FromForm[ActionForm]
 ) -> Response[Any]:
     """Deletes the job if it is still in the state that was shown. Erases a job that was shown as deleted."""
     erase = data.state == JobState.DELETED
@@ -152,7 +138,7 @@ async def delete_job(
 
 
 @get("/jobs/{job_id:str}/restore", **confirms(catalog.JOB_RESTORE))
-async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_restore(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the state that the job returns to."""
     job = await ctx.store.run(get_job(job_id, with_deleted=True))
     actions.check_restore_permission(ctx.identity, job)
@@ -160,9 +146,7 @@ async def confirm_restore(ctx: NamedDependency[RequestContext], job_id: FromPath
 
 
 @post("/jobs/{job_id:str}/restore", **performs(catalog.JOB_RESTORE))
-async def restore_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def restore_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Returns a deleted job to the state that it had."""
     action = actions.restore_job(ctx.action, job_id, action_id=data.action_id("restore"))
     return await run_action(ctx, job_id, action, "Job restored.")

@@ -5,14 +5,13 @@ import hashlib
 from typing import Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.jobs import Job, JobState
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.job_detail import edit_views as views
 from leaseforge_console.job_detail.action_routes import run_action
 from leaseforge_console.job_detail.json_text import Fault
@@ -24,13 +23,13 @@ _INFO = PageInfo("Edit and retry", "jobs")
 
 
 @get("/jobs/{job_id:str}/edit", **confirms(catalog.JOB_RETRY))
-async def edit_payload(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def edit_payload(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the payload in an editor."""
     return await _render_editor(ctx, await _read_job(ctx, job_id))
 
 
 @post("/jobs/{job_id:str}/edit", **confirms(catalog.JOB_RETRY))
-async def review_changes(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def review_changes(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the changes or the error in the text. Stores nothing."""
     form, job = await ctx.form(), await _read_job(ctx, job_id)
     text = form.lines("payload")
@@ -49,7 +48,7 @@ async def review_changes(ctx: NamedDependency[RequestContext], job_id: FromPath[
 
 
 @post("/jobs/{job_id:str}/edit/retry", **performs(catalog.JOB_RETRY))
-async def retry_edited(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[Any]:
+async def retry_edited(ctx: Ctx, job_id: FromPath[str]) -> Response[Any]:
     """Retries the job with the edited payload, unless the job has changed since."""
     form, job = await ctx.form(), await _read_job(ctx, job_id)
     text, revision, payload = form.lines("payload"), form.text("operation"), None

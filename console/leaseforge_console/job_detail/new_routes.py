@@ -20,7 +20,7 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.flash import Flash
 from leaseforge_console.forms import by_field
 from leaseforge_console.job_detail import new_views as views
@@ -37,10 +37,7 @@ _INFO = PageInfo("New job", "jobs")
 
 @get("/jobs/new", **confirms(catalog.JOB_ENQUEUE))
 async def show_form(
-    ctx: NamedDependency[RequestContext],
-    queue: FromQuery[str] = "",
-    type: FromQuery[str] = "",
-    like: FromQuery[str] = "",
+    ctx: Ctx, queue: FromQuery[str] = "", type: FromQuery[str] = "", like: FromQuery[str] = ""
 ) -> Response[str]:
     """Shows the form. `like` is the id of a job to duplicate."""
     identity = ctx.identity
@@ -54,7 +51,7 @@ async def show_form(
 
 
 @post("/jobs/new", **performs(catalog.JOB_ENQUEUE))
-async def create_job(ctx: NamedDependency[RequestContext], enqueuer: NamedDependency[Enqueuer]) -> Response[Any]:
+async def create_job(ctx: Ctx, enqueuer: NamedDependency[Enqueuer]) -> Response[Any]:
     """Creates the job once per form. With `step`, it only changes the payload editor."""
     form = await ctx.form()
     texts = {name: form.text(name).strip() for name in views.TEXTS}

@@ -6,7 +6,6 @@ from functools import partial
 from typing import Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.exceptions import NotFoundException
 from litestar.params import FromPath, FromQuery
 
@@ -21,12 +20,13 @@ from leaseforge.model.steps import MAX_STEPS, Step
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import IdentityDep, JobReaderDep
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import limit_job
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.job_detail import action_routes, edit_routes, new_routes
 from leaseforge_console.job_detail.downloads import as_file
 from leaseforge_console.job_detail.views import JobData, JobPage, build_page, format_contents
@@ -37,7 +37,7 @@ from leaseforge_control.actions import jobs as actions
 from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.leases import describe_leases
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import JobReader, step_value
+from leaseforge_control.jobs.reader import step_value
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -66,10 +66,7 @@ def _build_for(identity: Identity, snapshot: Snapshot, data: JobData, step_offse
 
 @get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
 async def show_job(
-    ctx: NamedDependency[RequestContext],
-    job_reader: NamedDependency[JobReader],
-    job_id: FromPath[str],
-    steps: FromQuery[int | None] = None,
+    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], steps: FromQuery[int | None] = None
 ) -> Response[Any]:
     """Shows a job, with its steps from the offset `steps` on. A job that only the journal has gets no live updates."""
     info = PageInfo(f"Job {job_id[:8]}", "jobs")
@@ -84,7 +81,7 @@ async def show_job(
 
 
 @get("/jobs/{job_id:str}/panel", **permission(Permission.JOBS_READ))
-async def show_panel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def show_panel(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the job in the side panel of the job list."""
     snapshot = await ctx.snapshot()
     return ctx.render_fragment(
@@ -93,19 +90,14 @@ async def show_panel(ctx: NamedDependency[RequestContext], job_id: FromPath[str]
 
 
 @get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
-async def download_payload(
-    identity: NamedDependency[Identity], job_reader: NamedDependency[JobReader], job_id: FromPath[str]
-) -> Response[bytes]:
+async def download_payload(identity: IdentityDep, job_reader: JobReaderDep, job_id: FromPath[str]) -> Response[bytes]:
     """Sends the whole payload, masked."""
     return await _download(identity, await job_reader.get_job(job_id, with_deleted=True), "payload")
 
 
 @get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
 async def download_result(
-    ctx: NamedDependency[RequestContext],
-    job_reader: NamedDependency[JobReader],
-    job_id: FromPath[str],
-    step: FromQuery[int | None] = None,
+    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
 ) -> Response[bytes]:
     """Sends the whole result of the job or of a step, masked."""
     job = await job_reader.get_job(job_id, with_deleted=True)
@@ -116,10 +108,7 @@ async def download_result(
 
 @get("/jobs/{job_id:str}/reveal", **confirms(catalog.JOB_REVEAL))
 async def confirm_reveal(
-    ctx: NamedDependency[RequestContext],
-    job_reader: NamedDependency[JobReader],
-    job_id: FromPath[str],
-    step: FromQuery[int | None] = None,
+    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
 ) -> Response[str]:
     """Asks for a reason."""
     page = {"job": await job_reader.get_job(job_id, with_deleted=True), "step": step, "reason": "", "error": ""}
@@ -128,10 +117,7 @@ async def confirm_reveal(
 
 @post("/jobs/{job_id:str}/reveal", **performs(catalog.JOB_REVEAL))
 async def reveal_job(
-    ctx: NamedDependency[RequestContext],
-    job_reader: NamedDependency[JobReader],
-    job_id: FromPath[str],
-    step: FromQuery[int | None] = None,
+    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
 ) -> Response[Any]:
     """Shows payload and result unmasked, or the value of a step. Can also send one of them as a file."""
     form = await ctx.form()

@@ -5,15 +5,14 @@ from datetime import UTC, datetime
 
 import structlog
 from litestar import get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 from litestar.response import Stream
 
 from leaseforge.model.query import parse_query
 from leaseforge.observability import log_events
 from leaseforge_api.action_access import performs
-from leaseforge_auth.sessions.sessions import Sessions
-from leaseforge_console.context import RequestContext
+from leaseforge_api.dependencies import SessionsDep
+from leaseforge_console.context import Ctx
 from leaseforge_console.jobs.export_file import MEDIA_TYPES, Excel, Format, write_file
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.export import prepare_export
@@ -23,8 +22,8 @@ log = structlog.get_logger()
 
 @get(["/export/jobs.csv", "/export/jobs.jsonl"], **performs(catalog.JOBS_EXPORT))
 async def export_jobs(
-    ctx: NamedDependency[RequestContext],
-    sessions: NamedDependency[Sessions],
+    ctx: Ctx,
+    sessions: SessionsDep,
     q: FromQuery[str] = "",
     payloads: FromQuery[bool] = False,
     excel: FromQuery[Excel | None] = None,

@@ -4,16 +4,14 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 
 from leaseforge.model.jobs import ENDED, Job
-from leaseforge_api.paging import PageRequest
+from leaseforge_api.dependencies import JobReaderDep, PageDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.filters import STATE_LABELS
 from leaseforge_console.layout import PageInfo
-from leaseforge_control.jobs.reader import JobReader
 
 PATH = "/jobs/history"
 
@@ -30,9 +28,7 @@ class HistoryPage:
 
 
 @get(PATH, **permission(Permission.JOBS_READ))
-async def show_history(
-    ctx: NamedDependency[RequestContext], job_reader: NamedDependency[JobReader], page: NamedDependency[PageRequest]
-) -> Response[str]:
+async def show_history(ctx: Ctx, job_reader: JobReaderDep, page: PageDep) -> Response[str]:
     """A page of ended jobs, newest first."""
     query = ctx.request.query_params
     filters = {name: query.get(name, "") for name in ("queue", "type", "state", "tag", "created_by")}

@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.features.search.counts import count_jobs
@@ -20,7 +19,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.saved_views import list_views
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.jobs import export, history, saved_views, suggestions
 from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_path
 from leaseforge_console.layout import PageInfo
@@ -60,7 +59,7 @@ async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: s
 
 @get("/jobs", **permission(Permission.JOBS_READ))
 async def list_jobs(
-    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", add: FromQuery[str] = "", cursor: FromQuery[str] = ""
+    ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "", cursor: FromQuery[str] = ""
 ) -> Response[Any]:
     """Lists the jobs that match `q`. The search field sends new terms as `add`."""
     saved = await list_views(ctx.store, ctx.user)

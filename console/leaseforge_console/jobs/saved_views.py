@@ -4,7 +4,6 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery
 
 from leaseforge.model.errors import BadInput
@@ -13,7 +12,7 @@ from leaseforge_api.action_access import performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts import saved_views
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -24,7 +23,7 @@ _SAVE = PageInfo("Save view", "jobs")
 
 
 @get("/views", **permission(Permission.JOBS_READ))
-async def list_views(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def list_views(ctx: Ctx) -> Response[str]:
     """Lists the user's views with their searches."""
     views = await saved_views.list_views(ctx.store, ctx.user)
     rows = [(view, dict(parse_qsl(view.query)).get("q")) for view in views]
@@ -32,13 +31,13 @@ async def list_views(ctx: NamedDependency[RequestContext]) -> Response[str]:
 
 
 @get("/views/new", **permission(Permission.JOBS_READ))
-async def new_view(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[str]:
+async def new_view(ctx: Ctx, q: FromQuery[str] = "") -> Response[str]:
     """Asks for the name."""
     return await ctx.render_dialog("jobs/save_view.html", {"q": str(parse_query(q)), "name": "", "error": ""}, _SAVE)
 
 
 @post("/views", **performs(catalog.VIEW_SAVE))
-async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def save_view(ctx: Ctx) -> Response[Any]:
     """Saves a search under a name."""
     form = await ctx.form()
     query, name = parse_query(form.text("q")), form.text("name")
@@ -51,7 +50,7 @@ async def save_view(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 
 
 @post("/views/{view_id:str}/rename", **performs(catalog.VIEW_RENAME))
-async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
+async def rename_view(ctx: Ctx, view_id: FromPath[str]) -> Response[Any]:
     """Renames one of the user's views."""
     try:
         name = await actions.rename_view(ctx.action, view_id, (await ctx.form()).text("name"))
@@ -61,7 +60,7 @@ async def rename_view(ctx: NamedDependency[RequestContext], view_id: FromPath[st
 
 
 @post("/views/{view_id:str}/delete", **performs(catalog.VIEW_DELETE))
-async def delete_view(ctx: NamedDependency[RequestContext], view_id: FromPath[str]) -> Response[Any]:
+async def delete_view(ctx: Ctx, view_id: FromPath[str]) -> Response[Any]:
     """Deletes one of the user's views."""
     await actions.delete_view(ctx.action, view_id)
     return ctx.redirect(f"{HOME}/views", "Deleted the view.")

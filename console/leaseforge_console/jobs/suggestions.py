@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.search_fields import list_search_fields
@@ -17,7 +16,7 @@ from leaseforge.model.query import WORD, JobQuery, Term, parse_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import STATE_LABELS, plural
 from leaseforge_console.jobs.views import PERIODS, jobs_path
 from leaseforge_control.jobs.query_limits import limit_search
@@ -49,9 +48,7 @@ class Suggestion:
 
 
 @get("/jobs/suggestions", **permission(Permission.JOBS_READ))
-async def suggest_filters(
-    ctx: NamedDependency[RequestContext], q: FromQuery[str] = "", add: FromQuery[str] = ""
-) -> Response[str]:
+async def suggest_filters(ctx: Ctx, q: FromQuery[str] = "", add: FromQuery[str] = "") -> Response[str]:
     """Completes `add`, within the jobs that match `q`."""
     found: list[Suggestion] = []
     # Half-typed text is often invalid.

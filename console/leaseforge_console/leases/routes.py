@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
@@ -16,7 +15,7 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.forms import MAX_TEXT, FromForm
 from leaseforge_console.job_detail.action_routes import confirm_action, run_action
 from leaseforge_console.layout import PageInfo
@@ -57,7 +56,7 @@ async def _load(
 
 @get("/leases", **permission(Permission.JOBS_READ))
 async def list_leases(
-    ctx: NamedDependency[RequestContext],
+    ctx: Ctx,
     queue: FromQuery[str] = "",
     job_type: Annotated[str, QueryParameter(name="type")] = "",
     worker: FromQuery[str] = "",
@@ -70,22 +69,20 @@ async def list_leases(
 
 
 @post("/jobs/{job_id:str}/stack", **performs(catalog.JOB_INSPECT))
-async def show_stack(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def show_stack(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows where the job's code is right now."""
     job, stack = await actions.inspect_job(ctx.action, job_id)
     return await ctx.render_dialog("leases/stack.html", {"job": job, "stack": stack}, PageInfo("Stack", "leases"))
 
 
 @get("/jobs/{job_id:str}/restart", **confirms(catalog.JOB_RESTART))
-async def confirm_restart(ctx: NamedDependency[RequestContext], job_id: FromPath[str]) -> Response[str]:
+async def confirm_restart(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Warns that the old attempt may run on."""
     return await confirm_action(ctx, await ctx.store.run(get_job_summary(job_id)), "restart")
 
 
 @post("/jobs/{job_id:str}/restart", **performs(catalog.JOB_RESTART))
-async def restart_job(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], data: FromForm[RestartForm]
-) -> Response[Any]:
+async def restart_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[RestartForm]) -> Response[Any]:
     """Ends the attempt that the user saw, and queues the job again."""
     action_id = f"restart-{data.attempt or uuid.uuid4().hex}"
     action = actions.restart_job(ctx.action, job_id, action_id=action_id, attempt=data.attempt)

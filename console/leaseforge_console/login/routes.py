@@ -11,6 +11,7 @@ from litestar.params import FromQuery, QueryParameter
 from litestar.response import Redirect
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.dependencies import SessionsDep, StoreDep
 from leaseforge_auth.access.permissions import Permission, permissions_of
 from leaseforge_auth.access.route_access import any_identity, public
 from leaseforge_auth.accounts.password_login import PasswordLogin
@@ -46,7 +47,7 @@ class LoginForm:
 async def show_login(
     request: ConsoleRequest,
     console: NamedDependency[Console],
-    sessions: NamedDependency[Sessions],
+    sessions: SessionsDep,
     password_login: NamedDependency[PasswordLogin],
     sso: NamedDependency[SingleSignOn],
     next_page: Annotated[str, QueryParameter(name="next")] = HOME,
@@ -70,7 +71,7 @@ async def log_in(
     request: ConsoleRequest,
     console: NamedDependency[Console],
     password_login: NamedDependency[PasswordLogin],
-    sessions: NamedDependency[Sessions],
+    sessions: SessionsDep,
     sso: NamedDependency[SingleSignOn],
     client_address: NamedDependency[str],
     data: FromForm[LoginForm],
@@ -119,9 +120,9 @@ async def _create_session(
 async def log_out(
     request: ConsoleRequest,
     console: NamedDependency[Console],
-    sessions: NamedDependency[Sessions],
+    sessions: SessionsDep,
     sso: NamedDependency[SingleSignOn],
-    store: NamedDependency[Store],
+    store: StoreDep,
 ) -> Response[Any]:
     """Ends the session, and the provider's session too if that is configured."""
     id_token = await sessions.destroy(request.auth)

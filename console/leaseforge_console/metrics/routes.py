@@ -15,7 +15,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.metrics import views
@@ -60,9 +60,7 @@ _DEPENDENCIES = {"metrics_query": Provide(_read_query)}
 
 @get("/metrics", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
 async def show_metrics(
-    ctx: NamedDependency[RequestContext],
-    metrics_query: NamedDependency[MetricsQuery],
-    table_query: NamedDependency[TableQuery],
+    ctx: Ctx, metrics_query: NamedDependency[MetricsQuery], table_query: NamedDependency[TableQuery]
 ) -> Response[Any]:
     """Charts of one job type or of all, and the table of types."""
 
@@ -75,9 +73,7 @@ async def show_metrics(
 
 
 @get("/metrics/types.csv", dependencies=_DEPENDENCIES, **permission(Permission.METRICS_READ))
-async def export_metrics(
-    ctx: NamedDependency[RequestContext], metrics_query: NamedDependency[MetricsQuery]
-) -> Response[str]:
+async def export_metrics(ctx: Ctx, metrics_query: NamedDependency[MetricsQuery]) -> Response[str]:
     """Downloads the table of types."""
     data = await _load(ctx.store, await ctx.snapshot(metrics_query.queue), ctx.console.cache, metrics_query)
     headers = {"Content-Disposition": f'attachment; filename="job-types-{metrics_query.range}.csv"'}

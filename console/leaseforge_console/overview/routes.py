@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.queues import read_each
@@ -28,7 +27,7 @@ from leaseforge.store.call import Call, Plan
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.overview import views
@@ -61,7 +60,7 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
 
 @get("/", **permission(Permission.QUEUES_READ))
 async def show_overview(
-    ctx: NamedDependency[RequestContext], seconds: FromQuery[int] = views.DEFAULT_RANGE_S, offset: FromQuery[int] = 0
+    ctx: Ctx, seconds: FromQuery[int] = views.DEFAULT_RANGE_S, offset: FromQuery[int] = 0
 ) -> Response[Any]:
     """Shows what is broken and what to do first. `offset` pages the incidents."""
     topic = Topic(load_overview, (ctx.console.cache, seconds if seconds in views.RANGES else views.DEFAULT_RANGE_S))

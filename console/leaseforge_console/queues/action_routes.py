@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath
 
 from leaseforge.core.queries.queues import QueueInfo, get_queue
@@ -17,7 +16,7 @@ from leaseforge.model.typed_text import trim
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, undo
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE, plural, time_input, when
 from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
@@ -45,14 +44,14 @@ class PurgeSelection:
 
 
 @get("/queues/{queue:str}/pause", **confirms(catalog.QUEUE_PAUSE))
-async def confirm_pause(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+async def confirm_pause(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
     """Asks for the end of the pause and a reason. With an empty parameter `key`, it also asks for the key."""
     key = ctx.request.query_params.get("key")
     return await _render_pause(ctx, queue, key, asks_for_key=key == "")
 
 
 @post("/queues/{queue:str}/pause", **performs(catalog.QUEUE_PAUSE))
-async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+async def pause_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     """Pauses the queue or one of its keys, or changes the end of the pause."""
     form = await ctx.form()
     text, asks_for_key = form.text("until"), bool(form.text("asks_for_key"))
@@ -69,13 +68,13 @@ async def pause_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]
 
 
 @get("/queues/{queue:str}/resume", **confirms(catalog.QUEUE_RESUME))
-async def confirm_resume(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+async def confirm_resume(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
     """Shows how many jobs will start, and asks for a reason."""
     return await _render_dialog(ctx, "queues/confirm_resume.html", "resume", await ctx.store.run(get_queue(queue)))
 
 
 @post("/queues/{queue:str}/resume", **performs(catalog.QUEUE_RESUME))
-async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+async def resume_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     """Resumes the queue or one of its keys."""
     key = (await ctx.form()).text("key") or None
     is_new, name = await actions.resume_queue(ctx.action, queue, key), _name_of(queue, key)
@@ -83,7 +82,7 @@ async def resume_queue(ctx: NamedDependency[RequestContext], queue: FromPath[str
 
 
 @get("/queues/{queue:str}/purge", **confirms(catalog.QUEUE_PURGE))
-async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+async def confirm_purge(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
     """Counts the jobs that a purge deletes."""
     info = await ctx.store.run(get_queue(queue))
     count = info.counts[JobState.READY] + info.held
@@ -91,9 +90,7 @@ async def confirm_purge(ctx: NamedDependency[RequestContext], queue: FromPath[st
 
 
 @post("/queues/{queue:str}/purge", **performs(catalog.QUEUE_PURGE))
-async def purge_queue(
-    ctx: NamedDependency[RequestContext], queue: FromPath[str], data: FromForm[PurgeSelection]
-) -> Response[Any]:
+async def purge_queue(ctx: Ctx, queue: FromPath[str], data: FromForm[PurgeSelection]) -> Response[Any]:
     """Deletes the jobs that the dialog counted."""
     form = await ctx.form()
     if not hmac.compare_digest(form.text("signature").encode(), data.sign(queue, ctx.identity.csrf_token).encode()):
@@ -106,13 +103,13 @@ async def purge_queue(
 
 
 @get("/queues/{queue:str}/settings", **confirms(catalog.QUEUE_CONFIGURE))
-async def show_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+async def show_settings(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
     """Shows the form. Query parameters replace the current values."""
     return await _render_settings(ctx, await ctx.store.run(get_queue(queue)), {})
 
 
 @get("/queues/{queue:str}/settings/review", **confirms(catalog.QUEUE_CONFIGURE))
-async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[str]:
+async def review_settings(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
     """Compares old and new values."""
     info = await ctx.store.run(get_queue(queue))
     texts, conflicts = _settings_texts(ctx, info)
@@ -126,7 +123,7 @@ async def review_settings(ctx: NamedDependency[RequestContext], queue: FromPath[
 
 
 @post("/queues/{queue:str}/settings", **performs(catalog.QUEUE_CONFIGURE))
-async def change_settings(ctx: NamedDependency[RequestContext], queue: FromPath[str]) -> Response[Any]:
+async def change_settings(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     """Saves the reviewed values, unless someone else has changed them since."""
     form = await ctx.form()
     before, after = settings.read_values(form, "before_"), settings.read_values(form, "after_")

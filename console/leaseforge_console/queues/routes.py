@@ -28,7 +28,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import charts
 from leaseforge_console.cache import TimedCache
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.queues import action_routes, views
@@ -40,7 +40,7 @@ from leaseforge_control.live.snapshot import Snapshot
 
 
 @get("/queues", **permission(Permission.QUEUES_READ))
-async def list_queues(ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery]) -> Response[Any]:
+async def list_queues(ctx: Ctx, table_query: NamedDependency[TableQuery]) -> Response[Any]:
     """Lists the queues, problems first."""
     topic = Topic(_load_list, (table_query, ctx.console.cache))
     return await ctx.render_live(
@@ -50,7 +50,7 @@ async def list_queues(ctx: NamedDependency[RequestContext], table_query: NamedDe
 
 @get("/queues/{queue:str}", **permission(Permission.QUEUES_READ))
 async def show_queue(
-    ctx: NamedDependency[RequestContext],
+    ctx: Ctx,
     queue: FromPath[str],
     by: FromQuery[str] = "",
     time_range: Annotated[str, QueryParameter(name="range")] = "",

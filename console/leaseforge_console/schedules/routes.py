@@ -16,7 +16,7 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
 from leaseforge_console.flash import Link
 from leaseforge_console.forms import by_field
@@ -46,7 +46,7 @@ async def _load_schedule(store: Store, _snapshot: Snapshot, name: str, queue: st
 
 @get("/schedules", **permission(Permission.SCHEDULES_READ))
 async def show_schedules(
-    ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery], queue: FromQuery[str] = ""
+    ctx: Ctx, table_query: NamedDependency[TableQuery], queue: FromQuery[str] = ""
 ) -> Response[Any]:
     """Shows one page of schedules and their runs of today."""
     args = (queue, table_query.offset)
@@ -55,30 +55,26 @@ async def show_schedules(
 
 
 @get("/schedules/{schedule:str}", **permission(Permission.SCHEDULES_READ))
-async def show_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def show_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Shows a schedule with its last 50 runs."""
     page = LivePage(Topic(_load_schedule, (schedule, queue)), PageInfo(schedule, "schedules"), views.schedule_view)
     return await ctx.render_live("schedules/show.html", page)
 
 
 @get("/new-schedule", **confirms(catalog.SCHEDULE_SAVE))
-async def new_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def new_schedule(ctx: Ctx) -> Response[Any]:
     """Shows the empty form. Its path is outside /schedules, where any word can be a name."""
     return await ctx.render("schedules/edit.html", ScheduleForm.empty(), _PAGE)
 
 
 @get("/schedules/{schedule:str}/edit", **confirms(catalog.SCHEDULE_SAVE))
-async def edit_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def edit_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Shows the form of a stored schedule."""
     return await ctx.render("schedules/edit.html", await _stored_form(ctx, schedule, queue), _PAGE)
 
 
 @get("/schedule-preview", **permission(Permission.SCHEDULES_READ))
-async def preview_times(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def preview_times(ctx: Ctx) -> Response[Any]:
     """Updates the preview while the user types."""
     form = ScheduleForm.empty()
     form.values.update(ctx.request.query_params.items())
@@ -86,9 +82,7 @@ async def preview_times(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 
 
 @post("/schedule-preview", **performs(catalog.SCHEDULE_PREVIEW))
-async def preview_form(
-    ctx: NamedDependency[RequestContext], schedule: FromQuery[str] = "", queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def preview_form(ctx: Ctx, schedule: FromQuery[str] = "", queue: FromQuery[str | None] = None) -> Response[Any]:
     """Shows the form again with a new preview, for browsers without JavaScript."""
     form = await _stored_form(ctx, schedule, queue) if schedule else ScheduleForm.empty()
     form.fill(await ctx.form())
@@ -96,15 +90,13 @@ async def preview_form(
 
 
 @post("/new-schedule", **performs(catalog.SCHEDULE_SAVE))
-async def create_schedule(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def create_schedule(ctx: Ctx) -> Response[Any]:
     """Creates a schedule, unless its name is in use."""
     return await _save(ctx, ScheduleForm.empty())
 
 
 @post("/schedules/{schedule:str}/edit", **performs(catalog.SCHEDULE_SAVE))
-async def update_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def update_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Changes a schedule. Job options that the form lacks stay."""
     return await _save(ctx, await _stored_form(ctx, schedule, queue))
 
@@ -143,18 +135,14 @@ async def _check_name_is_free(store: Store, name: str) -> None:
 
 
 @get("/schedules/{schedule:str}/pause", **confirms(catalog.SCHEDULE_PAUSE))
-async def confirm_pause(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def confirm_pause(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Asks for the end of the pause."""
     page = views.PauseDialog(ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue))))
     return await ctx.render_dialog("schedules/confirm_pause.html", page, _PAGE)
 
 
 @post("/schedules/{schedule:str}/pause", **performs(catalog.SCHEDULE_PAUSE))
-async def pause_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def pause_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Pauses a schedule, with or without an end."""
     form = await ctx.form()
     view = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
@@ -169,14 +157,14 @@ async def pause_schedule(
 
 
 @get("/pause-schedules", **confirms(catalog.SCHEDULE_PAUSE_ALL))
-async def confirm_pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def confirm_pause_all(ctx: Ctx) -> Response[Any]:
     """Asks for the end of a pause of all schedules."""
     ctx.identity.require_queues(ALL_QUEUES)
     return await ctx.render_dialog("schedules/confirm_pause_all.html", views.PauseDialog(None), _PAGE)
 
 
 @post("/pause-schedules", **performs(catalog.SCHEDULE_PAUSE_ALL))
-async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def pause_all(ctx: Ctx) -> Response[Any]:
     """Pauses all schedules until a given time. They then resume automatically."""
     form = await ctx.form()
     try:
@@ -188,7 +176,7 @@ async def pause_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
 
 
 @get("/resume-schedules", **confirms(catalog.SCHEDULE_RESUME_ALL))
-async def confirm_resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def confirm_resume_all(ctx: Ctx) -> Response[Any]:
     """Names the schedules that "Resume all" resumes."""
     ctx.identity.require_queues(ALL_QUEUES)
     names = [info.name for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
@@ -196,24 +184,20 @@ async def confirm_resume_all(ctx: NamedDependency[RequestContext]) -> Response[A
 
 
 @post("/resume-schedules", **performs(catalog.SCHEDULE_RESUME_ALL))
-async def resume_all(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def resume_all(ctx: Ctx) -> Response[Any]:
     """Resumes the schedules that are paused until a time."""
     return ctx.redirect(_LIST, f"Resumed {plural(await actions.resume_all_schedules(ctx.action), 'schedule')}.")
 
 
 @post("/schedules/{schedule:str}/resume", **performs(catalog.SCHEDULE_RESUME))
-async def resume_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def resume_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Ends a pause."""
     await actions.resume_schedule(ctx.action, schedule, queue)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Resumed {schedule}.")
 
 
 @post("/schedules/{schedule:str}/run", **performs(catalog.SCHEDULE_RUN))
-async def run_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def run_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Adds a run now."""
     run = await actions.run_schedule(ctx.action, schedule, queue, (await ctx.form()).text("action_id") or None)
     back = ctx.page_behind_dialog(_LIST)
@@ -223,27 +207,21 @@ async def run_schedule(
 
 
 @post("/schedules/{schedule:str}/skip", **performs(catalog.SCHEDULE_SKIP))
-async def skip_next_run(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def skip_next_run(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Skips one run."""
     await actions.skip_next_run(ctx.action, schedule, queue, (await ctx.form()).text("action_id") or None)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), f"Skipped the next run of {schedule}.")
 
 
 @get("/schedules/{schedule:str}/delete", **confirms(catalog.SCHEDULE_DELETE))
-async def confirm_delete(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def confirm_delete(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Asks before deleting."""
     page = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
     return await ctx.render_dialog("schedules/confirm_delete.html", page, _PAGE)
 
 
 @post("/schedules/{schedule:str}/delete", **performs(catalog.SCHEDULE_DELETE))
-async def delete_schedule(
-    ctx: NamedDependency[RequestContext], schedule: FromPath[str], queue: FromQuery[str | None] = None
-) -> Response[Any]:
+async def delete_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Deletes a schedule. Its jobs stay."""
     await actions.delete_schedule(ctx.action, schedule, queue)
     return ctx.redirect(_LIST, f"Deleted {schedule}.")

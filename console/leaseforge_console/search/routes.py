@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Any
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.features.search.counts import count_jobs
@@ -19,7 +18,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import QueueNotPermitted
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
 from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
@@ -34,7 +33,7 @@ _UNFINISHED = tuple(state for state in JobState if state not in (*ENDED, JobStat
 
 
 @get("/search", **any_identity())
-async def show_search(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[Any]:
+async def show_search(ctx: Ctx, q: FromQuery[str] = "") -> Response[Any]:
     """Lists the results. The id of a job or the name of a queue opens its page."""
     text = q.strip()[:_MAX_TEXT]
     results = await _search(ctx, text)
@@ -45,7 +44,7 @@ async def show_search(ctx: NamedDependency[RequestContext], q: FromQuery[str] = 
 
 
 @get("/search/options", **any_identity())
-async def list_options(ctx: NamedDependency[RequestContext], q: FromQuery[str] = "") -> Response[str]:
+async def list_options(ctx: Ctx, q: FromQuery[str] = "") -> Response[str]:
     """Lists the results for the command palette."""
     return ctx.render_fragment("search/_options.html", await _search(ctx, q.strip()[:_MAX_TEXT]))
 

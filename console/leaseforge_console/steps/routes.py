@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from litestar import Response, get, post
-from litestar.di import NamedDependency
 from litestar.params import FromPath, FromQuery, QueryParameter
 from msgspec import Struct
 
@@ -21,7 +20,7 @@ from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console import payloads
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import FromForm, by_field
 from leaseforge_console.job_detail.action_routes import describe_state, render_unavailable, run_action
 from leaseforge_console.job_detail.json_text import find_json_error
@@ -49,9 +48,7 @@ class DecisionForm(Struct, frozen=True):
 
 
 @get(_STEP, **permission(Permission.JOBS_READ))
-async def show_step(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
-) -> Response[str]:
+async def show_step(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Shows a step with its value, error or children."""
     job, step = await _read_step(ctx, job_id, number)
     value = step_value(step) if step.kind is not StepKind.APPROVAL else None
@@ -63,33 +60,27 @@ async def show_step(
 
 @get(f"{_STEP}/decision", **confirms(catalog.STEP_DECIDE))
 async def confirm_decision(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int], approved: FromQuery[bool] = True
+    ctx: Ctx, job_id: FromPath[str], number: FromPath[int], approved: FromQuery[bool] = True
 ) -> Response[str]:
     """Repeats the question and asks for a reason."""
     return await _confirm(ctx, job_id, number, "decision", StepKind.APPROVAL, approved=approved)
 
 
 @post(f"{_STEP}/decision", **performs(catalog.STEP_DECIDE))
-async def decide(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int], data: FromForm[DecisionForm]
-) -> Response[Any]:
+async def decide(ctx: Ctx, job_id: FromPath[str], number: FromPath[int], data: FromForm[DecisionForm]) -> Response[Any]:
     """Approves or rejects."""
     action = actions.decide_step(ctx.action, job_id, number, approved=data.approved)
     return await _answer(ctx, job_id, action, "Approved." if data.approved else "Rejected.")
 
 
 @get(f"{_STEP}/signal", **confirms(catalog.STEP_SIGNAL))
-async def confirm_signal(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
-) -> Response[str]:
+async def confirm_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Asks for the value."""
     return await _confirm(ctx, job_id, number, "signal", StepKind.SIGNAL)
 
 
 @post(f"{_STEP}/signal", **performs(catalog.STEP_SIGNAL))
-async def send_signal(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
-) -> Response[Any]:
+async def send_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
     """Sends the signal. After an error in the value, the dialog keeps what was typed."""
     form = await ctx.form()
     text = form.lines("value")
@@ -105,23 +96,19 @@ async def send_signal(
 
 
 @get(f"{_STEP}/skip", **confirms(catalog.STEP_SKIP))
-async def confirm_skip(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
-) -> Response[str]:
+async def confirm_skip(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Explains what the task gets."""
     return await _confirm(ctx, job_id, number, "skip")
 
 
 @post(f"{_STEP}/skip", **performs(catalog.STEP_SKIP))
-async def skip(ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
+async def skip(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
     """Ends the wait now."""
     return await _answer(ctx, job_id, actions.skip_step(ctx.action, job_id, number), "Wait skipped.")
 
 
 @get(f"{_STEP}/retry", **confirms(catalog.JOB_REQUEUE))
-async def confirm_retry_from(
-    ctx: NamedDependency[RequestContext], job_id: FromPath[str], number: FromPath[int]
-) -> Response[str]:
+async def confirm_retry_from(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Lists the steps that run again. The form goes to the job's own retry or requeue."""
     job = await ctx.store.run(get_job(job_id))
     if job.state not in ENDED:
@@ -141,9 +128,7 @@ async def _load_approvals(store: Store, _snapshot: Snapshot, queue: str, offset:
 
 @get("/approvals", **permission(Permission.JOBS_READ))
 async def show_approvals(
-    ctx: NamedDependency[RequestContext],
-    queue: FromQuery[str] = "",
-    offset: Annotated[int, QueryParameter(ge=0, lt=MAX_APPROVALS)] = 0,
+    ctx: Ctx, queue: FromQuery[str] = "", offset: Annotated[int, QueryParameter(ge=0, lt=MAX_APPROVALS)] = 0
 ) -> Response[Any]:
     """Lists the jobs that wait for a person, the nearest deadline first."""
 

@@ -4,14 +4,13 @@ from dataclasses import replace
 from typing import Any
 
 from litestar import Response, get
-from litestar.di import NamedDependency
 
 from leaseforge.features.journal.lag import read_journal_lag
 from leaseforge.features.statistics.memory import MemoryUse, estimate_memory
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import is_event_stream, permission
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.system import views
@@ -27,7 +26,7 @@ async def load_system(store: Store, snapshot: Snapshot) -> views.SystemPage:
 
 
 @get("/system", **permission(Permission.SYSTEM_READ))
-async def show_system(ctx: NamedDependency[RequestContext]) -> Response[Any]:
+async def show_system(ctx: Ctx) -> Response[Any]:
     """Shows Redis, the journal and their incidents."""
     memory_use: list[MemoryUse] = []
     # Not live: the sample is too costly, and its numbers would flicker.

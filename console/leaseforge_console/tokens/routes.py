@@ -9,12 +9,12 @@ from litestar.params import FromPath
 
 from leaseforge.model.errors import BadInput
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import ApiTokensDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.queues import split_queues
 from leaseforge_auth.access.route_access import any_identity, permission
 from leaseforge_auth.errors import QueueNotPermitted, TokenNameTaken
-from leaseforge_auth.tokens.api_tokens import ApiTokens
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import ACCOUNT, HOME
@@ -26,11 +26,7 @@ from leaseforge_control.actions import tokens as actions
 
 
 @get("/tokens", **permission(Permission.TOKENS_READ))
-async def list_tokens(
-    ctx: NamedDependency[RequestContext],
-    api_tokens: NamedDependency[ApiTokens],
-    table_query: NamedDependency[TableQuery],
-) -> Response[str]:
+async def list_tokens(ctx: Ctx, api_tokens: ApiTokensDep, table_query: NamedDependency[TableQuery]) -> Response[str]:
     """Lists all API tokens, newest first."""
     tokens, total = await api_tokens.listed(None, offset=table_query.offset, limit=PAGE_SIZE)
     page = {"tokens": tokens, "pager": offset_pager("/tokens", table_query.offset, PAGE_SIZE, total, "API token")}
@@ -38,13 +34,13 @@ async def list_tokens(
 
 
 @get("/account/tokens/new", **any_identity())
-async def new_token(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def new_token(ctx: Ctx) -> Response[str]:
     """Shows the form."""
     return await _form_dialog(ctx, TokenForm(ctx.identity), 200)
 
 
 @post("/account/tokens/new", **performs(catalog.TOKEN_CREATE))
-async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens]) -> Response[str]:
+async def create_token(ctx: Ctx, api_tokens: ApiTokensDep) -> Response[str]:
     """Creates a token and shows it once."""
     form = read_token_form(ctx.identity, await ctx.form())
     duplicate = replace(form, errors={"name": f"A {form.kind} token with this name already exists."})
@@ -73,36 +69,28 @@ async def create_token(ctx: NamedDependency[RequestContext], api_tokens: NamedDe
 
 
 @get("/tokens/{token_id:str}/revoke", **confirms(catalog.ANY_TOKEN_REVOKE))
-async def confirm_revoke(
-    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
-) -> Response[str]:
+async def confirm_revoke(ctx: Ctx, api_tokens: ApiTokensDep, token_id: FromPath[str]) -> Response[str]:
     """Shows the dialog for any token."""
     page = {"token": await api_tokens.show(token_id), "base": ""}
     return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "users"))
 
 
 @post("/tokens/{token_id:str}/revoke", **performs(catalog.ANY_TOKEN_REVOKE))
-async def revoke_token(
-    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
-) -> Response[Any]:
+async def revoke_token(ctx: Ctx, api_tokens: ApiTokensDep, token_id: FromPath[str]) -> Response[Any]:
     """Revokes any token."""
     await actions.revoke_token(ctx.action, api_tokens, token_id)
     return ctx.redirect(ctx.page_behind_dialog(f"{HOME}/tokens"), "Revoked the token.")
 
 
 @get("/account/tokens/{token_id:str}/revoke", **any_identity())
-async def confirm_revoke_own(
-    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
-) -> Response[str]:
+async def confirm_revoke_own(ctx: Ctx, api_tokens: ApiTokensDep, token_id: FromPath[str]) -> Response[str]:
     """Shows the dialog for a token that the user created."""
     page = {"token": await api_tokens.show(token_id, owner=ctx.user), "base": "/account"}
     return await ctx.render_dialog("tokens/confirm_revoke.html", page, PageInfo("Revoke token", "account"))
 
 
 @post("/account/tokens/{token_id:str}/revoke", **performs(catalog.TOKEN_REVOKE))
-async def revoke_own_token(
-    ctx: NamedDependency[RequestContext], api_tokens: NamedDependency[ApiTokens], token_id: FromPath[str]
-) -> Response[Any]:
+async def revoke_own_token(ctx: Ctx, api_tokens: ApiTokensDep, token_id: FromPath[str]) -> Response[Any]:
     """Revokes a token that the user created."""
     await actions.revoke_token(ctx.action, api_tokens, token_id, only_own=True)
     return ctx.redirect(ACCOUNT, "Revoked the token.")

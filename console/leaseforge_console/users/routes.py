@@ -12,15 +12,15 @@ from msgspec import UNSET
 from leaseforge.model.errors import BadInput
 from leaseforge.model.times import parse_local_time
 from leaseforge_api.action_access import confirms, performs
+from leaseforge_api.dependencies import ApiTokensDep, SessionsDep, UsersDep
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.queues import split_queues
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
-from leaseforge_auth.accounts.users import Users, generated_password
+from leaseforge_auth.accounts.users import generated_password
 from leaseforge_auth.errors import LastAdministrator, UsernameTaken
-from leaseforge_auth.sessions.sessions import Sessions
-from leaseforge_auth.tokens.api_tokens import ApiToken, ApiTokens, TokenKind
-from leaseforge_console.context import RequestContext
+from leaseforge_auth.tokens.api_tokens import ApiToken, TokenKind
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE, from_ms, local
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
@@ -35,9 +35,7 @@ _NEW_USER = PageInfo("New user", "users")
 
 
 @get("/users", **permission(Permission.USERS_READ))
-async def list_users(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], table_query: NamedDependency[TableQuery]
-) -> Response[str]:
+async def list_users(ctx: Ctx, users: UsersDep, table_query: NamedDependency[TableQuery]) -> Response[str]:
     """Lists all accounts by name."""
     rows, total = await users.listed(offset=table_query.offset, limit=PAGE_SIZE)
     pager = offset_pager("/users", table_query.offset, PAGE_SIZE, total, "user")
@@ -47,13 +45,13 @@ async def list_users(
 
 
 @get("/new-user", **confirms(catalog.USER_CREATE))
-async def new_user(ctx: NamedDependency[RequestContext]) -> Response[str]:
+async def new_user(ctx: Ctx) -> Response[str]:
     """Shows the form. It is not at /users/new, because "new" is a valid username."""
     return await _new_user_dialog(ctx, "", [Role.VIEWER], {}, 200)
 
 
 @post("/new-user", **performs(catalog.USER_CREATE))
-async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependency[Users]) -> Response[str]:
+async def create_user(ctx: Ctx, users: UsersDep) -> Response[str]:
     """Creates an account and shows its generated password once."""
     form = await ctx.form()
     username, roles, password = form.text("username").strip(), form.choices("roles", Role), generated_password()
@@ -79,11 +77,7 @@ async def create_user(ctx: NamedDependency[RequestContext], users: NamedDependen
 
 @get("/users/{username:str}", **permission(Permission.USERS_READ))
 async def show_user(
-    ctx: NamedDependency[RequestContext],
-    users: NamedDependency[Users],
-    sessions: NamedDependency[Sessions],
-    api_tokens: NamedDependency[ApiTokens],
-    username: FromPath[str],
+    ctx: Ctx, users: UsersDep, sessions: SessionsDep, api_tokens: ApiTokensDep, username: FromPath[str]
 ) -> Response[str]:
     """Shows one account with its sessions and API tokens."""
     user = await users.show(username)
@@ -97,17 +91,13 @@ async def show_user(
     [f"/users/{{username:str}}/{action}" for action in ("roles", "end-date", "disable", "password", "logout")],
     **confirms(catalog.USER_CHANGE),
 )
-async def confirm_change(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[str]:
+async def confirm_change(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[str]:
     """Shows the dialog for a change to an account."""
     return await _dialog(ctx, await users.show(username))
 
 
 @post("/users/{username:str}/roles", **performs(catalog.USER_CHANGE))
-async def change_roles(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[Any]:
+async def change_roles(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[Any]:
     """Sets roles and queues, which signs the user out. A form without the field `queues` keeps them."""
     form = await ctx.form()
     queues = split_queues(form.text("queues")) if form.has("queues") else UNSET
@@ -123,9 +113,7 @@ async def change_roles(
 
 
 @post("/users/{username:str}/end-date", **performs(catalog.USER_CHANGE))
-async def change_end_date(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[Any]:
+async def change_end_date(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[Any]:
     """Sets or removes the end date, which signs the user out."""
     form = await ctx.form()
     try:
@@ -139,9 +127,7 @@ async def change_end_date(
 
 
 @post("/users/{username:str}/disable", **performs(catalog.USER_CHANGE))
-async def disable_user(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[Any]:
+async def disable_user(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[Any]:
     """Disables an account."""
     form = await ctx.form()
     try:
@@ -152,18 +138,14 @@ async def disable_user(
 
 
 @post("/users/{username:str}/enable", **performs(catalog.USER_CHANGE))
-async def enable_user(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[Any]:
+async def enable_user(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[Any]:
     """Enables an account."""
     await actions.change_user(ctx.action, users, username, disabled=False, expected_epoch=(await ctx.form()).epoch())
     return ctx.redirect(f"{HOME}/users/{username}", f"Enabled {username}.")
 
 
 @post("/users/{username:str}/password", **performs(catalog.USER_CHANGE))
-async def reset_password(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[str]:
+async def reset_password(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[str]:
     """Generates a password and shows it once."""
     password, epoch = generated_password(), (await ctx.form()).epoch()
     await actions.change_user(ctx.action, users, username, password=password, expected_epoch=epoch)
@@ -172,33 +154,21 @@ async def reset_password(
 
 
 @post("/users/{username:str}/logout", **performs(catalog.USER_LOGOUT))
-async def sign_out_user(
-    ctx: NamedDependency[RequestContext], users: NamedDependency[Users], username: FromPath[str]
-) -> Response[Any]:
+async def sign_out_user(ctx: Ctx, users: UsersDep, username: FromPath[str]) -> Response[Any]:
     """Ends all sessions, access tokens and personal API tokens of an account."""
     await actions.log_out_user(ctx.action, users, username, expected_epoch=(await ctx.form()).epoch())
     return ctx.redirect(f"{HOME}/users/{username}", f"Signed {username} out everywhere.")
 
 
 @post("/users/{username:str}/sessions/{session_id:str}/end", **performs(catalog.SESSION_REVOKE))
-async def end_session(
-    ctx: NamedDependency[RequestContext],
-    users: NamedDependency[Users],
-    username: FromPath[str],
-    session_id: FromPath[str],
-) -> Response[Any]:
+async def end_session(ctx: Ctx, users: UsersDep, username: FromPath[str], session_id: FromPath[str]) -> Response[Any]:
     """Ends one session."""
     await actions.end_session(ctx.action, users, username, session_id)
     return ctx.redirect(f"{HOME}/users/{username}", "Ended the session.")
 
 
 @get("/users/{username:str}/delete", **confirms(catalog.USER_DELETE))
-async def confirm_delete(
-    ctx: NamedDependency[RequestContext],
-    users: NamedDependency[Users],
-    api_tokens: NamedDependency[ApiTokens],
-    username: FromPath[str],
-) -> Response[str]:
+async def confirm_delete(ctx: Ctx, users: UsersDep, api_tokens: ApiTokensDep, username: FromPath[str]) -> Response[str]:
     """Shows the dialog, with the service tokens that will keep working."""
     user = await users.show(username)
     tokens, _ = await api_tokens.listed(user.username, offset=0)
@@ -206,12 +176,7 @@ async def confirm_delete(
 
 
 @post("/users/{username:str}/delete", **performs(catalog.USER_DELETE))
-async def delete_user(
-    ctx: NamedDependency[RequestContext],
-    users: NamedDependency[Users],
-    api_tokens: NamedDependency[ApiTokens],
-    username: FromPath[str],
-) -> Response[Any]:
+async def delete_user(ctx: Ctx, users: UsersDep, api_tokens: ApiTokensDep, username: FromPath[str]) -> Response[Any]:
     """Deletes an account if its name was typed."""
     user = await users.show(username)
     tokens, _ = await api_tokens.listed(user.username, offset=0)

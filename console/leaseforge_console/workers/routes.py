@@ -16,7 +16,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
-from leaseforge_console.context import RequestContext
+from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
@@ -47,7 +47,7 @@ async def _load_worker(store: Store, snapshot: Snapshot, worker_id: str) -> view
 
 
 @get("/workers", **permission(Permission.WORKERS_READ))
-async def list_workers(ctx: NamedDependency[RequestContext], table_query: NamedDependency[TableQuery]) -> Response[Any]:
+async def list_workers(ctx: Ctx, table_query: NamedDependency[TableQuery]) -> Response[Any]:
     """Shows the latest crashes and all workers."""
     build = partial(views.worker_list, query=table_query)
     return await ctx.render_live(
@@ -56,26 +56,26 @@ async def list_workers(ctx: NamedDependency[RequestContext], table_query: NamedD
 
 
 @get("/workers/{worker_id:str}", **permission(Permission.WORKERS_READ))
-async def show_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def show_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Shows a worker with its jobs, or its crash."""
     page = LivePage(Topic(_load_worker, (worker_id,)), PageInfo("Worker", "workers"), lambda _, worker: worker)
     return await ctx.render_live("workers/show.html", page)
 
 
 @post("/workers/{worker_id:str}/quiet", **performs(catalog.WORKER_QUIET))
-async def quiet_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def quiet_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Stops a worker from claiming jobs."""
     return await _send(ctx, worker_id, Command.QUIET)
 
 
 @post("/workers/{worker_id:str}/resume", **performs(catalog.WORKER_RESUME))
-async def resume_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def resume_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Lets a quiet worker claim jobs again."""
     return await _send(ctx, worker_id, Command.RESUME)
 
 
 @get("/workers/{worker_id:str}/stop", **confirms(catalog.WORKER_STOP))
-async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def confirm_stop(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Shows what a stop means for jobs and queues."""
     snapshot = await ctx.live.snapshot()  # not cached: the warning must count a worker that has just exited
     page = views.worker_details(await ctx.store.run(get_worker(worker_id)), snapshot)
@@ -83,13 +83,13 @@ async def confirm_stop(ctx: NamedDependency[RequestContext], worker_id: FromPath
 
 
 @post("/workers/{worker_id:str}/stop", **performs(catalog.WORKER_STOP))
-async def stop_worker(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def stop_worker(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Drains a worker. Leads to the list, because the worker's page disappears when it exits."""
     return await _send(ctx, worker_id, Command.STOP, back=f"{HOME}/workers")
 
 
 @post("/workers/{worker_id:str}/dismiss", **performs(catalog.WORKER_DISMISS))
-async def dismiss_crash(ctx: NamedDependency[RequestContext], worker_id: FromPath[str]) -> Response[Any]:
+async def dismiss_crash(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
     """Removes a lost worker from the list. If it still runs, its next report adds it again."""
     if not await dismiss_worker(ctx.action, worker_id):
         return ctx.refuse(f"{HOME}/workers", "This worker is running again.")

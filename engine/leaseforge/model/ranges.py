@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
-from leaseforge.model.times import parse_duration, parse_local_time
+from leaseforge.model.times import parse_duration, parse_iso_time, parse_local_time
 
 RANGE_NAMES = frozenset({"priority", "created", "finished"})
 UNBOUNDED = 2**53
@@ -71,7 +71,7 @@ def _read_time(text: str, now_ms: int) -> tuple[int, int]:
 def _read_exact_time(text: str) -> datetime | None:
     """Keeps the offset of an ISO time. At the ends of the calendar, the same time has no date in UTC."""
     try:
-        time = datetime.fromisoformat(text)
+        time = parse_iso_time(text)
     except ValueError:
         return None
     return time if time.tzinfo else None

@@ -28,6 +28,12 @@ _SPELLINGS_MS = {
 # A comma only groups thousands: `1,5` is refused.
 _PART = re.compile(r"((?:[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?|[\d_.]+)(?:e[-+]?\d+)?)\s*([a-z]*)\s*")
 _ZONE_NAME = re.compile(r"(.*\d) ?(Z|[A-Z]{3,5})")
+_CLOCK = r"\d\d(?::?\d\d(?::?\d\d(?:[.,]\d+)?)?)?"
+_ISO_TIME = re.compile(
+    r"\d{4}-?(?:\d\d-?\d\d|W\d\d(?:-?\d)?)"
+    rf"(?:[ T_/,](?!\d\d-\d\d$){_CLOCK}(?: ?(?:Z|[-+]{_CLOCK}))?)?",  # `18-15` is not 18:00 with an offset
+    re.ASCII | re.IGNORECASE,
+)
 
 
 @overload
@@ -79,6 +85,13 @@ def parse_local_time(text: str, zone: tzinfo | None, *, field: str = "time") -> 
         raise BadInput([FieldProblem(field, "must be a date and time, such as 2030-01-31 06:00")]) from None
 
 
+def parse_iso_time(text: str) -> datetime:
+    """Like `datetime.fromisoformat`, which would also read `18.30` as 18:00:00.3. Raises ValueError."""
+    if not _ISO_TIME.fullmatch(text):
+        raise ValueError(text)
+    return datetime.fromisoformat(text)
+
+
 def _sum_parts(text: str) -> float | None:
     if not 0 < len(text) <= _MAX_LENGTH:
         return None
@@ -102,7 +115,7 @@ def _read_time(text: str, zone: tzinfo | None) -> datetime:
         raise ValueError(text)
     text = re.sub(r"(?<=-\d\d[ T])(?=\d:)", "0", text)
     named = _ZONE_NAME.fullmatch(text)
-    time, name = (datetime.fromisoformat(named[1]), named[2]) if named else (datetime.fromisoformat(text), "")
+    time, name = (parse_iso_time(named[1]), named[2]) if named else (parse_iso_time(text), "")
     if time.tzinfo is not None and not name:
         return time
     if time.tzinfo is None:

@@ -8,6 +8,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from leaseforge.model.errors import BadInput
+from leaseforge.model.query import parse_query
 from leaseforge.model.times import format_duration, parse_duration, parse_local_time
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -90,3 +91,18 @@ def test_any_text_gives_a_value_or_bad_input():
             assert 0 <= parse_duration(text) <= 1e12
         with suppress(BadInput):
             assert parse_local_time(text, rng.choice([BERLIN, UTC, None])).tzinfo is UTC
+
+
+@pytest.mark.parametrize(
+    "clock", [" 18.30", " 18,30", " 18:30.5", " 18-15", "+01:00", "-06:00", "T18.30Z", "T18:30+01.5", "518:30"]
+)
+def test_a_time_is_read_only_if_its_whole_shape_is_understood(clock):
+    with pytest.raises(BadInput, match="must be a date and time"):
+        parse_local_time(f"2030-01-31{clock}", BERLIN)
+    with pytest.raises(BadInput, match="must be a time"):
+        parse_query(f'created:">2030-01-31{clock}"')
+
+
+@pytest.mark.parametrize("text", ["2030-01-31 18", "20300131T1800", "2030-01-31_18:00:00,0", "2030-W05-4T12:00-05"])
+def test_short_iso_forms_are_read(text):
+    assert parse_local_time(text, BERLIN) == datetime(2030, 1, 31, 17, tzinfo=UTC)

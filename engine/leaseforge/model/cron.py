@@ -60,9 +60,19 @@ def cron_warning(cron: str) -> str | None:
 def describe_cron(cron: str) -> str:
     """Returns a valid expression in words."""
     fields = cron.split()
+    needs_day_and_weekday = fields[2].startswith("*") or fields[4].startswith("*")
     for position, (_, first, size) in enumerate(_FIELDS):
         # cronsim would describe a step that is too large as an interval.
         for match in _STEP.finditer(fields[position]):
             if int(match["step"]) > size:
                 fields[position] = fields[position].replace(match[0], match["start"].replace("*", str(first)), 1)
-    return CronSim(" ".join(fields), datetime.now(UTC)).explain()
+    description = _explain(" ".join(fields))
+    if not needs_day_and_weekday:
+        return description
+    # Without the star of a replaced step, cronsim says that either of the two is enough.
+    weekdays = _explain(f"0 0 * * {fields[4]}").removeprefix("At 00:00 ")
+    return description.replace(f" and {weekdays}", f" if it's {weekdays}")
+
+
+def _explain(cron: str) -> str:
+    return CronSim(cron, datetime.now(UTC)).explain()

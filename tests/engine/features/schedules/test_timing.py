@@ -133,3 +133,16 @@ def test_next_run_in_the_repeated_hour_is_not_in_the_past() -> None:
 def test_task_refuses_a_schedule_that_cannot_run(function: Any, options: dict[str, Any], message: str) -> None:
     with pytest.raises(TaskError, match=message):
         task(name="nightly", **options)(function)
+
+
+@pytest.mark.parametrize(
+    ("cron", "days"),
+    [
+        ("0 9 */32,1-7 * MON", "through 7 if it's on Monday"),
+        ("0 9 13 * */8", "if it's on Sunday"),
+        ("0 9 1/32 * MON", "and on Monday"),
+    ],
+)
+@pytest.mark.filterwarnings("ignore:.*does not mean every")
+def test_description_says_whether_day_and_weekday_must_both_match(cron: str, days: str) -> None:
+    assert Schedule(cron).description.endswith(days)

@@ -18,6 +18,8 @@ _TLS_FILES = ("ca_certs", "certfile", "keyfile")
 _TLS_OPTIONS = (*_TLS_FILES, "check_hostname", "cert_reqs")
 _SENTINEL_OPTIONS = tuple(f"sentinel_{name}" for name in ("username", "password", "tls", *_TLS_OPTIONS))
 _AZURE_CONNECTION_STRING = re.compile(r"([\w.-]+:\d+),(\w+=.*)")
+_COMMENT = re.compile(r"(?<=\s)#[^@]*+\Z")
+"""Docker and systemd keep a comment at the end of a line of an env file. With an @ it could be part of a password."""
 _REDIS_CLI_COMMAND = re.compile(r"(?:redis|valkey)-cli(?: +--tls)? +-u +(\S+)(?: +--tls)?")
 _ELASTICACHE_CLUSTER_HOST = re.compile(r"(.+\.)?clustercfg\..+\.amazonaws\.com")
 
@@ -93,7 +95,7 @@ def _with_tls_defaults(options: Mapping[str, str | bool]) -> dict[str, Any]:
 
 def parse_redis_url(url: str) -> RedisUrl:
     """Parses a Redis URL. Raises BadInput; its text never contains the password."""
-    parts = _split(_from_azure(_from_redis_cli(typed_text.unquote(url))))
+    parts = _split(_from_azure(_from_redis_cli(typed_text.unquote(_COMMENT.sub("", url)))))
     credentials, _, netloc = parts.netloc.rpartition("@")
     username, _, password = credentials.partition(":")
     kind, has_tls = _SCHEMES[parts.scheme], parts.scheme in _TLS_KINDS
@@ -164,6 +166,8 @@ def _split(url: str) -> SplitResult:
         raise _bad("is the address of a web API. Use the provider's Redis URL, which begins with rediss:// or redis://")
     if parts.scheme not in _SCHEMES:
         raise _bad(f"must begin with one of {', '.join(s + '://' for s in _SCHEMES)}")
+    if re.search(r"\s#", url):
+        raise _bad(f"is ambiguous. Put a comment on its own line. {advice}")
     # Otherwise a part of the password would be used, and logged, as the host.
     if "#" in url or "@" in parts.query or ("@" in parts.path and parts.netloc.rpartition("@")[2]):
         raise _bad(f"is ambiguous. {advice}")

@@ -124,6 +124,8 @@ def test_no_text_of_ours_holds_the_password(url: str) -> None:
         ("a.example.net:6380,password=x/y+z=,ssl=True,abortConnect=False", "rediss://:x%2Fy%2Bz%3D@a.example.net:6380"),
         ("valkeys://a", "rediss://a"),
         ("redis-cli --tls -u redis://default:x@a:6379", "rediss://default:x@a"),
+        ("rediss://:x@a:6379/1 # production, see #12", "rediss://:x@a/1"),
+        ('"rediss://a"\t#', "rediss://a"),
         ("redis-cli -u 'rediss://a'\r\n", "rediss://a"),
         ('"rediss://a"', "rediss://a"),
         ("rediss://a?ssl_cert_reqs=CERT_NONE", "rediss://a?cert_reqs=none"),
@@ -135,3 +137,9 @@ def test_no_text_of_ours_holds_the_password(url: str) -> None:
 )
 def test_equivalent_forms_give_the_same_address(url: str, equivalent: str) -> None:
     assert parse_redis_url(url) == parse_redis_url(equivalent)
+
+
+@pytest.mark.parametrize("url", ["rediss://user:123 #4@a", "rediss://a # ask ada@example.com"])
+def test_a_comment_that_could_be_part_of_a_password_is_refused(url: str) -> None:
+    with pytest.raises(BadInput, match="Put a comment on its own line"):
+        parse_redis_url(url)

@@ -1,12 +1,13 @@
 """Saved views: named list filters of a user. They are deleted with the account."""
 
-import itertools
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
+from urllib.parse import parse_qsl, urlencode
 
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.query import respell_stored_query
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Arg, Call, read_result_code
 from leaseforge_auth import keys
@@ -80,9 +81,8 @@ def list_views_call(username: str) -> Call[tuple[SavedView, ...]]:
 
     def read(raw: Sequence[bytes]) -> tuple[SavedView, ...]:
         rows = [[value.decode("utf-8", "replace") for value in raw[i : i + 4]] for i in range(0, len(raw), 4)]
-        return tuple(
-            sorted(itertools.starmap(SavedView, rows), key=lambda view: (view.list, view.name.lower(), view.name))
-        )
+        views = [SavedView(view_id, list_name, name, _respell(query)) for view_id, list_name, name, query in rows]
+        return tuple(sorted(views, key=lambda view: (view.list, view.name.lower(), view.name)))
 
     return script_call("view_list", (), read, views=keys.views_of(username))
 
@@ -110,6 +110,13 @@ def rename_view_call(username: str, view_id: str, name: str) -> Call[ResultCode]
 def delete_view_call(username: str, view_id: str) -> Call[ResultCode]:
     """Deletes a view. Returns ok or not_found."""
     return script_call("view_delete", (("id", view_id),), read_result_code, views=keys.views_of(username))
+
+
+def _respell(link_query: str) -> str:
+    """An earlier release may have saved a search that the search field now refuses."""
+    search = dict(parse_qsl(link_query)).get("q", "")
+    respelled = respell_stored_query(search)
+    return link_query if respelled == search else urlencode({"q": respelled})
 
 
 def _name_taken(name: str) -> BadInput:

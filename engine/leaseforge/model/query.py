@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -188,6 +189,16 @@ def parse_stored_query(text: str) -> JobQuery:
     return JobQuery(tuple(_read_terms(text.strip(), is_stored=True)))
 
 
+def respell_stored_query(text: str) -> str:
+    """Returns a stored query as `parse_query` accepts it. Other text stays as it is."""
+    try:
+        parse_query(text)
+    except BadInput:
+        with suppress(BadInput):
+            return str(parse_stored_query(text))
+    return text
+
+
 def filter_term(term: Term) -> Term | None:
     """Returns `type:ping` for `Type:ping`, or None if the value does not fit the name."""
     name = term.name.lower()
@@ -232,7 +243,9 @@ def _read_pasted_term(text: str, start: int) -> tuple[Term, int] | None:
         # A tag can have quotes of its own. `resolve_query` removes them if no job has this tag.
         may_be_tag = (name == "tag" or name not in RESERVED_NAMES) and len(quoted[1].split()) == 1
         term = Term(name, quoted[1], sign)
-        is_kept = may_be_tag and unquote(term.value) != term.value and not _term_problem(term)
+        # Python quotes names in its messages, as in `KeyError: 'order'`.
+        is_name_in_error = name == "error" and re.fullmatch(r"'\S+'", term.value)
+        is_kept = (is_name_in_error or (may_be_tag and unquote(term.value) != term.value)) and not _term_problem(term)
         return term if is_kept else Term(name, quoted[1][1:-1], sign), quoted.end()
     if sign != head[1] and name:
         term, end = _read_term(text, start + 1)

@@ -1,6 +1,7 @@
 """Converts a job to Django's `TaskResult`."""
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -9,6 +10,7 @@ import msgspec
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.utils import timezone
+from django.utils.module_loading import import_string
 
 from leaseforge.django.compat import Task, TaskError, TaskException, TaskResult, TaskResultStatus
 from leaseforge.model.jobs import Attempt, Job, JobState
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
 else:  # Django's own classes are not generic
     DjangoTask, BaseResult = Task, TaskResult
 
+_OWN_PACKAGES = ("leaseforge.", "leaseforge_worker.")
+_UNKNOWN_CLASS = "leaseforge.JobFailed"
 _STATUSES = {
     JobState.SCHEDULED: TaskResultStatus.READY,
     JobState.READY: TaskResultStatus.READY,
@@ -77,14 +81,19 @@ def to_result(job: Job, task: DjangoTask, payload: Payload) -> JobResult:
         args=payload.args,
         kwargs=payload.kwargs,
         backend=payload.backend,
-        errors=[
-            TaskError(exception_class_path=_class_path(attempt), traceback=attempt.traceback or attempt.error.message)
-            for attempt in job.history
-            if attempt.error
-        ],
+        errors=to_errors(job),
         worker_ids=[workers.get(number, "") for number in range(1, job.attempts + 1)],
         value=msgspec.json.decode(job.result) if job.result else None,
     )
+
+
+def to_errors(job: Job) -> list[TaskError]:
+    """Describes the errors of the attempts in the job's history."""
+    return [
+        TaskError(exception_class_path=_class_path(attempt), traceback=attempt.traceback or attempt.error.message)
+        for attempt in job.history
+        if attempt.error
+    ]
 
 
 def _with_job_options(task: DjangoTask, job: Job) -> DjangoTask:
@@ -102,8 +111,18 @@ def _class_path(attempt: Attempt) -> str:
     if attempt.error:
         kind = attempt.error.kind
         if modules := re.findall(rf"^([\w.]+\.)?{re.escape(kind)}(?::|$)", attempt.traceback, re.MULTILINE):
-            return f"{modules[-1] or 'builtins.'}{kind}"
-    return "leaseforge.JobFailed"
+            module = modules[-1] or "builtins."
+            return _find_own_class(module, kind) if module.startswith(_OWN_PACKAGES) else module + kind
+    return _UNKNOWN_CLASS
+
+
+def _find_own_class(module: str, kind: str) -> str:
+    """Returns today's path of an exception of Leaseforge. The release that stored it may have had other modules."""
+    for prefix in (module, "leaseforge.", "leaseforge.model.errors.", "leaseforge.tasks.isolation."):
+        with suppress(ImportError):
+            import_string(prefix + kind)
+            return prefix + kind
+    return _UNKNOWN_CLASS
 
 
 def to_django_time(time: datetime | None) -> datetime | None:

@@ -18,7 +18,7 @@ from leaseforge.model.sockets import format_address
 from leaseforge_auth.access.addresses import is_allowed_address
 from leaseforge_auth.key_ring import derive
 from leaseforge_auth.settings import AuthSettings
-from leaseforge_control.alerts.destinations import TEAMS, Destination, DestinationError, parse_destination
+from leaseforge_control.alerts.destinations import TEAMS, WEBHOOK, Destination, DestinationError, parse_destination
 from leaseforge_control.alerts.model import AlertRule, Message
 
 if TYPE_CHECKING:
@@ -88,10 +88,15 @@ class AlertSender:
     def _send(self, rule: AlertRule, message: Message) -> None:
         link = self._console_url + message.path
         options = {
-            "PagerDuty": {"action": "map", "dedup": message.incident_id, "click": link},
-            "Webhook": {":event": message.event, ":incident_id": message.incident_id, ":link": link},
+            "PagerDuty": {"action": "map", "dedup": message.incident_id},
+            WEBHOOK: {":event": message.event, ":incident_id": message.incident_id},
         }
         plugin = self._load_plugin(parse_destination(self.decrypt(rule.encrypted_url)), options.get(rule.service, {}))
+        # Apprise decodes the options of a URL twice, which would undo the link's percent-encoding.
+        if rule.service == "PagerDuty":
+            plugin.click = link  # type: ignore[attr-defined]
+        elif rule.service == WEBHOOK:
+            plugin.payload_extras["link"] = link  # type: ignore[attr-defined]
         from apprise import Apprise
 
         levels = {"opened": "failure" if message.is_critical else "warning", "closed": "success", "test": "info"}

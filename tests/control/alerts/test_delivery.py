@@ -15,7 +15,7 @@ from leaseforge.model.errors import BadInput
 from leaseforge.store.async_store import Store
 from leaseforge_api.settings import ServerSettings
 from leaseforge_control.alerts.destinations import DestinationError
-from leaseforge_control.alerts.model import AlertFilter, AlertRule, QuietHours, find_due_messages
+from leaseforge_control.alerts.model import AlertFilter, AlertRule, Message, QuietHours, find_due_messages
 from leaseforge_control.alerts.sender import AlertSender
 from leaseforge_control.alerts.store import change_rule, get_rule
 from leaseforge_control.background.alert_dispatcher import dispatch_alerts
@@ -217,3 +217,16 @@ async def test_options_cannot_be_smuggled(store: Store, webhook: Webhook, suffix
     await store.run(sync_incidents([WARNING], NOW))
     await dispatch_alerts(store, SENDER, "a", NOW)
     assert webhook.requests == 1
+
+
+async def test_the_link_keeps_its_percent_encoding(webhook: Webhook, monkeypatch: pytest.MonkeyPatch) -> None:
+    message = Message("opened", "1", "failed", "", "/jobs?q=type%3A%22a%26b%22+100%25", False)
+    link = f"https://example.com/jobs/console{message.path}"
+
+    await SENDER.send(AlertRule("a", "Webhook", SENDER.encrypt(webhook.url), AlertFilter()), message)
+    post = Mock(return_value=Mock(status_code=202))
+    monkeypatch.setattr("requests.post", post)
+    await SENDER.send(AlertRule("b", "PagerDuty", SENDER.encrypt("pagerduty://a@b"), AlertFilter()), message)
+
+    assert webhook.accepted[0]["link"] == link
+    assert json.loads(post.call_args.kwargs["data"])["links"] == [{"href": link}]

@@ -6,12 +6,21 @@ from typing import Annotated
 
 import msgspec
 
+from leaseforge.model.jobs import JobState
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_control.instants import instant as instant
 from leaseforge_control.instants import instant_or_none as instant_or_none
 
 Instant = Annotated[str, msgspec.Meta(extra_json_schema={"format": "date-time"}, examples=["2026-08-19T15:30:00.000Z"])]
 """A time in UTC with milliseconds."""
+
+JobStatus = Annotated[str, msgspec.Meta(extra_json_schema={"enum": [*(state.value for state in JobState), "gone"]})]
+"""The state of a job, or `gone` if it was removed or the caller may not read it."""
+
+HiddenFields = Annotated[
+    list[str],
+    msgspec.Meta(description="The fields that you may not read, such as `limits.burst`. They hold empty values."),
+]
 
 
 def seconds(ms: int | None) -> float | None:

@@ -9,7 +9,7 @@ from leaseforge.features.bulk.model import BulkAction, BulkOperation, BulkState
 from leaseforge.features.workers.model import WorkerInfo
 from leaseforge.model.jobs import Job, Members
 from leaseforge_api.bulk.schemas import BulkCountsResponse, OutcomesResponse, operation_response
-from leaseforge_api.field_types import Instant, instant, instant_or_none
+from leaseforge_api.field_types import Instant, JobStatus, instant, instant_or_none
 from leaseforge_api.jobs.schemas import Error, ProgressResponse
 from leaseforge_api.queues.schemas import LimitsResponse, limits_response
 from leaseforge_auth.access.permissions import Permission
@@ -64,7 +64,7 @@ class JobEvent(Struct, frozen=True):
     id: str
     queue: str
     type: str
-    status: str
+    status: JobStatus
     attempts: int
     error: Error | None
     reason: str | None

@@ -2,9 +2,9 @@
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
-from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none
+from leaseforge_api.field_types import HiddenFields, Instant, Reason, instant, instant_or_none
 from leaseforge_control.incidents.model import IncidentRecord
 
 MAX_MUTE_S = 30 * 86_400
@@ -47,6 +47,7 @@ class IncidentResponse(Struct, frozen=True):
     assignee: str | None
     muted_until: Instant | None
     muted_until_count: int | None
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 def incident_response(record: IncidentRecord) -> IncidentResponse:

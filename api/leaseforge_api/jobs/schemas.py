@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from leaseforge.core.transitions.enqueue import due_ms
 from leaseforge.features.workers.stopping import StopState
-from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent
+from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent, WaitReason
 from leaseforge_api import compat
-from leaseforge_api.field_types import Instant, instant, instant_of, instant_or_none, seconds
+from leaseforge_api.field_types import HiddenFields, Instant, JobStatus, instant, instant_of, instant_or_none, seconds
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import can_view, limit_job, may_read_payload
 from leaseforge_auth.access.permissions import Permission
@@ -57,7 +57,7 @@ class DeletionResponse(Struct, frozen=True):
     at: Instant
     by: str | None
     operation: str | None
-    previous_status: str
+    previous_status: JobStatus
 
 
 class ProgressResponse(Struct, frozen=True):
@@ -88,7 +88,7 @@ class JobResponse(Struct, frozen=True):
     id: str
     queue: str
     type: str
-    status: str
+    status: JobStatus
     priority: int
     attempts: int
     failures: int
@@ -121,7 +121,7 @@ class JobResponse(Struct, frozen=True):
     root: str | None
     batch: str | None
     members: Members | None
-    waits_for: str | None
+    waits_for: WaitReason | None
     step: str | None
     follow_ups: int
     worker: str | None
@@ -137,6 +137,7 @@ class JobResponse(Struct, frozen=True):
     deletion: DeletionResponse | UnsetType = UNSET
     in_journal: bool | UnsetType = UNSET
     stop_state: StopState | UnsetType = UNSET
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 def job_response(job: Job, *, with_payload: bool, in_list: bool = False) -> JobResponse:

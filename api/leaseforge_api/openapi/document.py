@@ -86,8 +86,8 @@ def _operation(path: str, method: str, operation: dict[str, Any]) -> dict[str, A
     if method == "delete":
         changed["parameters"] = [*operation.get("parameters", []), _REASON]
     if (body := operation.get("requestBody")) is not None:
-        is_optional = any(_is_optional(media["schema"]) for media in body["content"].values())
-        changed["requestBody"] = body | {"required": not is_optional}
+        content = {kind: media | {"schema": _without_null(media["schema"])} for kind, media in body["content"].items()}
+        changed["requestBody"] = body | {"content": content, "required": content == body["content"]}
     return changed
 
 
@@ -108,10 +108,8 @@ def _add_examples(paths: dict[str, Any], examples: dict[str, Any]) -> None:
     """Adds an example to each request body whose schema has one."""
     for operation in (operation for operations in paths.values() for operation in operations.values()):
         for media in operation.get("requestBody", {}).get("content", {}).values():
-            schema = media["schema"]
-            for reference in (schema, *schema.get("oneOf", ()), *schema.get("anyOf", ())):
-                if (name := reference.get("$ref", "").removeprefix(_REF)) in examples:
-                    media["example"] = examples[name]
+            if (name := media["schema"].get("$ref", "").removeprefix(_REF)) in examples:
+                media["example"] = examples[name]
 
 
 def _response(path: str, response: dict[str, Any]) -> dict[str, Any]:
@@ -143,8 +141,10 @@ def _codes(path: str, method: str, operation: dict[str, Any]) -> Iterator[str]:
     yield "503"
 
 
-def _is_optional(schema: dict[str, Any]) -> bool:
-    return any(one.get("type") == "null" for one in schema.get("oneOf", ()))
+def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
+    """Returns X for `X or null`. An optional body is left out, and generated clients fail on the other form."""
+    others = [one for one in schema.get("oneOf", ()) if one.get("type") != "null"]
+    return others[0] if len(others) == 1 else schema
 
 
 def _structs() -> dict[str, Any]:

@@ -9,7 +9,7 @@ from leaseforge.core.queries.queues import QueueInfo, QueueLimits
 from leaseforge.features.statistics.history import Rate
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
-from leaseforge_api.field_types import Instant, Reason, instant_or_none, seconds
+from leaseforge_api.field_types import HiddenFields, Instant, Reason, instant_or_none, seconds
 from leaseforge_control.diagnosis import Diagnosis, diagnose
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -82,6 +82,7 @@ class Queue(Struct, frozen=True):
     limits: LimitsResponse
     totals: dict[str, int]
     frozen: QueuePurgeCutoff
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):

@@ -11,7 +11,7 @@ from leaseforge.features.schedules.model import RunOutcome, ScheduleInfo, Schedu
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import NewJob, to_ms
 from leaseforge.model.schedule import Missed, Overlap, Schedule, build_schedule
-from leaseforge_api.field_types import Instant, Reason, instant, instant_or_none, seconds
+from leaseforge_api.field_types import HiddenFields, Instant, JobStatus, Reason, instant, instant_or_none, seconds
 from leaseforge_api.jobs.requests import JobRequest
 from leaseforge_api.jobs.schemas import json_or_base64
 from leaseforge_control.masking import MaskedText, shown
@@ -92,7 +92,7 @@ class RunResponse(Struct, frozen=True):
     missed: int
     manual: bool
     job_id: str | None
-    status: str | None
+    status: JobStatus | None
     started_at: Instant | None
     finished_at: Instant | None
     duration_seconds: float | None
@@ -142,6 +142,7 @@ class ScheduleResponse(Struct, frozen=True):
     late_seconds: float | None
     next_runs: list[Instant]
     runs: list[RunResponse]
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 def schedule_response(info: ScheduleInfo, *, with_payload: bool) -> ScheduleResponse:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from leaseforge_api.field_types import Instant, Reason, instant_of
+from leaseforge_api.field_types import HiddenFields, Instant, Reason, instant_of
 from leaseforge_api.tokens.schemas import QueuePatterns, instant_or_never, show_queues
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.passwords import MAX_PASSWORD_BYTES
@@ -52,6 +52,7 @@ class Account(Struct, frozen=True):
     last_login_at: Instant | None
     ends_at: Instant | None
     queues: list[str] | UnsetType = UNSET
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 class Session(Struct, frozen=True):

@@ -1,9 +1,9 @@
 """Response types for workers."""
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from leaseforge.features.workers.model import WorkerInfo
-from leaseforge_api.field_types import Instant, instant
+from leaseforge_api.field_types import HiddenFields, Instant, instant
 
 
 class RunningJob(Struct, frozen=True):
@@ -37,6 +37,7 @@ class Worker(Struct, frozen=True):
     longest_renewal_gap_ms: int
     started_at: Instant
     last_seen_at: Instant
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 def worker(info: WorkerInfo) -> Worker:

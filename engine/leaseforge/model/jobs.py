@@ -42,6 +42,7 @@ __all__ = [
     "Progress",
     "ResultCode",
     "Seconds",
+    "WaitReason",
     "to_ms",
 ]
 

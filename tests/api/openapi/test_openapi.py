@@ -10,6 +10,7 @@ from typing import Any
 import jsonschema  # type: ignore[import-untyped]  # it ships no types; the schema test brings it
 import pytest
 
+from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.openapi.document import document as document_of
 from leaseforge_api.settings import ServerSettings
@@ -171,3 +172,21 @@ async def test_the_page_about_the_api_is_for_those_who_are_logged_in(client: Cli
             answer = await client.get(path, headers=headers, follow_redirects=False)
             assert answer.status_code == 302 or answer.status_code == 303
             assert "/console/login" in answer.headers["location"]
+
+
+async def test_an_optional_body_is_a_plain_reference(document: dict[str, Any]) -> None:
+    """Generated clients cannot leave out a body whose schema is `X or null`."""
+    operations = [operation for methods in document["paths"].values() for operation in methods.values()]
+    bodies = {each["operationId"]: each["requestBody"] for each in operations if "requestBody" in each}
+
+    assert (bodies["cancel_job"]["required"], bodies["enqueue_job"]["required"]) == (False, True)
+    for name, body in bodies.items():
+        if not body["required"]:
+            assert body["content"]["application/json"]["schema"].keys() == {"$ref"}, name
+
+
+async def test_status_and_wait_of_a_job_list_their_values(document: dict[str, Any]) -> None:
+    fields = document["components"]["schemas"]["JobShown"]["properties"]
+
+    assert set(fields["status"]["enum"]) == {*JobState, "gone"}
+    assert "approval" in fields["waits_for"]["anyOf"][0]["enum"]

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from leaseforge.model.redaction import MASK, is_secret, redacted_text
+from leaseforge_control.exact_json import decode_exactly
 
 
 class MaskedText(msgspec.Struct, frozen=True):
@@ -30,10 +31,12 @@ def shown(content: bytes | None, content_type: str = "application/json", *, reve
         try:
             value = msgspec.json.decode(content)
             content.decode()
-            masked, changed, members = _masked(value)
+            _, changed, members = _masked(value)
             # If a name occurs twice, only the last value was checked. Encoding the decoded value drops the others.
             changed = changed or (not _reads_one_way(content, members) and _others_read_secrets(content))
-            return MaskedText(json=msgspec.json.encode(masked) if changed else content, is_masked=changed)
+            if not changed:
+                return MaskedText(json=content)
+            return MaskedText(json=msgspec.json.encode(_masked(decode_exactly(content))[0]), is_masked=True)
         except RecursionError:
             # Nested too deep to search for secrets, so nothing is shown.
             return MaskedText(is_masked=True)

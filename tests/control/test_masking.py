@@ -113,3 +113,9 @@ def test_json_only_others_can_read_is_not_shown(content: bytes) -> None:
 
 def test_empty_content_shows_nothing() -> None:
     assert shown(None).json is None
+
+
+def test_masking_rounds_no_number() -> None:
+    content = b'{"amount":0.12345678901234567890123,"token_ratio":0.5,"password":"x"}'
+
+    assert shown(content).json == content.replace(b'"x"', b'"[masked]"')

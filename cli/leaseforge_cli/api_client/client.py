@@ -15,6 +15,7 @@ from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_cli.api_client.saved_login import ApiCredentials, load_credentials
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+from leaseforge_control.exact_json import decode_exactly
 
 TIMEOUT_S = 30.0
 MAX_ATTEMPTS = 3
@@ -68,11 +69,17 @@ class Response(msgspec.Struct, frozen=True):
     body: bytes
 
     def json(self) -> Any:
-        """Parses the body. Raises CommandFailed if it is not JSON, because then the URL is not a Leaseforge server."""
+        """Parses the body, and leaves out its `hidden_fields`.
+
+        Raises CommandFailed if it is not JSON, because then the URL is not a Leaseforge server.
+        """
         try:
-            return msgspec.json.decode(self.body) if self.body else None
+            value = decode_exactly(self.body) if self.body else None
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise CommandFailed(f"the response is not JSON; is this a Leaseforge server? ({error})") from error
+        for path in value.get("hidden_fields", ()) if isinstance(value, dict) else ():
+            _remove_field(value, path)
+        return value
 
 
 class ApiClient:
@@ -232,6 +239,16 @@ def segment(text: str) -> str:
 def printable(text: str) -> str:
     """Replaces control characters, so that text from the server cannot control the terminal."""
     return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text)
+
+
+def _remove_field(value: Any, path: str) -> None:
+    """Removes a field such as `counts` or `limits.burst` from an object, or from each object of a list."""
+    name, _, inner = path.partition(".")
+    for item in value if isinstance(value, list) else [value]:
+        if inner:
+            _remove_field(item.get(name) or [], inner)
+        else:
+            item.pop(name, None)
 
 
 def _problem(body: bytes) -> dict[str, Any]:

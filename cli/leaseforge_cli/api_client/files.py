@@ -48,7 +48,8 @@ def read_json(argument: str, *, noun: str, max_bytes: int) -> bytes:
 
     Stops reading soon after `max_bytes`. Raises CommandFailed.
     """
-    too_large = CommandFailed(f"the {noun} is larger than {max_bytes // 2**20} MiB")
+    size = f"{max_bytes // 2**10} KiB" if max_bytes % 2**20 else f"{max_bytes // 2**20} MiB"
+    too_large = CommandFailed(f"the {noun} is larger than {size}")
     try:
         if argument == "-" or argument.startswith("@"):
             with open_input(argument.removeprefix("@")) as file:

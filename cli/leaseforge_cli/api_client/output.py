@@ -54,13 +54,17 @@ def search_options(command: F) -> F:
 
 
 # Control characters that JSON does not escape, but some terminals interpret.
-_CONTROL = re.compile("[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
+_CONTROL = re.compile("[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 
 
 def print_json(value: Any) -> None:
     """Prints indented JSON with control characters escaped."""
-    text = msgspec.json.format(msgspec.json.encode(value), indent=2).decode()
-    click.echo(_CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text))
+    click.echo(escape_controls(msgspec.json.format(msgspec.json.encode(value), indent=2).decode()))
+
+
+def escape_controls(json: str) -> str:
+    """Returns the same JSON value in a form that cannot control the terminal."""
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", json)
 
 
 def print_table(items: Sequence[Mapping[str, Any]], columns: Columns) -> None:
@@ -110,7 +114,7 @@ def cell(value: object) -> str:
         return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
-    if isinstance(value, dict | list):
+    if isinstance(value, dict | list | msgspec.Raw):
         return printable(msgspec.json.encode(value).decode())
     return printable(re.sub(r"[\r\n\t]+", " ", str(value)))
 

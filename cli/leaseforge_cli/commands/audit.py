@@ -10,6 +10,7 @@ from leaseforge_auth.audit.chain import Chain, Head
 from leaseforge_auth.audit.lines import as_line
 from leaseforge_auth.audit.search import Filter, export
 from leaseforge_auth.audit.verification import VerificationResult, verify
+from leaseforge_cli.api_client.output import escape_controls
 from leaseforge_cli.commands.server_context import connect_store, server_settings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
@@ -74,4 +75,4 @@ async def _verify(settings: ServerSettings, head: Head | None) -> VerificationRe
 async def _export(settings: ServerSettings) -> None:
     async with connect_store(settings) as store:
         async for row in export(store, Filter()):
-            sys.stdout.buffer.write(as_line(row))
+            sys.stdout.buffer.write(escape_controls(as_line(row).decode()).encode())

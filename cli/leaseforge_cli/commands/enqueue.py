@@ -1,7 +1,6 @@
 """`leaseforge enqueue` and `leaseforge batch`: enqueue one job or a batch."""
 
 import http
-import sys
 import uuid
 from typing import Any
 
@@ -12,7 +11,7 @@ from leaseforge.model import limits
 from leaseforge.model.config import seconds
 from leaseforge_cli.api_client.client import api_client, segment
 from leaseforge_cli.api_client.files import read_json, read_payload
-from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time
+from leaseforge_cli.api_client.output import SettingType, cell, json_option, parse_time, print_json
 
 DELAY = SettingType(seconds(0, limits.MAX_DELAY_MS / 1000))
 TIMEOUT = SettingType(seconds(0.001, limits.MAX_TIMEOUT_MS / 1000))
@@ -82,7 +81,7 @@ def enqueue(type: str, payload: str, idempotency_key: str | None, as_json: bool,
         response = client.send("POST", "jobs", body=request, key=idempotency_key or str(uuid.uuid4()))
     job = response.json()
     if as_json:
-        sys.stdout.buffer.write(msgspec.json.format(response.body, indent=2) + b"\n")
+        print_json(job)
         return
     click.echo(job["id"])
     if response.status == http.HTTPStatus.OK:

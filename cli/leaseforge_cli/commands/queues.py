@@ -165,7 +165,8 @@ def set_limits(name: str, reason: str | None, as_json: bool, **options: float | 
     if as_json:
         print_json(queue)
     else:
-        print_fields({"queue": queue["name"]} | {field: queue["limits"][field] or "off" for field in sorted(options)})
+        limits = {field: limit or "off" for field, limit in sorted(queue.get("limits", {}).items()) if field in options}
+        print_fields({"queue": queue["name"]} | limits)
 
 
 @queues.command()
@@ -232,8 +233,8 @@ def _act(name: str, key: str | None, verb: str, reason: str | None, *, as_json: 
     elif key is not None:
         click.echo(f"the key {key} of {queue['name']} is {'paused' if verb == 'pause' else 'not paused'}")
         # Any key can be paused, so only the count shows a typo.
-        for paused in queue["paused_keys"]:
-            if paused["key"] == key:
+        for paused in queue.get("paused_keys", ()):
+            if paused["key"] == key and "held" in paused:
                 click.echo(f"it holds back {count_of(paused['held'], 'job')}", err=True)
     else:
         click.echo(f"{queue['name']} is {'paused' if queue['paused'] else 'running'}")

@@ -230,15 +230,18 @@ def _print_summary(schedule: Any, *, as_json: bool) -> None:
     if as_json:
         print_json(schedule)
         return
+    times = _times(schedule) if "description" in schedule else None
     print_fields(
-        {"schedule": schedule["name"], "status": _status(schedule), "times": _times(schedule)}
-        | {"next run": next(iter(schedule["next_runs"]), None)}
+        {"schedule": schedule["name"], "status": _status(schedule), "times": times}
+        | {"next run": next(iter(schedule.get("next_runs", ())), None)}
     )
 
 
 def _status(schedule: Any) -> str:
     if schedule["paused"]:
         return f"paused until {schedule['paused_until']}" if schedule["paused_until"] else "paused"
+    if "source" not in schedule:  # the caller may not read schedules
+        return "not paused"
     if schedule["source"] == "code" and not schedule["declared"]:
         return "no worker declares it"
     return f"{duration(schedule['late_seconds'])} late" if schedule["late_seconds"] else "active"

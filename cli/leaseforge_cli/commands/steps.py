@@ -7,8 +7,7 @@ from typing import Any
 import click
 import msgspec
 
-from leaseforge.model.limits import MAX_PAYLOAD_BYTES
-from leaseforge.model.steps import MAX_STEPS
+from leaseforge.model.steps import MAX_STEPS, MAX_VALUE_BYTES
 from leaseforge_cli.api_client.client import api_client, printable, segment
 from leaseforge_cli.api_client.files import read_json
 from leaseforge_cli.api_client.output import (
@@ -69,7 +68,7 @@ def signal(id: str, name: str, value: str, reason: str | None) -> None:
 
     The value is JSON: an argument, a file (@FILE) or standard input (-). The default is null. It is safe to repeat.
     """
-    content = read_json(value, noun="value", max_bytes=MAX_PAYLOAD_BYTES)
+    content = read_json(value, noun="value", max_bytes=MAX_VALUE_BYTES)
     body = {"name": name, "value": msgspec.Raw(content), "reason": reason}
     with api_client() as client:
         client.post(f"jobs/{segment(id)}/signals", body)

@@ -19,13 +19,13 @@ from tests.support.raw_client import raw_client
 pytestmark = pytest.mark.usefixtures("server_settings")
 
 
-def write(redis_url: str, count: int, *, secret: str = SECRET) -> None:
+def write(redis_url: str, count: int, *, secret: str = SECRET, queue: str = "q") -> None:
     async def act() -> None:
         async with connect(redis_url, retry_s=1.0) as store:
             trail = AuditTrail(store, Chain([secret]), keep=1_000)
             for number in range(count):
                 action = new_action(
-                    trail, "queue.pause", address="::1", path_parameters={"name": f"q{number}"}, request_id=""
+                    trail, "queue.pause", address="::1", path_parameters={"name": f"{queue}{number}"}, request_id=""
                 )
                 await action.begin()
                 await action.close(200)
@@ -80,6 +80,15 @@ def test_the_trail_is_written_out_as_lines(run: Run, redis_url: str) -> None:
     assert written.code == ExitCode.OK
     lines = [json.loads(line) for line in written.out.splitlines()]
     assert [line["target"] for line in lines] == ["q0", "q1"]
+
+
+def test_exported_text_cannot_control_the_terminal(run: Run, redis_url: str) -> None:
+    write(redis_url, 1, queue="\u202e\x9b")
+
+    written = run("audit", "export")
+
+    assert written.out.isascii()
+    assert written.json()["target"] == "\u202e\x9b0"
 
 
 def test_a_head_that_is_none_is_a_usage_error(run: Run) -> None:

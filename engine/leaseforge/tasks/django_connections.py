@@ -5,15 +5,19 @@ Does nothing, and imports nothing, in a program without a Django database.
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 T = TypeVar("T")
 
 _test_connections: ContextVar[Sequence[Any]] = ContextVar("test_connections", default=())
 """The connections of the test that called `run_task`. Its task uses them and leaves them open."""
+_test_depths: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
+"""How many `atomic` blocks that test had open on each connection."""
 
 
 def has_database() -> bool:
@@ -82,6 +86,7 @@ def share_connections(connections: Sequence[Any] | None = None) -> Iterator[None
     token = _test_connections.set(shared)
     for connection in shared:
         connection.inc_thread_sharing()
+        _test_depths[connection] = len(connection.atomic_blocks)
     try:
         yield
     finally:
@@ -100,6 +105,40 @@ async def share_async_connections() -> AsyncIterator[None]:
         connections = await sync_to_async(_list_connections)()
     with share_connections(connections):
         yield
+
+
+class StepTransactions:
+    """Finds the steps of an attempt that ran in a transaction of the task. Use it in the task's thread.
+
+    A wait raises an exception, which rolls the open transactions back. Their steps would still count as done.
+    """
+
+    def __init__(self) -> None:
+        self._steps: dict[Hashable, str] = {}
+
+    def note_step(self, name: str) -> None:
+        """Notes a step. A replayed one counts too, or a retry would complete without its rows."""
+        for transaction, connection in _own_transactions().items():
+            if transaction not in self._steps:
+                self._steps[transaction] = name
+                # A function with `@atomic` uses one object for all calls. Inside a test, savepoints tell them apart.
+                if not _test_depths.get(connection):
+                    connection.on_commit(partial(self._steps.pop, transaction, None))
+
+    def find_uncommitted_step(self) -> str | None:
+        """Returns the first step of a transaction that is still open."""
+        return next((self._steps[each] for each in _own_transactions() if each in self._steps), None)
+
+
+def _own_transactions() -> dict[Hashable, Any]:
+    """Returns the outermost `atomic` block that the task has open on each connection, with that connection."""
+    transactions: dict[Hashable, Any] = {}
+    for connection in sys.modules["django.db"].connections.all(initialized_only=True) if has_database() else ():
+        depth = _test_depths.get(connection, 0)
+        if len(connection.atomic_blocks) > depth:
+            savepoint = connection.savepoint_ids[depth - 1] if depth else None
+            transactions[connection.atomic_blocks[depth], savepoint] = connection
+    return transactions
 
 
 def _list_connections() -> Sequence[Any]:

@@ -101,6 +101,9 @@ def _check_type(job: object) -> NewJob:
 def _child_job(job: NewJob, parent: Claim) -> NewJob:
     check_job(_check_type(job))
     if job.unique_key is not None or job.idempotency_key is not None or job.has_chosen_id:
-        raise BadStep("has a job with id, unique or idempotency_key: leave them out, because children start only once")
+        raise BadStep(
+            "has a job with id, unique or idempotency_key: leave them out, because children start only once. "
+            "For a task with `unique`, write `your_task.using(unique=None).job(...)`"
+        )
     # A new id, because the same job may be in the list twice, or in a constant that every parent uses.
     return as_follow_up(replace(job, id=str(uuid.uuid4())), parent)

@@ -1,0 +1,74 @@
+"""Steps and waits inside transactions, with and without a transaction of the test around them."""
+
+from django.contrib.auth.models import Group
+from django.db import transaction
+from django.test import TestCase, TransactionTestCase
+
+from leaseforge import Steps, task
+from leaseforge.testing import run_task
+
+
+def create(steps):
+    steps.run("create", lambda: Group.objects.create(name="staff").pk)
+
+
+def wait(steps):
+    steps.sleep("pause", 60)
+
+
+def atomic(*parts):
+    return transaction.atomic(in_order(*parts))
+
+
+def in_order(*parts):
+    return lambda steps: [part(steps) for part in parts]
+
+
+@transaction.atomic
+def shared_atomic(steps, part):
+    part(steps)
+
+
+def run(body):
+    @task
+    def workflow() -> None:
+        body(Steps())
+
+    return run_task(workflow)
+
+
+class Cases:
+    def test_wait_that_rolls_a_step_back_is_refused(self):
+        for body in (atomic(create, wait), atomic(atomic(create), wait), atomic(create, atomic(wait))):
+            outcome = run(body)
+
+            assert (outcome.state, outcome.reason) == ("dead", "bad_step")
+            assert "transaction of step 'create'" in outcome.error.message
+
+    def test_step_without_a_transaction_of_the_task_stays(self):
+        self.check(in_order(create, wait))
+
+    def test_transaction_without_a_step_may_wait(self):
+        self.check(in_order(create, atomic(wait)))
+
+    def test_step_may_have_its_own_transaction(self):
+        self.check(in_order(lambda steps: steps.run("x", atomic(lambda _: Group.objects.create().pk), None), wait))
+
+    def test_committed_step_stays_when_the_same_function_waits(self):
+        def body(steps):
+            shared_atomic(steps, lambda steps: steps.run("create", str))
+            shared_atomic(steps, wait)
+
+        run(body).raise_if_failed()
+
+    def check(self, body):
+        run(body).raise_if_failed()
+        assert Group.objects.count() == 1
+
+
+class InsideATransaction(Cases, TestCase):
+    pass
+
+
+class OutsideATransaction(Cases, TransactionTestCase):
+    available_apps = ("django.contrib.auth", "django.contrib.contenttypes")

@@ -62,6 +62,43 @@ def test_a_task_imported_into_two_modules_is_one_task(write: Write, tmp_path: Pa
     assert load_tasks(["author_one", "author_both"], folder=tmp_path).names() == ("b.two", "send")
 
 
+def test_a_type_that_only_type_checkers_import_gets_a_warning(write: Write, tmp_path: Path) -> None:
+    write("author_typed.py", "from leaseforge import task\n@task\ndef send(id: 'UUID'): ...\n")
+
+    with pytest.warns(UserWarning, match="task 'send'.*`id`: name 'UUID' is not defined"):
+        assert load_tasks(["author_typed"], folder=tmp_path).names() == ("send",)
+
+
+IN_CLASSES = """
+from leaseforge import task
+class Mail:
+    @staticmethod
+    @task(isolate=True)
+    def send(): ...
+    class Inner:
+        @task
+        @staticmethod
+        async def fetch(): ...
+"""
+
+
+def test_tasks_in_classes_are_found(write: Write, tmp_path: Path) -> None:
+    write("author_class.py", IN_CLASSES)
+
+    tasks = load_tasks(["author_class"], folder=tmp_path)
+
+    assert [(task.name, task.is_async) for task in tasks] == [("send", False), ("fetch", True)]
+
+
+def test_a_task_in_a_class_does_not_take_the_name_of_another(write: Write, tmp_path: Path) -> None:
+    write("author_clash.py", IN_CLASSES + "@task\ndef send(): ...\n")
+
+    with pytest.warns(UserWarning, match=r"Mail\.send is not loaded: another task is named 'send'"):
+        tasks = load_tasks(["author_clash"], folder=tmp_path)
+
+    assert [task.source for task in tasks] == ["author_clash.send", "author_clash.Mail.Inner.fetch"]
+
+
 def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
     write("worker.py", GOOD)
     write("auth.py", "MARK = 1\n")
@@ -91,7 +128,6 @@ def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
             "module 'author_x': task 't' must take",
         ),
         (GOOD + "@task(name='send')\ndef other(ctx): ...\n", "author_x", "two tasks are named 'send'"),
-        ("from leaseforge import task\n@task\ndef t(ctx, p: 'Gone'): ...\n", "author_x", "annotation 'Gone'"),
     ],
 )
 def test_what_cannot_be_loaded_is_told_in_one_line(

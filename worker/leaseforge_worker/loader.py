@@ -5,7 +5,8 @@ import inspect
 import sys
 import traceback
 import warnings
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
@@ -29,20 +30,23 @@ class LoadError(LeaseforgeError):
 def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path | None = None) -> Registry:
     """Imports each target and returns its tasks, with their App. Raises LoadError.
 
-    A target is `module` (all tasks in the module) or `module:attribute` (a task or a list of tasks). The App is the
-    one in these modules, or the one that `app` names in the same form. Modules are searched in `folder` first, by
-    default the current folder, like `python -m` does.
+    A target is `module` (all tasks in the module and its classes) or `module:attribute` (a task or a list of
+    tasks). The App is the one in these modules, or the one that `app` names in the same form. Modules are searched in
+    `folder` first, by default the current folder, like `python -m` does.
     """
     add_to_import_path(folder or Path.cwd())
     apps = {} if app is None else _named_apps(app)
     tasks: list[AnyTask] = []
+    class_tasks: list[AnyTask] = []
     modules = []
     for target in targets:
         module_name, _, attribute = target.partition(":")
         module = _import(module_name, target)
         tasks += _tasks_of(module, attribute, target)
+        class_tasks += [] if attribute else _class_tasks_of(module)
         apps |= _apps_of(module)
         modules.append(module)
+    tasks += _without_name_conflicts(class_tasks, tasks)
     if targets and not tasks:
         raise LoadError(f"no tasks in {', '.join(targets)}: also name the modules that have the tasks")
     if len(apps) > 1:
@@ -131,11 +135,40 @@ def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
         return tasks
     tasks = [value for value in vars(module).values() if isinstance(value, Task)]
     _warn_about_hidden_tasks(module)
-    if not tasks and not _apps_of(module) and not compat.middleware_of(module):
+    if not tasks and not _class_tasks_of(module) and not _apps_of(module) and not compat.middleware_of(module):
         if module.__name__ in _DJANGO_MODULES:
             raise LoadError("no tasks found: define them in tasks.py of an app in INSTALLED_APPS")
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
     return tasks
+
+
+def _class_tasks_of(module: ModuleType) -> list[AnyTask]:
+    classes = [value for value in vars(module).values() if issubclass(type(value), type)]
+    return [task for cls in classes for task in _tasks_in_class(cls)]
+
+
+def _tasks_in_class(cls: type) -> list[AnyTask]:
+    """Returns the tasks that a class or its inner classes define, with or without `@staticmethod`."""
+    tasks = []
+    for value in list(vars(cls).values()):
+        member = value.__func__ if type(value) is staticmethod else value
+        # isinstance() would evaluate Django's lazy objects.
+        if issubclass(type(member), Task):
+            tasks.append(member)
+        elif issubclass(type(member), type) and member.__qualname__.startswith(f"{cls.__qualname__}."):
+            tasks += _tasks_in_class(member)
+    return tasks
+
+
+def _without_name_conflicts(class_tasks: Iterable[AnyTask], others: Iterable[AnyTask]) -> list[AnyTask]:
+    """Leaves out the tasks of classes whose names are not unique, with a warning. They must not stop a worker."""
+    candidates = list(dict.fromkeys(task.original for task in class_tasks))
+    counts = Counter(task.name for task in {*candidates, *(task.original for task in others)})
+    for task in candidates:
+        if counts[task.name] > 1:
+            message = f"task {task.source} is not loaded: another task is named '{task.name}'. Use @task(name=...)"
+            warnings.warn(message, stacklevel=1)
+    return [task for task in candidates if counts[task.name] == 1]
 
 
 def _warn_about_hidden_tasks(module: ModuleType) -> None:

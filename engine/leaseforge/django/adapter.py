@@ -18,7 +18,7 @@ from leaseforge.django.options import options_of
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_result
 from leaseforge.model.jobs import JobRef, NewJob
 from leaseforge.model.payloads import encode_json
-from leaseforge.model.retry_policy import Retry, RetryPolicy
+from leaseforge.model.retry_policy import Retry
 from leaseforge.observability import sentry
 from leaseforge.tasks.arguments import ArgumentsCodec
 from leaseforge.tasks.context import Context, Interrupted
@@ -131,8 +131,7 @@ class Adapter:
     def _is_postponed(self, ctx: Context, error: BaseException) -> bool:
         """Returns whether the job runs again and nothing is wrong. Django would mail ADMINS about a FAILED task."""
         if isinstance(error, Retry):
-            policy = RetryPolicy().with_options(self.task.options).with_options(ctx.job.options)
-            return not (error.counts and 0 < policy.max_attempts <= ctx.job.failures + 1)
+            return not (error.counts and ctx.is_last_attempt)
         if isinstance(error, Interrupted):
             return error.reason in ("shutdown", "lease_lost")
         return isinstance(error, StepExit)

@@ -29,8 +29,9 @@ def find_django_tasks() -> dict[str, AnyTask]:
 
 
 def find_own_objects() -> dict[str, object]:
-    """Returns the Leaseforge tasks and Apps of all imported modules."""
-    return _variables(Task, App)
+    """Returns the Leaseforge tasks and Apps of all imported modules, and the classes of modules named `tasks`."""
+    classes = {name: cls for name, cls in _variables(type).items() if "tasks" in name.split("/")[:-1]}
+    return classes | _variables(Task, App)
 
 
 def _variables(*kinds: type) -> dict[str, Any]:

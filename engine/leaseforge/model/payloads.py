@@ -16,6 +16,14 @@ import msgspec.inspect
 _MASKED_SECRET = "'**********'"  # noqa: S105 -- Pydantic writes this in place of a secret
 _SUPPORTED_TYPES = "JSON types, a dataclass, a TypedDict, a msgspec.Struct or a Pydantic model"
 _PLAIN_TYPES = frozenset({str, int, float, bool, type(None)})
+_LAZY_TEXT = frozenset({"django.utils.functional.Promise", "flask_babel.speaklater.LazyString"})
+_LOSSY_TYPES = (
+    msgspec.inspect.BytesType,
+    msgspec.inspect.ByteArrayType,
+    msgspec.inspect.DataclassType,
+    msgspec.inspect.StructType,
+    msgspec.inspect.TypedDictType,
+)
 _EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 # Decimals, because two different numbers can give the same float.
 _decode_exactly = msgspec.json.Decoder(float_hook=Decimal).decode
@@ -37,17 +45,20 @@ def to_plain(value: Any) -> Any:
     return float.__float__(value) if isinstance(value, float) else value
 
 
-def _is_model(cls: type) -> bool:
+def is_model(cls: type) -> bool:
+    """Returns whether the class is a Pydantic model."""
     return hasattr(cls, "model_validate_json")
 
 
 def dump_model(value: Any) -> Any:
-    """Converts a Pydantic model, a path or a subclass of str, int or float, as `enc_hook`. Raises TypeError."""
+    """Converts a Pydantic model, a path, lazy text or a subclass of str, int or float. Raises TypeError."""
     if issubclass(type(value), str | int | float):
         return to_plain(value)
     if isinstance(value, PurePath):
         return str(value)
-    if not _is_model(type(value)):
+    if not is_model(type(value)):
+        if any(f"{base.__module__}.{base.__name__}" in _LAZY_TEXT for base in type(value).__mro__):
+            return to_plain(str(value))
         raise TypeError(f"{type(value).__name__} is not supported: use an id, {_SUPPORTED_TYPES}")
     # Field names, because a field can have different aliases for reading and writing.
     fields = value.model_dump(mode="json", by_alias=False, round_trip=True)
@@ -96,7 +107,7 @@ def drop_unset_fields(value: Any, body: bytes) -> bytes:
     data = _decode_exactly(body)
     has_dropped = False
     for part, fields in _parts(value, data):
-        if not _is_model(type(part)) or not isinstance(fields, dict) or _is_root_model(part):
+        if not is_model(type(part)) or not isinstance(fields, dict) or _is_root_model(part):
             continue
         for name, field in type(part).model_fields.items():
             if name not in part.model_fields_set and _has_default(part, name, fields.get(name)):
@@ -120,7 +131,7 @@ def _has_default(model: Any, name: str, data: Any) -> bool:
 
 
 def _is_root_model(value: Any) -> bool:
-    return _is_model(type(value)) and any(base.__name__ == "RootModel" for base in type(value).__mro__)
+    return is_model(type(value)) and any(base.__name__ == "RootModel" for base in type(value).__mro__)
 
 
 def _parts(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
@@ -143,7 +154,12 @@ def _parts(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
 
 def has_models(annotation: Any) -> bool:
     """Returns whether the annotation names a Pydantic model, at any depth."""
-    return any(map(_is_model, _custom_classes(annotation)))
+    return any(map(is_model, _custom_classes(annotation)))
+
+
+def can_lose_data(annotation: Any) -> bool:
+    """Returns whether decoding to this type can drop fields, or read text as bytes."""
+    return any(isinstance(node, _LOSSY_TYPES) for node in _type_nodes(annotation)) or has_models(annotation)
 
 
 def _is_path(cls: object) -> bool:
@@ -174,7 +190,7 @@ def decoder(annotation: Any) -> Callable[[bytes], Any]:
     if annotation is bytes:
         return bytes
     for cls in _custom_classes(annotation):
-        if _is_model(cls):
+        if is_model(cls):
             cls.model_rebuild()
         elif cls is not object and not _is_path(cls):
             raise TypeError(f"{getattr(cls, '__name__', cls)} is not supported: use {_SUPPORTED_TYPES}")
@@ -183,17 +199,19 @@ def decoder(annotation: Any) -> Callable[[bytes], Any]:
 
 def _custom_classes(annotation: Any) -> Iterator[Any]:
     """Yields the classes that msgspec does not know, at any depth of the annotation."""
-    root = msgspec.inspect.type_info(annotation)
-    pending: list[object] = [root]
+    return (node.cls for node in _type_nodes(annotation) if isinstance(node, msgspec.inspect.CustomType))
+
+
+def _type_nodes(annotation: Any) -> Iterator[object]:
+    pending: list[object] = [msgspec.inspect.type_info(annotation)]
     seen = set()
     while pending:
         node = pending.pop()
-        if isinstance(node, msgspec.inspect.CustomType):
-            yield node.cls
-        elif isinstance(node, tuple):
+        if isinstance(node, tuple):
             pending += node
         elif isinstance(node, msgspec.inspect.Type | msgspec.inspect.Field) and id(node) not in seen:
             seen.add(id(node))
+            yield node
             pending += msgspec.structs.astuple(node)
 
 
@@ -202,7 +220,7 @@ def field_names(annotation: Any) -> list[str] | None:
     info = msgspec.inspect.type_info(annotation)
     if isinstance(info, msgspec.inspect.DataclassType | msgspec.inspect.TypedDictType | msgspec.inspect.StructType):
         return [field.encode_name for field in info.fields]
-    return list(annotation.model_fields) if _is_model(annotation) else None
+    return list(annotation.model_fields) if is_model(annotation) else None
 
 
 def result_decoder(annotation: Any) -> Callable[[bytes], Any]:
@@ -236,7 +254,7 @@ def json_schema(annotation: Any) -> bytes:
     def model_schema(model: Any) -> dict[str, Any]:
         if _is_path(model):
             return {"type": "string"}
-        if not _is_model(model):
+        if not is_model(model):
             raise NotImplementedError
         schema: dict[str, Any] = model.model_json_schema(by_alias=False)
         definitions.update(schema.pop("$defs", {}))  # references start at the root of the document
@@ -247,5 +265,5 @@ def json_schema(annotation: Any) -> bytes:
         if definitions:
             schema["$defs"] = definitions | schema.get("$defs", {})
         return encode_json(schema)
-    except (TypeError, ValueError, RuntimeError, msgspec.MsgspecError):
+    except Exception:  # the schema hooks of a model can raise anything
         return b""

@@ -8,6 +8,7 @@ from dataclasses import fields
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, cast
+from uuid import UUID
 
 import msgspec
 
@@ -22,7 +23,7 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 
 _BINARY = (bytes, bytearray, memoryview)
-_ENCODED = (*_BINARY, msgspec.Raw)
+ENCODED_TYPES = (*_BINARY, msgspec.Raw)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_VARIANTS = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
@@ -38,7 +39,7 @@ def new_job(
     priority: int = 0,
     delay_ms: int = 0,
     at: datetime | None = None,
-    id: str | None = None,
+    id: str | UUID | None = None,
     idempotency_key: str | None = None,
     max_attempts: int | None = None,
     timeout_ms: int | None = None,
@@ -70,7 +71,7 @@ def new_job(
     options = (max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms)
     # Positional arguments, because keyword arguments are slower.
     job: NewJob = NewJob(
-        _random_id() if id is None else id,
+        _random_id() if id is None else str(id) if isinstance(id, UUID) else id,
         type,
         body,
         content_type or (BYTES if isinstance(payload, _BINARY) else JSON),
@@ -94,7 +95,7 @@ def new_job(
     job.has_chosen_id = id is not None
     job.expires_ms, job.expires_at = expires_ms, expires_at
     check_job(job)
-    if idempotency_key is not None and not isinstance(payload, _ENCODED):
+    if idempotency_key is not None and not isinstance(payload, ENCODED_TYPES):
         job.sorted_payload = sort_sets(payload, body)
     return job
 
@@ -168,7 +169,7 @@ def is_job_id(text: object) -> bool:
 
 def encode_payload(payload: Any) -> bytes:
     """Returns bytes unchanged and any other payload as JSON. Raises BadInput."""
-    if isinstance(payload, _ENCODED):
+    if isinstance(payload, ENCODED_TYPES):
         return bytes(payload)
     try:
         body = encode_json(payload)
@@ -363,7 +364,9 @@ def _key_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldPr
 
 def _text_problems(field: str, value: object, max_bytes: int) -> Iterator[FieldProblem]:
     if type(value) is not str:
-        yield FieldProblem(field, "must be a string")
+        is_key_function = callable(value) and field in ("key", "unique_key")
+        advice = f": only @task({field.removesuffix('_key')}=...) takes a function" if is_key_function else ""
+        yield FieldProblem(field, f"must be a string{advice}")
         return
     if not value:
         yield FieldProblem(field, "must not be empty")

@@ -8,6 +8,7 @@ from typing import Final, Generic
 from leaseforge.tasks.context import State
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.middleware import Middleware, check_middleware
+from leaseforge.tasks.signatures import lenient_signature
 
 
 class App(Generic[State]):
@@ -45,6 +46,6 @@ def _check_lifespan(lifespan: object) -> None:
     # Other decorators may supply arguments, so only the function directly below one is checked.
     function = getattr(lifespan, "__wrapped__", lifespan)
     try:
-        inspect.signature(function, follow_wrapped=False).bind()
+        lenient_signature(function, follow_wrapped=False).bind()
     except TypeError:
         raise TaskError("App: the lifespan gets no arguments: remove its parameters") from None

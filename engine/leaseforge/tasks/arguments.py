@@ -1,6 +1,5 @@
 """Stores the arguments of an ordinary function as one JSON object, by name."""
 
-import inspect
 from collections.abc import Callable, Sequence
 from inspect import Parameter
 from types import GenericAlias
@@ -13,16 +12,16 @@ from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
 from leaseforge.model.redaction import is_secret, redacted_text
-from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec
-from leaseforge.tasks.errors import BadPayload, TaskError
+from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec, UnusableAnnotation
+from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.middleware import Handler
-from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation
+from leaseforge.tasks.round_trip import SIMPLE_TYPES, turns_bytes_into_text
+from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation, lenient_signature
 
 Arguments = dict[str, Any]
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _OPTIONS = (*JobOptions.__annotations__, "countdown", "eta")
 """With the two of Celery that callers pass most often."""
-_SIMPLE = frozenset({str, int, float, bool})
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -31,6 +30,9 @@ class ArgumentsCodec(Codec):
 
     `*args` is a list under its own name. Each of `**kwargs` is a field of the object. Arguments that the caller leaves
     out are not stored, so the defaults of the worker's code apply.
+
+    A decorator below `@task` may supply required arguments, and its signature does not say which. So callers may leave
+    out those without a usable annotation.
     """
 
     def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
@@ -42,14 +44,18 @@ class ArgumentsCodec(Codec):
         self._defaults = {p.name: p.default for p in parameters if p.default is not p.empty}
         self._var_args = next((p.name for p in parameters if p.kind is p.VAR_POSITIONAL), None)
         self._var_kwargs = next((p for p in parameters if p.kind is p.VAR_KEYWORD), None)
-        self._unsupported: dict[str, TaskError] = {}
+        self._unsupported: dict[str, UnusableAnnotation] = {}
+        """The optional parameters that callers must leave out, because of their annotations."""
+        self._suppliable: list[str] = []
+        """The required parameters that a decorator may supply."""
         self.takes_payload = bool(parameters)
         self.needs_payload = bool(self._named.keys() - self._defaults.keys() - {self._var_args})
 
     def bind(self, args: tuple[Any, ...], kwargs: Arguments) -> Arguments:
         """Returns the arguments of a call by name. Raises BadInput; `decode` finds missing and unknown ones."""
-        arguments = dict(zip(self._positional, args, strict=False))
-        count = len(self._positional)
+        positional = self._without_supplied(len(args), kwargs) if self._suppliable else self._positional
+        arguments = dict(zip(positional, args, strict=False))
+        count = len(positional)
         if len(args) > count:
             if self._var_args is None:
                 raise self._bad_call(f"it takes {count} by position, not {len(args)}")
@@ -62,6 +68,26 @@ class ArgumentsCodec(Codec):
             arguments[name] = value
         return arguments
 
+    def _without_supplied(self, count: int, kwargs: Arguments) -> list[str]:
+        """Returns the parameters for `count` positional values, without those that a decorator seems to supply."""
+        free = [name for name in self._positional if name not in kwargs]
+        # In doubt the last one, so that the worker passes the earlier ones by position, as the caller did.
+        candidates = sorted(
+            (name for name in reversed(free) if name in self._suppliable),
+            key=lambda name: (not self._is_resource(name), name not in self._unchecked),
+        )
+        lacking = sum(name not in self._defaults for name in free) - count
+        spare = len(free) if self._var_args else len(free) - count
+        supplied = candidates[: max(0, lacking, min(spare, sum(map(self._is_resource, candidates))))]
+        return [name for name in self._positional if name not in supplied]
+
+    def _is_resource(self, name: str) -> bool:
+        """Returns whether a decorated function expects an object that no caller can pass, such as a Session."""
+        cls = self._unchecked[name].resolved if self.has_decorator and name in self._unchecked else None
+        if not isinstance(cls, type) or hasattr(cls, "__get_pydantic_core_schema__"):
+            return False
+        return cls.__module__ != "collections.abc" and not issubclass(cls, str | int | float | list | dict)
+
     def handler(self) -> Handler:
         """Passes required arguments by position and the others by keyword, as most callers of a decorator do."""
         function, defaults, var_args, positional = self._function, self._defaults, self._var_args, self._positional
@@ -70,15 +96,25 @@ class ArgumentsCodec(Codec):
         def call(_ctx: object, arguments: Arguments) -> Any:
             kwargs = arguments.copy()
             more = kwargs.pop(var_args, ()) if var_args else ()
-            args = [kwargs.pop(name) if name in kwargs else defaults[name] for name in (positional if more else usual)]
+            names = positional if more else usual
+            if self._suppliable:
+                names = self._passed_by_position(names, kwargs, has_var_args=bool(more))
+            args = [kwargs.pop(name) if name in kwargs else defaults[name] for name in names]
             return function(*args, *more, **kwargs)
 
         return call
 
+    def _passed_by_position(self, names: list[str], arguments: Arguments, *, has_var_args: bool) -> list[str]:
+        """After an argument that a decorator supplies, only keywords are sure to reach their parameters."""
+        present = [name for name in names if name in arguments or name in self._defaults]
+        if has_var_args:
+            return present
+        return [name for index, name in enumerate(present) if name == names[index] or name in self._no_keywords]
+
     def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
         """The parameters of `key` name the arguments that it gets."""
         try:
-            parameters = inspect.signature(key).parameters.values()
+            parameters = lenient_signature(key).parameters.values()
         except ValueError:
             parameters = None
         example = next(iter(self._named), "name")
@@ -91,15 +127,25 @@ class ArgumentsCodec(Codec):
         def call(arguments: Arguments) -> Any:
             for name in names:  # nothing has checked the arguments of a Django task
                 if name not in arguments and name not in defaults and name != self._var_args:
-                    raise self._bad_call(f"`{name}` is missing")
+                    raise self._bad_call(f"`{name}` is missing{self._decorator_advice()}")
             return key(**{name: arguments.get(name, defaults.get(name, ())) for name in names})
 
         return call
 
-    def check_received(self, sent: object, received: object) -> None:
-        """Raises BadInput if bytes would arrive as base64 text, because no annotation decodes them."""
-        if _turns_bytes_into_text(sent, received):
-            raise self._bad_call("bytes would arrive as text. Annotate them, as in `bytes` or `dict[str, bytes]`")
+    def check_received(self, sent: object, received: Any) -> None:
+        """See Codec."""
+        if not isinstance(sent, dict):
+            return
+        for name, value in sent.items():
+            after = received.get(name)
+            if type(value) is type(after) and type(value) in SIMPLE_TYPES:
+                continue
+            if self._unchecked or self._can_lose_data:
+                parameter = name if name in self._named or self._var_kwargs is None else self._var_kwargs.name
+                is_var_args = name == self._var_args and isinstance(value, tuple)
+                self._check_value(parameter, list(value) if is_var_args else value, after)
+            if turns_bytes_into_text(value, after):
+                raise self._bad_call("bytes would arrive as text. Annotate them, as in `bytes` or `dict[str, bytes]`")
 
     def default_payload(self) -> Arguments:
         """See Codec."""
@@ -109,13 +155,17 @@ class ArgumentsCodec(Codec):
         """See Codec."""
         reason = str(error.__cause__)
         if reason.startswith("Expected `object`") and " - at " not in reason:
-            reason = "pass them to its method job(...) or enqueue(...), or as a dictionary"
+            reason = "a payload must be a dictionary of them"
         if any(reason.endswith(f"unknown field `{option}`") for option in _OPTIONS):
             reason += ". Pass job options to using()"
         for name, problem in self._unsupported.items():
             if f"unknown field `{name}`" in reason:
-                return BadInput([FieldProblem("arguments", f"cannot include `{name}`: {problem}")])
-        return self._bad_call(reason)
+                return BadInput([FieldProblem("arguments", f"cannot include `{name}`: task '{self._name}' {problem}")])
+        return self._bad_call(reason if "unknown field" in reason else reason + self._decorator_advice())
+
+    def _decorator_advice(self) -> str:
+        advice = ". If a decorator supplies an argument, remove its annotation and pass the others by keyword"
+        return advice if self.has_decorator else ""
 
     def _bad_call(self, reason: str) -> BadInput:
         # Names only, because a default can be a secret.
@@ -124,6 +174,7 @@ class ArgumentsCodec(Codec):
 
     def _create_decoder(self) -> Callable[[bytes], Arguments]:
         fields = [field for parameter in self._named.values() if (field := self._field(parameter))]
+        self.needs_payload = any(default is msgspec.NODEFAULT for _, _, default in fields)
         is_open = self._var_kwargs is not None
         struct = msgspec.defstruct("Arguments", fields, kw_only=True, forbid_unknown_fields=not is_open)
         self._describe(struct, has_other_fields=is_open)
@@ -138,30 +189,36 @@ class ArgumentsCodec(Codec):
     def _field(self, parameter: Parameter) -> tuple[str, Any, Any] | None:
         """Returns the name, type and default of a field. An optional parameter that JSON cannot fill gets none."""
         name, default = parameter.name, parameter.default
-        try:
-            annotation = self._resolve(parameter.annotation, f"the annotation of `{name}`")
-        except TaskError as error:
-            if default is Parameter.empty and has_context_annotation(parameter):
-                raise TaskError(f"{error}. For the job's context, remove `{name}` and call current_context()") from None
-            if default is Parameter.empty:
-                raise
-            self._unsupported[name] = error
-            return None
         if parameter.kind is Parameter.VAR_POSITIONAL:
-            return name, GenericAlias(list, annotation), UNSET
+            return name, GenericAlias(list, self._resolve_or_any(parameter)), UNSET
         if default is Parameter.empty:
+            annotation = self._resolve_or_any(parameter)
+            if self.has_decorator and annotation is Any:
+                self._suppliable.append(name)
+                return name, annotation, UNSET
             return name, annotation, msgspec.NODEFAULT
+        try:
+            annotation = self._resolve_parameter(parameter)
+        except UnusableAnnotation as problem:
+            self._unsupported[name] = problem
+            return None
         if default is None and annotation is not Any:
             annotation = Optional[annotation]  # noqa: UP045 - `|` does not work on every annotation
         return name, annotation, default if _is_shown_in_forms(name, default) else UNSET  # Python fills in the others
+
+    def _warn_unchecked(self, parameter: Parameter, problem: UnusableAnnotation) -> None:
+        if self._is_resource(parameter.name):
+            return
+        if has_context_annotation(parameter):
+            self._warn(f"{problem}. For the job's context, remove `{parameter.name}` and call current_context()")
+        else:
+            super()._warn_unchecked(parameter, problem)
 
     def _with_other_fields(
         self, decode: Callable[[bytes], Arguments], parameter: Parameter
     ) -> Callable[[bytes], Arguments]:
         """Returns a decoder that also returns the fields for `**kwargs`."""
-        decode_value = payloads.decoder(
-            GenericAlias(dict, (str, self._resolve(parameter.annotation, f"the annotation of `{parameter.name}`")))
-        )
+        decode_value = payloads.decoder(GenericAlias(dict, (str, self._resolve_or_any(parameter))))
 
         def decode_all(payload: bytes) -> Arguments:
             arguments = decode(payload)
@@ -174,22 +231,7 @@ class ArgumentsCodec(Codec):
         return decode_all
 
 
-def _turns_bytes_into_text(sent: object, received: object) -> bool:
-    pending = [(sent, received)]
-    for before, after in pending:
-        if type(after) is str:
-            if isinstance(before, bytes | bytearray | memoryview):
-                return True
-        elif type(after) is dict and isinstance(before, dict):
-            for name, value in before.items():
-                if type(value) not in _SIMPLE:
-                    pending.append((value, after.get(name, after.get(str(name)))))
-        elif type(after) is list and isinstance(before, list | tuple):
-            pending += zip(before, after, strict=False)
-    return False
-
-
 def _is_shown_in_forms(name: str, default: object) -> bool:
     """The schema is stored in Redis, so it gets only simple defaults that do not look like a secret."""
-    is_simple = type(default) in _SIMPLE and redacted_text(str(default)) == str(default)
+    is_simple = default is not None and type(default) in SIMPLE_TYPES and redacted_text(str(default)) == str(default)
     return is_simple and not is_secret(name, default)

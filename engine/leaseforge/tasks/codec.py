@@ -1,24 +1,32 @@
 """Converts between the JSON of a job and the call of its task's function."""
 
 import inspect
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import Any
 
-import msgspec
-
 from leaseforge import compat
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
-from leaseforge.model.validation import encode_payload
+from leaseforge.model.validation import ENCODED_TYPES, encode_payload
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.middleware import Handler
-from leaseforge.tasks.signatures import payload_parameter, read_signature, resolve_annotation
+from leaseforge.tasks.round_trip import describe_loss, find_non_json_type
+from leaseforge.tasks.signatures import is_decorated, payload_parameter, read_signature, resolve_annotation
 
 EMPTY_PAYLOADS = (b"null", b"")
 """The payload to store if a producer gives none."""
+
+
+class UnusableAnnotation(Exception):
+    """An annotation cannot be resolved, or JSON cannot be decoded to it. `resolved` is its type, if that exists."""
+
+    def __init__(self, problem: str, cure: str, resolved: object = None) -> None:
+        super().__init__(f"{problem}. {cure}")
+        self.resolved = resolved
 
 
 class Codec(ABC):
@@ -32,6 +40,10 @@ class Codec(ABC):
         self.signature = read_signature(function)
         self.schema = b""
         self.has_models = False
+        self.has_decorator = is_decorated(function)
+        self._can_lose_data = False
+        self._unchecked: dict[str, UnusableAnnotation] = {}
+        """The parameters that take plain JSON values only, because of their annotations."""
         self._name = name
         self._function = function
         self._search = search
@@ -54,16 +66,17 @@ class Codec(ABC):
         """Returns the error for a caller whose payload cannot be decoded."""
 
     @abstractmethod
+    def check_received(self, sent: object, received: Any) -> None:
+        """Raises BadInput, or warns, if the decoded payload has lost something of the caller's."""
+
+    @abstractmethod
     def _create_decoder(self) -> Callable[[bytes], Any]: ...
 
     def check_options(self, options: Container[str]) -> None:  # noqa: B027
         """Raises BadInput if a call without a payload has it among the options."""
 
-    def check_received(self, sent: object, received: object) -> None:  # noqa: B027
-        """Raises BadInput if the decoded payload has lost something of the caller's."""
-
     def prepare(self) -> Callable[[bytes], Any]:
-        """Resolves the annotations once. Raises TaskError if a type does not exist or is not supported."""
+        """Resolves the annotations once, and warns about unusable ones. Raises TaskError for a wrong search field."""
         if self._decode is None:
             self._decode = self._create_decoder()
         return self._decode
@@ -81,7 +94,7 @@ class Codec(ABC):
     def without_unset_fields(self, payload: object, whole: bytes) -> bytes:
         """Leaves the unset fields of models out of `whole`, the encoded payload, if the task gets the same values."""
         self.prepare()
-        if not self.has_models or isinstance(payload, bytes | bytearray | memoryview | msgspec.Raw):
+        if not self.has_models or isinstance(payload, ENCODED_TYPES):
             return whole
         shorter = payloads.drop_unset_fields(payload, whole)
         if shorter != whole:
@@ -92,17 +105,57 @@ class Codec(ABC):
                     return shorter
         return whole
 
+    def result_decoder(self) -> Callable[[bytes], Any]:
+        """Returns the decoder for the return annotation. If that is unusable, it warns and decodes plain JSON."""
+        try:
+            return payloads.result_decoder(self._resolve(self.signature.return_annotation, "its result"))
+        except UnusableAnnotation as problem:
+            self._warn(f"{problem}. Until then, results are plain JSON values")
+            return payloads.decode_result
+
     def _resolve(self, annotation: Any, what: str) -> Any:
-        """Returns the annotation as a type that JSON can be decoded to. `what` names it in a TaskError."""
+        """Returns the annotation as a type that JSON can be decoded to. Raises UnusableAnnotation."""
+        resolved = None
         try:
-            annotation = resolve_annotation(self._function, annotation)
-        except Exception as error:
-            raise TaskError(f"task '{self._name}': cannot resolve {what} {annotation!r}: {error}") from error
-        try:
-            payloads.decoder(annotation)
-        except (TypeError, NameError) as error:
-            raise TaskError(f"task '{self._name}': cannot decode JSON to {what}: {error}") from error
+            resolved = resolve_annotation(self._function, annotation)
+            payloads.decoder(resolved)
+        except Exception as error:  # an annotation can be any expression
+            reason = str(error).partition("\n")[0].rstrip(".")
+            if resolved is None or isinstance(error, NameError):
+                cure = "Import or define the type at the top level of its module, not under TYPE_CHECKING"
+                raise UnusableAnnotation(f"cannot resolve the annotation of {what}: {reason}", cure) from error
+            problem = f"cannot decode JSON to the annotation of {what}: {reason}"
+            raise UnusableAnnotation(problem, "Change the annotation, or remove it", resolved) from error
+        return resolved
+
+    def _resolve_parameter(self, parameter: inspect.Parameter) -> Any:
+        annotation = self._resolve(parameter.annotation, f"`{parameter.name}`")
+        self._can_lose_data |= payloads.can_lose_data(annotation)
         return annotation
+
+    def _resolve_or_any(self, parameter: inspect.Parameter) -> Any:
+        """Returns the type of a parameter. If its annotation is unusable, it warns and returns Any."""
+        try:
+            return self._resolve_parameter(parameter)
+        except UnusableAnnotation as problem:
+            self._unchecked[parameter.name] = problem
+            self._warn_unchecked(parameter, problem)
+            return Any
+
+    def _warn_unchecked(self, parameter: inspect.Parameter, problem: UnusableAnnotation) -> None:
+        self._warn(f"{problem}. Until then, `{parameter.name}` takes plain JSON values only")
+
+    def _warn(self, message: str) -> None:
+        warnings.warn(f"task '{self._name}': {message}", stacklevel=compat.caller_stacklevel())
+
+    def _check_value(self, name: str, sent: object, received: object) -> None:
+        """Raises BadInput if an unchecked parameter would get another value. Warns if a checked one loses data."""
+        if name not in self._unchecked:
+            if self._can_lose_data and (loss := describe_loss(sent, received)):
+                self._warn(f"in `{name}`, {loss}")
+        elif kind := find_non_json_type(sent):
+            reason = f"must be a plain JSON value, not {kind}: task '{self._name}' {self._unchecked[name]}"
+            raise BadInput([FieldProblem(name, reason)])
 
     def _describe(self, annotation: Any, *, has_other_fields: bool = False) -> None:
         """Sets `schema` and `has_models`, and checks the search fields."""
@@ -120,7 +173,7 @@ class PayloadCodec(Codec):
 
     def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
         super().__init__(name, function, search)
-        self._parameter = parameter = payload_parameter(self.signature)
+        self._parameter = parameter = payload_parameter(self.signature, has_decorator=self.has_decorator)
         self.takes_payload = parameter is not None
         self.needs_payload = parameter is not None and parameter.default is inspect.Parameter.empty
 
@@ -139,13 +192,19 @@ class PayloadCodec(Codec):
         if name in options and name not in JobOptions.__annotations__ and name not in compat.JOB_OPTIONS:
             raise BadInput([FieldProblem(name, "is the payload: pass it by position")])
 
+    def check_received(self, sent: object, received: Any) -> None:
+        """See Codec."""
+        if (self._can_lose_data or self._unchecked) and self._parameter and not isinstance(sent, ENCODED_TYPES):
+            self._check_value(self._parameter.name, sent, received)
+
     def default_payload(self) -> object:
         """Returns the parameter's default, because a stored null is a value if the annotation allows None."""
         if self._parameter is None or self.needs_payload:
             return None
         with suppress(BadInput, BadPayload):
-            self.decode(encode_payload(self._parameter.default))
-            return self._parameter.default
+            default = self._parameter.default
+            self.check_received(default, self.decode(encode_payload(default)))
+            return default
         return None
 
     def mismatch(self, error: BadPayload) -> BadInput:
@@ -155,11 +214,13 @@ class PayloadCodec(Codec):
     def _create_decoder(self) -> Callable[[bytes], Any]:
         if self._parameter is None:
             return lambda _payload: None
-        annotation = self._resolve(self._parameter.annotation, "its payload annotation")
+        annotation = self._resolve_or_any(self._parameter)
         self._describe(annotation)
         decode, default = payloads.decoder(annotation), self._parameter.default
 
         def decode_or_default(payload: bytes) -> Any:
+            if self._unchecked and payload in EMPTY_PAYLOADS:
+                return default
             try:
                 return decode(payload)
             except Exception:

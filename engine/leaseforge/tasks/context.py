@@ -65,6 +65,11 @@ class RunState(Protocol):
         ...
 
     @property
+    def is_last_attempt(self) -> bool:
+        """See Context.is_last_attempt."""
+        ...
+
+    @property
     def steps(self) -> "StepRunner | None":
         """The steps of the attempt, if the task uses any."""
         ...
@@ -177,6 +182,14 @@ class Context(Generic[State]):
     def attempt(self) -> int:
         """The number of this attempt, from 1. Attempts that lost their lease or were given back count too."""
         return self._claimed.attempt
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """True if a failure now uses up `max_attempts`, so that the job is dead. Always False with `max_attempts=0`.
+
+        A job can also die earlier, for example of a `PermanentFailure`. A stored step gives the job all attempts again.
+        """
+        return self._run.is_last_attempt
 
     @property
     def fence(self) -> int:

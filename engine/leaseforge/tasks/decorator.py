@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import re
+import traceback
 import warnings
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -92,6 +93,8 @@ def task(
     shared: dict[str, Any] = {option: value for option, value in options.items() if value is not None}
 
     def register(function: Callable[..., Any]) -> AnyTask:
+        if isinstance(function, staticmethod):
+            function = function.__func__
         task_name = to_plain(name) if name is not None else getattr(function, "__name__", "")
         if not inspect.isroutine(function) and not isinstance(function, partial):
             raise TaskError(f"@task must decorate a function, not {function!r}")
@@ -191,5 +194,12 @@ def _check_not_redefined(name: str, function: Callable[..., Any]) -> None:
     if not isinstance(earlier, Task) or getattr(function, "__qualname__", "") != earlier.function.__qualname__:
         return
     lines = [getattr(getattr(f, "__code__", None), "co_firstlineno", 0) for f in (earlier.function, function)]
-    if lines[0] != lines[1]:
+    if lines[0] != lines[1] and _is_defined_by_running_code(earlier.function):
         raise TaskError(f"task '{name}' is defined twice in {function.__module__} (lines {lines[0]} and {lines[1]})")
+
+
+def _is_defined_by_running_code(function: Callable[..., Any]) -> bool:
+    """False for a function that remains from before a reload, or from an earlier run of a notebook's cell."""
+    code = getattr(inspect.unwrap(function), "__code__", function)
+    frames = traceback.walk_stack(inspect.currentframe())
+    return any(constant is code for frame, _ in frames for constant in frame.f_code.co_consts)

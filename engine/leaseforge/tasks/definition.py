@@ -6,12 +6,12 @@ import inspect
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from enum import Enum
 from functools import cached_property
+from operator import methodcaller
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
 from leaseforge import compat
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
-from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.hints import CELERY_TASK_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_options import job_from_options
@@ -27,7 +27,6 @@ from leaseforge.tasks.enqueuer import JobHandle, aenqueue_job, enqueue_job
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware
-from leaseforge.tasks.signatures import resolve_annotation
 
 P = ParamSpec("P")
 In = TypeVar("In", contravariant=True)
@@ -107,14 +106,18 @@ class Task(Generic[In, Out]):
     def _check_schedule(self, schedule: object) -> None:
         if not isinstance(schedule, Schedule):
             raise TaskError(f"task '{self.name}': schedule must be a Schedule, such as Schedule('0 3 * * *')")
-        if self.codec.needs_payload:
-            raise TaskError(
-                f"task '{self.name}' has a schedule but takes a payload: give it defaults, or use client.schedule()"
-            )
+        if not self.codec.has_decorator:  # else `prepare` finds out which arguments the decorator may supply
+            self._check_needs_no_payload()
         if schedule.overlap == "queue" and self.key is not None:
             raise TaskError(f"task '{self.name}': leave out key, because overlap='queue' sets it")
         if self.unique is not None or "debounce" in self.job_options:
             raise TaskError(f"task '{self.name}' has a schedule: leave out unique and debounce, and use its overlap")
+
+    def _check_needs_no_payload(self) -> None:
+        if self.codec.needs_payload:
+            raise TaskError(
+                f"task '{self.name}' has a schedule but takes a payload: give it defaults, or use client.schedule()"
+            )
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Calls the function directly, without middleware."""
@@ -123,8 +126,10 @@ class Task(Generic[In, Out]):
     def __repr__(self) -> str:
         return f"<task {self.name}>"
 
-    def __reduce__(self) -> str:
+    def __reduce__(self) -> str | tuple[Any, ...]:
         """Pickles the task by name, like a function, so that a `JobRef` can go to a cache or another process."""
+        if self._original is not None:
+            return methodcaller("using", **self.job_options), (self._original,)
         return self.function.__qualname__
 
     @property
@@ -226,11 +231,13 @@ class Task(Generic[In, Out]):
         return str(name)
 
     def prepare(self) -> None:
-        """Resolves the payload annotation. Raises TaskError if its type does not exist or is not supported.
+        """Resolves the annotations, and warns about unusable ones. Raises TaskError if an option does not fit them.
 
         The registry calls this. The decorator cannot, because the annotation may name a class further down the module.
         """
         self.codec.prepare()
+        if self.schedule is not None:
+            self._check_needs_no_payload()
 
     @property
     def payload_schema(self) -> bytes:
@@ -246,8 +253,9 @@ class Task(Generic[In, Out]):
 
     def decode_result(self, result: bytes) -> Out:
         """Converts a stored result to the type of the return annotation. Raises TaskError if it does not match."""
+        decode = self._result_decoder
         try:
-            return cast("Out", self._result_decoder(result))
+            return cast("Out", decode(result))
         except Exception as error:
             raise TaskError(
                 f"task '{self.name}': cannot decode the result to its return annotation: {error}. "
@@ -256,7 +264,7 @@ class Task(Generic[In, Out]):
 
     @cached_property
     def _result_decoder(self) -> Callable[[bytes], Any]:
-        return payloads.result_decoder(resolve_annotation(self.function, self.codec.signature.return_annotation))
+        return self.codec.result_decoder()
 
 
 explain_missing_attributes(Task, CELERY_TASK_ATTRIBUTES)
@@ -287,7 +295,10 @@ class FunctionTask(Task[Any, Out], Generic[P, Out]):
 
         Raises BadInput if the arguments do not match the function, or PayloadTooLarge.
         """
-        return self.create_job(cast("ArgumentsCodec", self.codec).bind(args, kwargs), {})
+        codec = cast("ArgumentsCodec", self.codec)
+        if codec.has_decorator:
+            codec.prepare()  # the annotations say which arguments the decorator may supply
+        return self.create_job(codec.bind(args, kwargs), {})
 
 
 if TYPE_CHECKING:
@@ -316,7 +327,13 @@ def build_job(
     if target is compat.BY_KEYWORD:
         target = compat.take_job_type(options)
     if isinstance(target, Task):
-        return target.create_job(payload, options)
+        try:
+            return target.create_job(payload, options)
+        except BadInput as error:
+            if target.takes_context or error.problems[0].field != "arguments":
+                raise
+            advice = f"To pass ordinary arguments, write enqueue({target.__name__}.job(...))"
+            raise BadInput([FieldProblem("arguments", f"{error.problems[0].message}. {advice}")]) from None
     if payload is NO_PAYLOAD:
         payload = None
     if isinstance(target, str):

@@ -39,7 +39,7 @@ class Registry:
         """Adds a task. The middleware of the App runs outside the task's own.
 
         Adding the same task again has no effect. Middleware that is given twice runs once, in its first position.
-        Raises TaskError if another task has the name, if the payload annotation cannot be resolved, or if a `def` task
+        Raises TaskError if another task has the name, if an option does not fit its arguments, or if a `def` task
         has `async def` hooks.
         """
         if not isinstance(task, Task):

@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import sys
 import typing
 from collections.abc import Callable
 from functools import partial
@@ -19,9 +20,29 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError("is a generator: use return instead of yield")
     try:
-        return inspect.signature(function)
+        return lenient_signature(function)
     except (TypeError, ValueError) as error:
         raise TypeError(f"cannot be inspected: {error}") from error
+
+
+def lenient_signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
+    """`inspect.signature` that never fails for an annotation. Pass its annotations to `resolve_annotation`."""
+    read = partial(inspect.signature, function, follow_wrapped=follow_wrapped)
+    if sys.version_info >= (3, 14):  # it evaluates annotations now, and a name may not exist yet
+        from annotationlib import Format
+
+        try:
+            return read(annotation_format=Format.FORWARDREF)
+        except Exception:  # an annotation can be any expression
+            return read(annotation_format=Format.STRING)
+    return read()
+
+
+def is_decorated(function: Callable[..., Any]) -> bool:
+    """Returns whether a decorator wraps the function. Callers may then pass less than its signature asks for."""
+    while isinstance(function, partial):
+        function = function.func
+    return hasattr(function, "__wrapped__")
 
 
 def context_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
@@ -52,16 +73,17 @@ def looks_like_data(context: inspect.Parameter) -> bool:
     return not _POSSIBLE_CONTEXT_TYPE.search(str(context.annotation))
 
 
-def payload_parameter(signature: inspect.Signature) -> inspect.Parameter | None:
+def payload_parameter(signature: inspect.Signature, *, has_decorator: bool) -> inspect.Parameter | None:
     """Returns the second parameter of `(ctx, payload)`, or None for `(ctx)`. Raises TypeError for other signatures."""
     parameters = signature.parameters.values()
     positional = [p for p in parameters if p.kind in POSITIONAL]
     required = [p for p in positional if p.default is p.empty]
     required_keywords = [p for p in parameters if p.kind is p.KEYWORD_ONLY and p.default is p.empty]
-    if not positional or len(required) > 2 or required_keywords:
+    if not positional or len(required) > 2 or (required_keywords and not has_decorator):
+        advice = ". If a decorator supplies an argument, make it keyword-only" if has_decorator else ""
         raise TypeError(
             f"must take (ctx) or (ctx, payload), not {signature}. For ordinary arguments, remove the context and call "
-            "current_context(). If the first parameter is not the context, write @task(context=False)"
+            f"current_context(). If the first parameter is not the context, write @task(context=False){advice}"
         )
     return positional[1] if len(positional) > 1 else None
 
@@ -70,7 +92,9 @@ def resolve_annotation(function: Callable[..., Any], annotation: Any) -> Any:
     """Returns an annotation of the function as a type, or Any if it is missing. Evaluates names in quotes."""
     while isinstance(function, partial):
         function = function.func
-    scope = getattr(inspect.unwrap(function), "__globals__", {})
+    function = inspect.unwrap(function)
+    scope = getattr(function, "__globals__", {})
+    type_parameters = {parameter.__name__: parameter for parameter in getattr(function, "__type_params__", ())}
     holder = SimpleNamespace(__annotations__={"value": annotation})
-    resolved = typing.get_type_hints(holder, scope, {}, include_extras=True)["value"]
+    resolved = typing.get_type_hints(holder, scope, type_parameters, include_extras=True)["value"]
     return Any if resolved in (inspect.Parameter.empty, object) else resolved

@@ -232,8 +232,8 @@ def test_a_result_of_another_type_names_the_task() -> None:
 
 
 @pytest.mark.parametrize("annotation", [Connection, Connection | None, Pool])
-def test_an_unsupported_type_is_refused_at_start(annotation: Any) -> None:
-    with pytest.raises(TaskError, match=r"task 'echo'.*Connection is not supported"):
+def test_an_unsupported_type_gets_a_warning_at_start(annotation: Any) -> None:
+    with pytest.warns(UserWarning, match=r"task 'echo'.*Connection is not supported"):
         Registry([echo_task(annotation)])
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import pickle
 import threading
 import warnings
 from collections.abc import Callable
@@ -154,19 +155,14 @@ def test_a_subclass_of_str_is_an_argument_and_a_result() -> None:
     assert run_task(shout.job(Rendered("hi"))).stored == b'"HI"'
 
 
-def test_a_type_that_json_cannot_hold_is_allowed_for_an_optional_parameter_only() -> None:
+def test_an_optional_parameter_with_a_type_that_json_cannot_hold_must_be_left_out() -> None:
     @task
     def optional(number: int, lock: threading.Event | None = None) -> int:
         return number
 
-    @task
-    def required(lock: threading.Event) -> None: ...
-
     assert run_task(optional.job(4)).result == 4
     with pytest.raises(BadInput, match=r"cannot include `lock`.*Event is not supported"):
         optional.job(4, None)
-    with pytest.raises(TaskError, match=r"task 'required'.*`lock`: Event is not supported"):
-        Registry([required])
 
 
 def test_the_schema_for_forms_has_simple_defaults_but_no_secrets() -> None:
@@ -214,6 +210,36 @@ def test_using_adds_options_and_leaves_the_task_as_it_is() -> None:
     assert list(Registry([urgent, invite])) == [invite]
     with pytest.raises(BadInput, match="did you mean delay"):
         invite.using(dely=5).job("ada", 7)  # type: ignore[call-arg]
+
+
+def test_options_of_using_survive_pickle() -> None:
+    job = pickle.loads(pickle.dumps(invite.using(delay=60).using(priority=5))).job("ada", 7)
+
+    assert (job.delay, job.priority, job.task) == (60, 5, invite)
+
+
+def test_the_id_of_a_job_may_be_a_uuid() -> None:
+    assert invite.using(id=UUID(int=7)).job("ada", 7).id == named_job("a", id=UUID(int=7)).id == str(UUID(int=7))
+
+
+def test_lazy_text_is_stored_as_text() -> None:
+    lazy_text = pytest.importorskip("django.utils.functional").lazy(Rendered, str)
+
+    assert run_task(invite.job(lazy_text("ada"), 7)).result == "ada 7"
+
+
+@pytest.mark.parametrize(
+    ("options", "failures", "is_last"),
+    [({}, 2, False), ({}, 3, True), ({"max_attempts": 1}, 0, True), ({"max_attempts": 0}, 50, False)],
+)
+def test_the_last_attempt_is_the_one_that_makes_the_job_dead(options: Any, failures: int, is_last: bool) -> None:
+    @task(max_attempts=4)
+    def fail() -> None:
+        raise ValueError(current_context().is_last_attempt)
+
+    attempt = run_task(fail, failures=failures, attempt=9, **options)
+
+    assert (str(attempt.exception), attempt.state == "dead") == (str(is_last), is_last)
 
 
 def test_a_key_function_gets_the_arguments_that_it_names_with_defaults() -> None:

@@ -7,7 +7,7 @@ from unittest.mock import create_autospec
 
 import pytest
 
-from leaseforge import BadInput, Context, JobHandle, TaskError, task
+from leaseforge import BadInput, JobHandle, TaskError, task
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import run_task
 
@@ -23,9 +23,6 @@ def logged(function: Any) -> Any:
 def bound(self: object, url: str) -> None: ...
 
 
-def context_last(url: str, ctx: Context) -> None: ...
-
-
 async def divide(by: int) -> float:
     return 1 / by
 
@@ -36,6 +33,14 @@ class Report:
 
     @classmethod
     def create(cls) -> None: ...
+
+
+@task
+def invite(address: str) -> None: ...
+
+
+def enqueue_in_task(*args: Any, **options: Any) -> None:
+    run_task(task(name="parent")(lambda ctx: ctx.enqueue(*args, **options))).raise_if_failed()
 
 
 any_task: Any = task  # type checkers find many of these mistakes too
@@ -65,7 +70,11 @@ handle: Any = JobHandle("id", "default", True)
         (lambda: task(Report.build), TaskError, "Remove `self`"),
         (lambda: task(vars(Report)["create"]), TaskError, "Remove `cls`"),
         (lambda: task(lambda: 1), TaskError, "@task(name=...)"),
-        (lambda: task(context_last).prepare(), TaskError, "remove `ctx` and call current_context()"),
+        (lambda: fetch.using(key=lambda url: url).job("a"), BadInput, "only @task(key=...) takes a function"),
+        (lambda: fetch.using(unique=lambda url: url).job("a"), BadInput, "only @task(unique=...) takes a function"),
+        (lambda: enqueue_in_task(invite, "ada"), BadInput, "write enqueue(invite.job(...))"),
+        (lambda: enqueue_in_task(invite, {"city": "Bonn"}), BadInput, "write enqueue(invite.job(...))"),
+        (lambda: enqueue_in_task(invite, address="ada"), BadInput, "task.job(...)"),
         (lambda: Registry([logged(fetch)]), TaskError, "put @task above all other decorators"),
         (lambda: run_task(fetch, "a"), BadInput, "run_task(task.job(...))"),
         (lambda: run_task(Report()), BadInput, f"not {__name__}.Report"),  # type: ignore[arg-type]

@@ -169,6 +169,15 @@ def test_a_second_function_of_one_name_in_a_module_is_refused() -> None:
         exec(compile(source, "mytasks.py", "exec"), {"__name__": "mytasks"})
 
 
+def test_a_module_or_a_notebook_cell_may_run_again_after_an_edit() -> None:
+    scope: dict[str, Any] = {"__name__": "mytasks", "task": task}
+
+    exec(compile("@task\ndef send(): return 1", "mytasks.py", "exec"), scope)
+    exec(compile("import os\n@task\ndef send(): return 2", "mytasks.py", "exec"), scope)
+
+    assert scope["send"]() == 2
+
+
 def test_bytes_reach_the_handler_raw_and_all_else_is_json() -> None:
     @task
     def raw(ctx: Context, payload: bytes) -> None: ...
@@ -195,14 +204,6 @@ def test_annotations_written_as_text_are_resolved_in_the_authors_module() -> Non
     def typed(ctx: "NotImported", payload: "Order") -> None: ...  # type: ignore[name-defined] # noqa: F821
 
     assert decoder_of(typed).decode(b'{"number": 3}') == Order(3)
-
-
-def test_annotations_that_name_nothing_are_refused_at_registration() -> None:
-    @task
-    def lost(ctx: Context, payload: "Nowhere") -> None: ...  # type: ignore[name-defined] # noqa: F821
-
-    with pytest.raises(TaskError, match=r"task 'lost': cannot resolve its payload annotation 'Nowhere'"):
-        Registry([lost])
 
 
 @pytest.mark.parametrize(

@@ -62,6 +62,7 @@ class ChildRun:
         self.steps: StepRunner | None = None
         self._definition = task
         self._max_attempts = run.max_attempts
+        self._failures = run.job.failures
         self._step_calls: dict[int, Deliver] = {}
         self._progress = ProgressBuffer()
         self._writer = writer
@@ -76,6 +77,11 @@ class ChildRun:
     def lease_at_risk(self) -> bool:
         """See RunState."""
         return time.monotonic() >= self.lease_until
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """See RunState."""
+        return 0 < self._max_attempts <= self._failures + 1
 
     def open_steps(self) -> StepRunner:
         """See RunState."""
@@ -168,6 +174,8 @@ class ChildRun:
         self.send_progress()
 
     def _send_step(self, request: StepRequest, deliver: Deliver) -> None:
+        if request.name:
+            self._failures = 0  # as Redis does when it stores the step
         if self.ended:  # the worker would take it for a step of the next job
             deliver(StepReply(ResultCode.FENCED))
             return

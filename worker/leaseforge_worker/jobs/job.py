@@ -127,6 +127,11 @@ class ClaimedJob(msgspec.Struct, eq=False):
         return self.clock() - self.confirmed_at >= self.lease_s
 
     @property
+    def is_last_attempt(self) -> bool:
+        """See RunState."""
+        return self.policy is not None and 0 < self.policy.max_attempts <= self.claim.failures + 1
+
+    @property
     def may_have_expired(self) -> bool:
         """True if the time of the job's option `expires` may have passed since the claim."""
         expires_in_ms = self.claim.expires_in_ms

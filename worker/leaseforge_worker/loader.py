@@ -151,7 +151,7 @@ def _tasks_in_class(cls: type) -> list[AnyTask]:
     """Returns the tasks that a class or its inner classes define, with or without `@staticmethod`."""
     tasks = []
     for value in list(vars(cls).values()):
-        member = value.__func__ if type(value) is staticmethod else value
+        member: Any = value.__func__ if type(value) is staticmethod else value
         # isinstance() would evaluate Django's lazy objects.
         if issubclass(type(member), Task):
             tasks.append(member)

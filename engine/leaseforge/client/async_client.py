@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
+from uuid import UUID
 
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.arguments import accept_enums
@@ -25,7 +26,7 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
-from leaseforge.model.job_request import NO_PAYLOAD
+from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import (
     ENDED,
     Durability,
@@ -139,7 +140,7 @@ class AsyncClient:
         *,
         then: NewJob[Out],
         within: Seconds = plans.DEFAULT_WITHIN_S,
-        member_of: JobRef[Any] | str | None = None,
+        member_of: JobOrId | None = None,
     ) -> JobRef[Out]:
         """Enqueues jobs and returns `then`, which runs when all have ended in any way, or after `within` (30 days).
 
@@ -150,7 +151,7 @@ class AsyncClient:
         return await self.run(plans.batch(jobs, then, within, member_of))
 
     async def add_to_batch(
-        self, batch: JobRef[Any] | str, jobs: Iterable[NewJob[Any]], /, *, idempotency_key: str | None = None
+        self, batch: JobOrId, jobs: Iterable[NewJob[Any]], /, *, idempotency_key: str | None = None
     ) -> None:
         """Adds jobs to a batch. Raises BatchOver if it has ended. An `idempotency_key` makes it safe to repeat."""
         await self.run(plans.add_to_batch(batch, jobs, idempotency_key))
@@ -160,11 +161,11 @@ class AsyncClient:
     @overload
     async def result(self, job: JobRef[Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
-    async def result(self, job: str, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    async def result(self, job: str | UUID, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
-    async def result(self, job: str, /, *, timeout: Seconds | None = None) -> Any: ...
+    async def result(self, job: str | UUID, /, *, timeout: Seconds | None = None) -> Any: ...
     async def result(
-        self, job: JobRef[Any] | str, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None
+        self, job: JobOrId, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None
     ) -> Any:
         """Waits for a job and returns its result, decoded as the task's return type.
 
@@ -172,11 +173,11 @@ class AsyncClient:
         """
         return await self.run(results.wait_for_result(job, task, timeout))
 
-    async def wait(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> Job:
+    async def wait(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Job:
         """Waits until a job is completed, dead or cancelled, and returns it. Raises TimeoutError after `timeout`."""
         return await self.run(results.wait_for_end(job, timeout))
 
-    async def watch(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> AsyncIterator[Job]:
+    async def watch(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> AsyncIterator[Job]:
         """Yields a job now, and again when it or its progress has changed, until it has ended.
 
         Only the ended job has payload, result and history. Raises TimeoutError after `timeout`.
@@ -190,7 +191,7 @@ class AsyncClient:
 
     # Reading jobs
 
-    async def job(self, job: JobRef[Any] | str, /) -> Job:
+    async def job(self, job: JobOrId, /) -> Job:
         """Returns a job with its payload, result and history."""
         return await self.run(plans.read_job(job))
 
@@ -211,7 +212,7 @@ class AsyncClient:
         """Counts the jobs that match a search. `total`, `by_state` and `by_type` are exact, or None for too many."""
         return await self.run(count_jobs(parse_query(query)))
 
-    async def job_log(self, job: JobRef[Any] | str, /) -> list[LogLine]:
+    async def job_log(self, job: JobOrId, /) -> list[LogLine]:
         """Returns the last 200 lines of a job's log, oldest first."""
         return await self.run(plans.read_log(job))
 
@@ -229,19 +230,19 @@ class AsyncClient:
         """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
         await self.run(mark_error_known(queue, group, known=known))
 
-    async def family(self, job: JobRef[Any] | str, /) -> Family:
+    async def family(self, job: JobOrId, /) -> Family:
         """Returns a job's ancestors and up to 200 of their follow-ups as a tree, without payloads."""
         return await self.run(plans.read_family(job))
 
     # Changing jobs
 
-    async def cancel(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    async def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
         return await self.run(plans.cancel(job, action_id))
 
     async def retry(
         self,
-        job: JobRef[Any] | str,
+        job: JobOrId,
         /,
         *,
         payload: object = ...,
@@ -256,7 +257,7 @@ class AsyncClient:
         return await self.run(plans.retry(job, payload, from_step, action_id))
 
     async def requeue(
-        self, job: JobRef[Any] | str, /, *, from_step: int | str | None = None, action_id: str | None = None
+        self, job: JobOrId, /, *, from_step: int | str | None = None, action_id: str | None = None
     ) -> bool:
         """Runs an ended job again and deletes its result. Returns False if it has not ended.
 
@@ -265,17 +266,17 @@ class AsyncClient:
         """
         return await self.run(plans.requeue(job, from_step, action_id))
 
-    async def run_now(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    async def run_now(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return await self.run(plans.run_now(job, action_id))
 
-    async def reprioritise(self, job: JobRef[Any] | str, priority: int, /, *, action_id: str | None = None) -> bool:
+    async def reprioritise(self, job: JobOrId, priority: int, /, *, action_id: str | None = None) -> bool:
         """Changes the priority of a waiting job. Returns False if it is running or has ended."""
         return await self.run(plans.reprioritise(job, priority, action_id))
 
     async def reschedule(
         self,
-        job: JobRef[Any] | str,
+        job: JobOrId,
         /,
         *,
         at: datetime | None = None,
@@ -285,30 +286,28 @@ class AsyncClient:
         """Holds a job until `at` or for `delay`. Returns False if it is running, has ended or waits for its batch."""
         return await self.run(plans.reschedule(job, at, delay, action_id))
 
-    async def delete(self, job: JobRef[Any] | str, /, *, erase: bool = False) -> bool:
+    async def delete(self, job: JobOrId, /, *, erase: bool = False) -> bool:
         """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
         return await self.run(plans.delete(job, erase=erase))
 
-    async def restore(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    async def restore(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Returns a deleted job to its previous state. Returns False if it is not deleted. Raises UniqueKeyTaken."""
         return await self.run(plans.restore(job, action_id))
 
     # Steps
 
-    async def steps(self, job: JobRef[Any] | str, /) -> list[Step]:
+    async def steps(self, job: JobOrId, /) -> list[Step]:
         """Returns the finished steps and the open wait of a job, oldest first, with their values as JSON."""
         return await self.run(plans.read_steps(job))
 
-    async def signal(self, job: JobRef[Any] | str, name: str, value: object = None) -> None:
+    async def signal(self, job: JobOrId, name: str, value: object = None) -> None:
         """Sends a value to `steps.wait_for(name)` of a job, also before the job waits. It is safe to repeat.
 
         Raises SignalConflict if the job has another value, SignalTooLate, or TooManySignals.
         """
         await self.run(plans.signal(job, name, value))
 
-    async def decide(
-        self, job: JobRef[Any] | str, name: str, *, approved: bool, by: str = "", reason: str = ""
-    ) -> None:
+    async def decide(self, job: JobOrId, name: str, *, approved: bool, by: str = "", reason: str = "") -> None:
         """Approves or rejects the open `steps.approval(name)` of a job. It is safe to repeat.
 
         Raises StepNotFound if the job has not asked yet, SignalConflict after another decision, or SignalTooLate.

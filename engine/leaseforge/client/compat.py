@@ -13,6 +13,7 @@ from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.bulk.model import BulkCounts
+from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan
 
@@ -83,7 +84,7 @@ def _has_old_jobs(jobs: object) -> bool:
     return isinstance(jobs, list | tuple) and bool(jobs) and isinstance(jobs[0], OldJob)
 
 
-def _delete(job: JobRef | str, *, only: Iterable[JobState]) -> Plan[ResultCode]:
+def _delete(job: JobOrId, *, only: Iterable[JobState]) -> Plan[ResultCode]:
     warn("delete(only=)", "a bulk operation with state:")
     job_id, queue = plans.id_and_queue(job)
     return job_actions.delete_job(job_id, queue=queue, allowed_states=only)

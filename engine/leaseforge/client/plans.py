@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any, TypedDict, TypeVar
+from uuid import UUID
 
 from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
@@ -25,6 +26,7 @@ from leaseforge.model.errors import (
     InvalidTransition,
     JobNotFound,
 )
+from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import (
     Enqueued,
     Job,
@@ -86,9 +88,9 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
     """Returns the id of a job, and its queue if known. Without the queue, all queues are searched."""
     if isinstance(job, JobRef):
         return job.id, job.queue
-    if isinstance(job, str):
-        return job, None
-    raise BadInput([FieldProblem("job", f"must be a JobRef or a job id as a string, not {type(job).__name__}")])
+    if isinstance(job, str | UUID):
+        return job if isinstance(job, str) else str(job), None
+    raise BadInput([FieldProblem("job", f"must be a JobRef, a UUID or an id as a string, not {type(job).__name__}")])
 
 
 def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
@@ -109,9 +111,7 @@ def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:
     return [job_ref(job, reply) for job, reply in zip(jobs, replies, strict=True)]
 
 
-def batch(
-    jobs: Iterable[NewJob], then: NewJob[Out], within: Seconds, member_of: JobRef | str | None
-) -> Plan[JobRef[Out]]:
+def batch(jobs: Iterable[NewJob], then: NewJob[Out], within: Seconds, member_of: JobOrId | None) -> Plan[JobRef[Out]]:
     """Stores a batch and returns its `then` job."""
     [then] = _check_new_jobs([then], "then")
     if member_of is not None:
@@ -121,13 +121,13 @@ def batch(
     return job_ref(then, stored)
 
 
-def add_to_batch(batch: JobRef | str, jobs: Iterable[NewJob], idempotency_key: str | None) -> Plan[None]:
+def add_to_batch(batch: JobOrId, jobs: Iterable[NewJob], idempotency_key: str | None) -> Plan[None]:
     """Adds members to a batch."""
     batch_id, queue = yield from _find_batch(batch)
     yield from producer.add_to_batch(queue, batch_id, _check_new_jobs(jobs), idempotency_key=idempotency_key)
 
 
-def _find_batch(batch: JobRef | str) -> Plan[tuple[str, str]]:
+def _find_batch(batch: JobOrId) -> Plan[tuple[str, str]]:
     batch_id, queue = id_and_queue(batch)
     try:
         return batch_id, queue or (yield from get_job_summary(batch_id)).queue
@@ -151,7 +151,7 @@ def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
     return JobRef(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)
 
 
-def read_job(job: JobRef | str) -> Plan[Job]:
+def read_job(job: JobOrId) -> Plan[Job]:
     """Reads a job with its content."""
     job_id, queue = id_and_queue(job)
     return follow_job(get_job, job_id, queue)
@@ -162,14 +162,14 @@ def find_page(query: str, cursor: str | None) -> Plan[JobPage]:
     return find_jobs(parse_query(query), cursor=cursor, limit=MAX_PAGE)
 
 
-def read_log(job: JobRef | str) -> Plan[list[LogLine]]:
+def read_log(job: JobOrId) -> Plan[list[LogLine]]:
     """Reads the log of a job. Raises JobNotFound."""
     job_id, queue = id_and_queue(job)
     summary = yield from follow_job(get_job_summary, job_id, queue)
     return (yield from get_job_log(summary.queue, job_id))
 
 
-def read_family(job: JobRef | str) -> Plan[Family]:
+def read_family(job: JobOrId) -> Plan[Family]:
     """Reads the family of a job. Raises JobNotFound."""
     job_id, queue = id_and_queue(job)
     found = yield from follow_job(partial(get_job, with_deleted=True), job_id, queue)
@@ -183,12 +183,12 @@ def read_composition(queue: str, state: str) -> Plan[Composition]:
     return get_composition(queue, JobState(state))
 
 
-def cancel(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+def cancel(job: JobOrId, action_id: str | None) -> Plan[bool]:
     """Cancels a job that has not ended."""
     return _try_action(job, partial(job_actions.cancel_job, action_id=_or_random(action_id)))
 
 
-def retry(job: JobRef | str, payload: object, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
+def retry(job: JobOrId, payload: object, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
     """Retries a dead job. `...` keeps its payload, because None is a payload too."""
     body = None if payload is ... else encode_payload(payload)
     # Redis would get the search tags from the shorter payload.
@@ -198,48 +198,48 @@ def retry(job: JobRef | str, payload: object, from_step: int | str | None, actio
     return _try_action(job, action)
 
 
-def requeue(job: JobRef | str, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
+def requeue(job: JobOrId, from_step: int | str | None, action_id: str | None) -> Plan[bool]:
     """Runs an ended job again."""
     return _try_action(job, partial(job_actions.requeue_job, from_step=from_step, action_id=_or_random(action_id)))
 
 
-def run_now(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+def run_now(job: JobOrId, action_id: str | None) -> Plan[bool]:
     """Promotes a scheduled or retrying job."""
     return _try_action(job, partial(job_actions.promote_job, action_id=_or_random(action_id)))
 
 
-def reprioritise(job: JobRef | str, priority: int, action_id: str | None) -> Plan[bool]:
+def reprioritise(job: JobOrId, priority: int, action_id: str | None) -> Plan[bool]:
     """Changes the priority of a waiting job."""
     return _try_action(job, partial(waiting.reprioritise_job, priority=priority, action_id=_or_random(action_id)))
 
 
-def reschedule(job: JobRef | str, at: datetime | None, delay: Seconds | None, action_id: str | None) -> Plan[bool]:
+def reschedule(job: JobOrId, at: datetime | None, delay: Seconds | None, action_id: str | None) -> Plan[bool]:
     """Changes the due time of a waiting job."""
     return _try_action(job, partial(waiting.reschedule_job, at=at, delay=delay, action_id=_or_random(action_id)))
 
 
-def delete(job: JobRef | str, *, erase: bool = False) -> Plan[bool]:
+def delete(job: JobOrId, *, erase: bool = False) -> Plan[bool]:
     """Deletes a job that is not running."""
     return _try_action(job, partial(job_actions.delete_job, options=job_actions.DeleteOptions(erase=erase)))
 
 
-def restore(job: JobRef | str, action_id: str | None) -> Plan[bool]:
+def restore(job: JobOrId, action_id: str | None) -> Plan[bool]:
     """Restores a deleted job."""
     return _try_action(job, partial(job_actions.restore_job, action_id=_or_random(action_id)))
 
 
-def read_steps(job: JobRef | str) -> Plan[list[Step]]:
+def read_steps(job: JobOrId) -> Plan[list[Step]]:
     """Reads all steps of a job with their values."""
     page = yield from follow_job(partial(list_steps, limit=MAX_STEPS, with_values=True), *id_and_queue(job))
     return list(page.items)
 
 
-def signal(job: JobRef | str, name: str, value: object) -> Plan[ResultCode]:
+def signal(job: JobOrId, name: str, value: object) -> Plan[ResultCode]:
     """Sends a signal to a job."""
     return follow_job(partial(steps.signal_job, name=name, value=encode_value(value)), *id_and_queue(job))
 
 
-def decide(job: JobRef | str, name: str, *, approved: bool, by: str, reason: str) -> Plan[ResultCode]:
+def decide(job: JobOrId, name: str, *, approved: bool, by: str, reason: str) -> Plan[ResultCode]:
     """Decides an approval."""
     action = partial(steps.decide_step, step=name, approved=approved, by=by, reason=reason)
     return follow_job(action, *id_and_queue(job))
@@ -255,7 +255,7 @@ def _or_random(action_id: str | None) -> str:
     return uuid.uuid4().hex if action_id is None else action_id
 
 
-def _try_action(job: JobRef | str, action: Callable[..., Plan[ResultCode]]) -> Plan[bool]:
+def _try_action(job: JobOrId, action: Callable[..., Plan[ResultCode]]) -> Plan[bool]:
     """Returns False if the job's state does not allow the action: a worker can change it at any moment."""
     try:
         yield from follow_job(action, *id_and_queue(job))

@@ -10,6 +10,7 @@ from leaseforge.client.plans import check_timeout, id_and_queue
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.watch import has_changed, watch_job
 from leaseforge.model.errors import BadInput, FieldProblem, JobFailed
+from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import ENDED, Job, JobRef, JobState, Seconds
 from leaseforge.model.payloads import decode_result
 from leaseforge.store.call import Plan
@@ -22,7 +23,7 @@ LONGEST_PAUSE_S = 1.0
 class JobPoller:
     """Reads one job repeatedly, with pauses that double up to a second. The end of the job ends a pause."""
 
-    def __init__(self, job: JobRef | str, timeout: Seconds | None) -> None:
+    def __init__(self, job: JobOrId, timeout: Seconds | None) -> None:
         self._id, self._queue = id_and_queue(job)
         self._timeout_s = math.inf if timeout is None else check_timeout(timeout)
         self._deadline = time.monotonic() + self._timeout_s
@@ -55,12 +56,12 @@ def _hint(job: Job) -> str:
     return f": check that a worker serves the queue {job.queue}" if job.state is JobState.READY else ""
 
 
-def wait_for_end(job: JobRef | str, timeout: Seconds | None) -> Plan[Job]:
+def wait_for_end(job: JobOrId, timeout: Seconds | None) -> Plan[Job]:
     """Returns a job with its content when it has ended."""
     return (yield from JobPoller(job, timeout).poll(lambda current: current.state in ENDED))
 
 
-def wait_for_result(job: JobRef | str, task: AnyTask | None, timeout: Seconds | None) -> Plan[Any]:
+def wait_for_result(job: JobOrId, task: AnyTask | None, timeout: Seconds | None) -> Plan[Any]:
     """Returns the decoded result of a job when it has completed. Raises JobFailed."""
     if not isinstance(task, Task | None):
         raise BadInput([FieldProblem("task", "must be a function with @task; pass a timeout as timeout=...")])

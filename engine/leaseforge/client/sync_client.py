@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack, overload
+from uuid import UUID
 
 from leaseforge.client import bulk, plans, results
 from leaseforge.client.arguments import accept_enums
@@ -21,7 +22,7 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
-from leaseforge.model.job_request import NO_PAYLOAD
+from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.model.query import parse_query
 from leaseforge.model.schedule import Schedule
@@ -103,7 +104,7 @@ class Client:
         *,
         then: NewJob[Out],
         within: Seconds = plans.DEFAULT_WITHIN_S,
-        member_of: JobRef[Any] | str | None = None,
+        member_of: JobOrId | None = None,
     ) -> JobRef[Out]:
         """Enqueues jobs and returns `then`, which runs when all have ended in any way, or after `within` (30 days).
 
@@ -114,7 +115,7 @@ class Client:
         return self.run(plans.batch(jobs, then, within, member_of))
 
     def add_to_batch(
-        self, batch: JobRef[Any] | str, jobs: Iterable[NewJob[Any]], /, *, idempotency_key: str | None = None
+        self, batch: JobOrId, jobs: Iterable[NewJob[Any]], /, *, idempotency_key: str | None = None
     ) -> None:
         """Adds jobs to a batch. Raises BatchOver if it has ended. An `idempotency_key` makes it safe to repeat."""
         self.run(plans.add_to_batch(batch, jobs, idempotency_key))
@@ -124,23 +125,21 @@ class Client:
     @overload
     def result(self, job: JobRef[Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
-    def result(self, job: str, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
+    def result(self, job: str | UUID, task: Task[Any, Out], /, *, timeout: Seconds | None = None) -> Out: ...
     @overload
-    def result(self, job: str, /, *, timeout: Seconds | None = None) -> Any: ...
-    def result(
-        self, job: JobRef[Any] | str, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None
-    ) -> Any:
+    def result(self, job: str | UUID, /, *, timeout: Seconds | None = None) -> Any: ...
+    def result(self, job: JobOrId, task: Task[Any, Any] | None = None, /, *, timeout: Seconds | None = None) -> Any:
         """Waits for a job and returns its result, decoded as the task's return type.
 
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         """
         return self.run(results.wait_for_result(job, task, timeout))
 
-    def wait(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> Job:
+    def wait(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Job:
         """Waits until a job is completed, dead or cancelled, and returns it. Raises TimeoutError after `timeout`."""
         return self.run(results.wait_for_end(job, timeout))
 
-    def watch(self, job: JobRef[Any] | str, /, *, timeout: Seconds | None = None) -> Iterator[Job]:
+    def watch(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Iterator[Job]:
         """Yields a job now, and again when it or its progress has changed, until it has ended.
 
         Only the ended job has payload, result and history. Raises TimeoutError after `timeout`.
@@ -154,7 +153,7 @@ class Client:
 
     # Reading jobs
 
-    def job(self, job: JobRef[Any] | str, /) -> Job:
+    def job(self, job: JobOrId, /) -> Job:
         """Returns a job with its payload, result and history."""
         return self.run(plans.read_job(job))
 
@@ -174,7 +173,7 @@ class Client:
         """Counts the jobs that match a search. `total`, `by_state` and `by_type` are exact, or None for too many."""
         return self.run(count_jobs(parse_query(query)))
 
-    def job_log(self, job: JobRef[Any] | str, /) -> list[LogLine]:
+    def job_log(self, job: JobOrId, /) -> list[LogLine]:
         """Returns the last 200 lines of a job's log, oldest first."""
         return self.run(plans.read_log(job))
 
@@ -192,19 +191,19 @@ class Client:
         """Marks the error group with this key as known, or removes the mark. Raises ErrorGroupNotFound."""
         self.run(mark_error_known(queue, group, known=known))
 
-    def family(self, job: JobRef[Any] | str, /) -> Family:
+    def family(self, job: JobOrId, /) -> Family:
         """Returns a job's ancestors and up to 200 of their follow-ups as a tree, without payloads."""
         return self.run(plans.read_family(job))
 
     # Changing jobs
 
-    def cancel(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
         return self.run(plans.cancel(job, action_id))
 
     def retry(
         self,
-        job: JobRef[Any] | str,
+        job: JobOrId,
         /,
         *,
         payload: object = ...,
@@ -218,9 +217,7 @@ class Client:
         """
         return self.run(plans.retry(job, payload, from_step, action_id))
 
-    def requeue(
-        self, job: JobRef[Any] | str, /, *, from_step: int | str | None = None, action_id: str | None = None
-    ) -> bool:
+    def requeue(self, job: JobOrId, /, *, from_step: int | str | None = None, action_id: str | None = None) -> bool:
         """Runs an ended job again and deletes its result. Returns False if it has not ended.
 
         Steps stay as with `retry`, but a completed job without `from_step` loses all of them.
@@ -228,17 +225,17 @@ class Client:
         """
         return self.run(plans.requeue(job, from_step, action_id))
 
-    def run_now(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    def run_now(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Makes a scheduled or retrying job ready. Returns False if it is in another state."""
         return self.run(plans.run_now(job, action_id))
 
-    def reprioritise(self, job: JobRef[Any] | str, priority: int, /, *, action_id: str | None = None) -> bool:
+    def reprioritise(self, job: JobOrId, priority: int, /, *, action_id: str | None = None) -> bool:
         """Changes the priority of a waiting job. Returns False if it is running or has ended."""
         return self.run(plans.reprioritise(job, priority, action_id))
 
     def reschedule(
         self,
-        job: JobRef[Any] | str,
+        job: JobOrId,
         /,
         *,
         at: datetime | None = None,
@@ -248,28 +245,28 @@ class Client:
         """Holds a job until `at` or for `delay`. Returns False if it is running, has ended or waits for its batch."""
         return self.run(plans.reschedule(job, at, delay, action_id))
 
-    def delete(self, job: JobRef[Any] | str, /, *, erase: bool = False) -> bool:
+    def delete(self, job: JobOrId, /, *, erase: bool = False) -> bool:
         """Deletes a job. `restore` undoes this for 24 hours, unless you `erase` it. Returns False if it is running."""
         return self.run(plans.delete(job, erase=erase))
 
-    def restore(self, job: JobRef[Any] | str, /, *, action_id: str | None = None) -> bool:
+    def restore(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
         """Returns a deleted job to its previous state. Returns False if it is not deleted. Raises UniqueKeyTaken."""
         return self.run(plans.restore(job, action_id))
 
     # Steps
 
-    def steps(self, job: JobRef[Any] | str, /) -> list[Step]:
+    def steps(self, job: JobOrId, /) -> list[Step]:
         """Returns the finished steps and the open wait of a job, oldest first, with their values as JSON."""
         return self.run(plans.read_steps(job))
 
-    def signal(self, job: JobRef[Any] | str, name: str, value: object = None) -> None:
+    def signal(self, job: JobOrId, name: str, value: object = None) -> None:
         """Sends a value to `steps.wait_for(name)` of a job, also before the job waits. It is safe to repeat.
 
         Raises SignalConflict if the job has another value, SignalTooLate, or TooManySignals.
         """
         self.run(plans.signal(job, name, value))
 
-    def decide(self, job: JobRef[Any] | str, name: str, *, approved: bool, by: str = "", reason: str = "") -> None:
+    def decide(self, job: JobOrId, name: str, *, approved: bool, by: str = "", reason: str = "") -> None:
         """Approves or rejects the open `steps.approval(name)` of a job. It is safe to repeat.
 
         Raises StepNotFound if the job has not asked yet, SignalConflict after another decision, or SignalTooLate.

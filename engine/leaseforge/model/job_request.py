@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar
+from uuid import UUID
 
 import msgspec
 
@@ -57,7 +58,7 @@ class JobOptions(SharedOptions, total=False):
     queue: str
     priority: int
     tags: Sequence[str]
-    id: str
+    id: str | UUID
     delay: Seconds
     at: datetime
     key: str
@@ -217,6 +218,10 @@ class JobRef(Generic[Out]):
         # The generated method of a frozen dataclass is slower: it calls `object.__setattr__` for each field.
         fields = self.__dict__
         fields["id"], fields["queue"], fields["created"], fields["task"] = id, queue, created, task
+
+
+JobOrId = JobRef[Any] | str | UUID
+"""A job, as the methods of the clients take it."""
 
 
 class Enqueued(msgspec.Struct, frozen=True, gc=False):

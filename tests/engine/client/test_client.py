@@ -41,6 +41,16 @@ async def test_a_job_from_enqueue_to_delete(client: Any, live_queue: LiveQueue) 
         await client.job(stored.id)
 
 
+async def test_a_uuid_is_a_job_id(client: Any, live_queue: LiveQueue) -> None:
+    job_id = uuid.uuid4()
+
+    stored = await client.enqueue("work", id=job_id, queue=live_queue.name)
+
+    assert stored.id == (await client.job(job_id)).id == str(job_id)
+    assert await client.cancel(job_id) is True
+    assert (await client.wait(job_id)).state is JobState.CANCELLED
+
+
 async def test_queues(client: Any, live_queue: LiveQueue) -> None:
     jobs = [named_job("work", queue=queue) for queue in ("line", "mail", "line")]
 
@@ -149,7 +159,7 @@ async def test_both_clients_reject_the_same_input(client: Any, live_queue: LiveQ
         (lambda: client.pause("nowhere"), QueueNotFound),
         (lambda: client.job(str(uuid.uuid4())), JobNotFound),
         (lambda: client.job("no id"), JobNotFound),
-        (lambda: client.job(uuid.UUID(job_id)), BadInput),
+        (lambda: client.job(7), BadInput),
         (lambda: client.job_log(str(uuid.uuid4())), JobNotFound),
         (lambda: client.enqueue_many(["work"]), BadInput),
         (lambda: client.jobs("state:asleep"), BadInput),

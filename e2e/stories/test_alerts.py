@@ -2,10 +2,13 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from tests.support.webhook import serve_webhook
+
+pytestmark = pytest.mark.slow
 
 
 def test_admin_adds_a_webhook_and_follows_the_link_of_its_test(visit: Callable[..., Console], queue: str) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
@@ -18,6 +19,7 @@ def open_slow_retry(console: Console) -> None:
     console.dialog.get_by_label("Jobs per second").fill("10")
 
 
+@pytest.mark.slow
 def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
@@ -50,6 +52,7 @@ def test_a_group_of_failed_jobs_is_retried_although_the_server_is_killed(
     assert [product.store.run(get_job(job_id)).replays for job_id in ids] == [1] * 30
 
 
+@pytest.mark.slow
 def test_a_retry_whose_jobs_fail_again_stops_and_is_aborted(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:

@@ -1,8 +1,11 @@
 """A visitor solves the problems of the demo shop."""
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.demo import running_demo
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_demo_has_a_failure_a_flood_and_a_job_that_hangs(visit, tmp_path):

@@ -23,6 +23,8 @@ from tests.api.support import worker_report
 from tests.support import eventually_sync
 from tests.support.invalid_data import store_unchecked_job
 
+pytestmark = pytest.mark.slow
+
 HOSTILE = [
     '"><img src=x onerror=alert(1)><script>alert(1)</script>',
     "</pre></section><h1>taken over</h1>" + "W" * 90,

@@ -2,11 +2,14 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import dead_jobs
 from e2e.product import Product
+
+pytestmark = pytest.mark.slow
 
 
 def test_new_error_appears_live_and_can_be_retried_acknowledged_and_muted(

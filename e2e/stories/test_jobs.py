@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Route, expect
 
 from e2e.console import Console
@@ -72,6 +73,7 @@ def test_a_failed_job_is_found_and_retried_with_a_corrected_payload(
     assert wait_for_state(product, job_id, JobState.COMPLETED).payload == b'{"duration_ms":10}'
 
 
+@pytest.mark.slow
 def test_an_erased_job_disappears_for_others_who_look_at_it(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:
@@ -101,6 +103,7 @@ def test_an_erased_job_disappears_for_others_who_look_at_it(
     assert len(loads) == 1
 
 
+@pytest.mark.slow
 def test_a_job_says_which_log_lines_were_dropped(visit: Callable[..., Console], product: Product, queue: str) -> None:
     [job_id] = enqueue(product, queue, max_attempts=1)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from e2e.console import Console
@@ -9,6 +10,8 @@ from e2e.producing import count, dead_jobs, enqueue, pause
 from e2e.product import ADMIN, Product
 from leaseforge.core.transitions.job_actions import delete_job
 from leaseforge.model.jobs import JobState
+
+pytestmark = pytest.mark.slow
 
 _FOCUSED = """() => {
   const el = document.activeElement, box = el.getBoundingClientRect();

@@ -2,11 +2,14 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import enqueue
 from e2e.product import Product
+
+pytestmark = pytest.mark.slow
 
 
 def test_an_operator_of_one_queue_only_reads_the_others(

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
@@ -49,6 +50,7 @@ def test_a_queue_is_paused_purged_and_resumed(visit: Callable[..., Console], pro
     expect(row).not_to_contain_text("Paused by")
 
 
+@pytest.mark.slow
 def test_the_jobs_of_one_customer_are_held_and_released(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
@@ -80,6 +82,7 @@ def test_the_jobs_of_one_customer_are_held_and_released(
     assert count(product, queue, JobState.READY) == 32
 
 
+@pytest.mark.slow
 def test_two_operators_change_the_limits_of_one_queue(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:
@@ -99,6 +102,7 @@ def test_two_operators_change_the_limits_of_one_queue(
     assert product.store.run(get_queue(queue)).limits == QueueLimits(max_running=2, rate=5)
 
 
+@pytest.mark.slow
 def test_one_customer_is_stopped_while_the_others_run(
     visit: Callable[..., Console], product: Product, queue: str
 ) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
@@ -32,6 +33,7 @@ def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Conso
         expect(console.heading()).to_have_text("Schedules")
 
 
+@pytest.mark.slow
 def test_the_old_name_of_a_renamed_schedule_is_explained_and_deleted(
     visit: Callable[..., Console], product: Product, served_queue: str
 ) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Route, expect
 
 from e2e.console import Console
@@ -9,6 +10,8 @@ from e2e.producing import count, enqueue
 from e2e.product import OPERATOR, Product
 from leaseforge.model.jobs import JobState
 from leaseforge_auth.accounts.store import change_account
+
+pytestmark = pytest.mark.slow
 
 
 def answer_streams_empty(route: Route) -> None:

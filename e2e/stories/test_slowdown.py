@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
@@ -10,6 +11,8 @@ from e2e.product import Product
 from leaseforge.features.statistics.history import WEEK_S
 from tests.support.history import plant_runs
 from tests.support.raw_client import raw_client
+
+pytestmark = pytest.mark.slow
 
 
 def test_operator_finds_the_slower_type(visit: Callable[..., Console], product: Product, queue: str) -> None:

@@ -2,11 +2,14 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import dead_jobs
 from e2e.product import Product
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_failed_job_is_found_and_retried(visit: Callable[..., Console], product: Product, served_queue: str) -> None:

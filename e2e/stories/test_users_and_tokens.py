@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
@@ -41,6 +42,7 @@ def test_a_new_user_logs_in_and_loses_permissions_at_once(
     expect(admin.page.locator(".audit li")).to_contain_text("changed user dora: roles from")
 
 
+@pytest.mark.slow
 def test_a_new_token_is_tried_out_on_the_api_page(visit: Callable[..., Console], product: Product) -> None:
     console = visit("/account/tokens/new")
     page = console.page

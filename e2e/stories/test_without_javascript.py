@@ -2,12 +2,15 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import dead_jobs, wait_for_state
 from e2e.product import Product
 from leaseforge.model.jobs import JobState
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_failed_job_is_found_retried_deleted_and_restored(

@@ -15,6 +15,8 @@ from leaseforge.model.keys import queue_key
 from tests.support import Process
 from tests.support.raw_client import raw_client
 
+pytestmark = pytest.mark.slow
+
 HOUR_MS = 3_600_000
 
 

@@ -3,12 +3,15 @@
 import signal
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import enqueue, wait_for_state, worker_id
 from e2e.product import Product
 from leaseforge.model.jobs import JobState
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_worker_is_quieted_and_killed_and_the_next_one_is_stopped(

@@ -12,7 +12,7 @@ from leaseforge_control.masking import shown
 
 
 class SignalRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """The name of the wait, and the JSON value of at most 256 KiB that the task gets. Default: null."""
+    """The name of the signal, and the JSON value of at most 256 KiB that the task gets. Default: null."""
 
     name: Annotated[str, Meta(examples=["picked up"])]
     value: Annotated[Raw | UnsetType, Meta(examples=[{"parcel": "JD0146"}])] = UNSET
@@ -48,6 +48,8 @@ class StepResponse(Struct, frozen=True):
 
     `skipped`: an operator ended the wait. `unused`: the task no longer reaches the step. `value` is the masked result
     or signal, or the list of the children's results. It is missing in lists, and for callers who may not read results.
+    A wait for a signal has the name of its `signal` and the expected `value_type`. `rejection` says why its value does
+    not fit: send another signal, and retry the job.
     """
 
     number: int
@@ -63,6 +65,9 @@ class StepResponse(Struct, frozen=True):
     children: list[ChildResponse]
     skipped: bool
     unused: bool
+    signal: str | None
+    value_type: str | None
+    rejection: str | None
     value: Raw | UnsetType = UNSET
     value_base64: str | UnsetType = UNSET
 
@@ -97,6 +102,9 @@ def step_response(step: Step, value: bytes | None = None) -> StepResponse:
         children=[ChildResponse(child.id, child.queue, child.state, _error(child.error)) for child in step.children],
         skipped=step.is_skipped,
         unused=step.is_unused,
+        signal=step.signal or None,
+        value_type=step.value_type or None,
+        rejection=step.rejection or None,
         **json_or_base64("value", shown(value)),
     )
 

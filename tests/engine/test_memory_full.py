@@ -9,6 +9,7 @@ from leaseforge.client import Client
 from leaseforge.core.queries.jobs import get_job, list_jobs
 from leaseforge.core.queries.queues import get_queue, list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.follow_ups import ForwardResult, forward_follow_ups
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.queue_actions import pause_queue, purge_queue, resume_queue
 from leaseforge.core.transitions.steps import decide_step, signal_job
@@ -24,7 +25,7 @@ from leaseforge.store.scripts import SCRIPTS
 from tests.support import OwnServer, start_server
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import MAY_REFUSE_ON_A_FULL_SERVER, PARTS, REPORT, sample_calls
-from tests.support.steps import save, start, suspend
+from tests.support.steps import save, start, start_children, suspend
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +86,15 @@ def test_workers_claim_renew_and_settle(live_queue: LiveQueue) -> None:
     assert (ticked.recovered, ticked.promoted) == (1, 1)
     assert [live_queue.state(job_id) for job_id in ids] == ["completed", "ready", "ready", "cancelled", "ready"]
     assert live_queue.job(ids[0]).result == b"out"
+
+
+def test_children_leave_the_outbox(live_queue: LiveQueue) -> None:
+    children = start_children(live_queue, start(live_queue), ["there"] * 2)
+
+    with without_memory(live_queue):
+        assert live_queue.run(forward_follow_ups(live_queue.name)) == ForwardResult(2, 0, 0)
+
+    assert [live_queue.state(child) for child in children] == ["ready"] * 2
 
 
 def test_operators_pause_replay_delete_and_purge(live_queue: LiveQueue) -> None:

@@ -158,6 +158,16 @@ def test_steps_that_an_attempt_did_not_reach_are_marked_until_one_does(live_queu
     assert [step.is_unused for step in steps_of(live_queue, job.id).values()] == [False, False]
 
 
+def test_a_job_that_waits_keeps_its_unique_key_beyond_the_deadline(live_queue: LiveQueue) -> None:
+    job = start(live_queue, unique_key="trial")
+    [key] = live_queue.raw.keys(live_queue.key("unique:*"))
+    live_queue.raw.pexpire(key, 60_000)
+
+    suspend(live_queue, job, StepKind.SIGNAL, duration_ms=30 * 24 * HOUR_MS)
+
+    assert live_queue.raw.pttl(key) > 30 * 24 * HOUR_MS
+
+
 def test_a_signal_makes_its_job_due_and_wakes_a_worker(live_queue: LiveQueue) -> None:
     job_id = waiting(live_queue)
     live_queue.take_wake_token()

@@ -22,6 +22,25 @@ theme:
       scheme: default
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [engine, worker]
+          options:
+            docstring_style: null
+            filters: ["!^_"]
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            preload_modules: [leaseforge_worker]
+            separate_signature: true
+            show_if_no_docstring: true
+            show_root_full_path: true
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences:
@@ -31,44 +50,68 @@ markdown_extensions:
   - toc:
       permalink: true
 nav:
-  - Home: README.md
   - Start:
-      - Quick start: tutorial.md
-      - Migrating from another queue: guides/migrating.md
-  - Tasks:
-      - Writing tasks: guides/tasks.md
-      - Steps: guides/steps.md
-      - Schedules: guides/schedules.md
-      - Batches: guides/batches.md
-      - Fairness: guides/fairness.md
-  - Enqueue:
-      - Python client: guides/client.md
-      - Web frameworks: guides/frameworks.md
-      - Control API: reference/api.md
-      - gRPC: reference/grpc.md
-      - Command line: reference/cli.md
-  - Operate:
-      - Console: operations/console.md
-      - Search: operations/search.md
-      - Incidents and alerts: operations/alerts.md
-      - Tracing: operations/tracing.md
-      - Runbook: runbook.md
-  - Deploy:
-      - One machine: operations/one-machine.md
-      - Containers: operations/containers.md
-      - Kubernetes: operations/kubernetes.md
-      - Redis in production: operations/redis.md
-      - Postgres journal: operations/journal.md
-      - Security: operations/security.md
-      - Upgrade and backup: upgrading.md
+      - README.md
+      - install.md
+      - tutorial.md
+      - concepts.md
+  - Guides:
+      - guides/tasks.md
+      - guides/client.md
+      - guides/workers.md
+      - guides/testing.md
+      - guides/troubleshooting.md
+      - guides/duplicates.md
+      - guides/schedules.md
+      - guides/steps.md
+      - guides/batches.md
+      - guides/fairness.md
+      - guides/frameworks.md
+      - guides/migrating.md
+  - Operations:
+      - operations/demo.md
+      - operations/console.md
+      - operations/search.md
+      - operations/alerts.md
+      - operations/tracing.md
+      - operations/one-machine.md
+      - operations/containers.md
+      - operations/kubernetes.md
+      - operations/redis.md
+      - operations/journal.md
+      - operations/security.md
+      - upgrading.md
+      - runbook.md
   - Reference:
-      - Guarantees: reference/guarantees.md
-      - Performance: reference/performance.md
-      - Configuration: reference/configuration.md
-      - Metrics: reference/metrics.md
-      - Log events: reference/events.md
-      - Redis layout: internals/redis-layout.md
-  - Contributing:
-      - Architecture: internals/architecture.md
-      - Contributing: repository/CONTRIBUTING.md
+      - Python API:
+          - reference/python/tasks.md
+          - reference/python/steps.md
+          - reference/python/client.md
+          - reference/python/jobs.md
+          - reference/python/worker.md
+          - reference/python/testing.md
+          - reference/python/django.md
+          - reference/python/errors.md
+      - Rules and limits:
+          - reference/guarantees.md
+          - reference/tasks.md
+          - reference/client.md
+          - reference/workers.md
+          - reference/schedules.md
+          - reference/steps.md
+          - reference/batches.md
+          - reference/fairness.md
+          - reference/django.md
+          - reference/access.md
+      - reference/configuration.md
+      - reference/cli.md
+      - reference/api.md
+      - reference/grpc.md
+      - reference/metrics.md
+      - reference/events.md
+      - reference/performance.md
       - Changelog: repository/CHANGELOG.md
+  - Internals:
+      - internals/architecture.md
+      - internals/redis-layout.md
+      - Contributing: repository/CONTRIBUTING.md

@@ -21,7 +21,7 @@ from tests.support.programs import find_program
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
-QUICKSTART = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
+DEMO = (ROOT / "docs" / "operations/demo.md").read_text(encoding="utf-8")
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -31,11 +31,11 @@ def blocks(text: str, language: str) -> list[str]:
 
 
 @pytest.mark.system
-def test_the_demo_of_the_quick_start_works_as_printed(
+def test_the_demo_works_as_printed(
     tmp_path: Path, redis_url: str, sync_store: SyncStore, processes: Callable[..., Process]
 ) -> None:
     find_program("curl")
-    start, steer, *_ = blocks(QUICKSTART, "sh")
+    start, steer = blocks(DEMO, "sh")
     [variable] = re.findall(r"^(LEASEFORGE_ADMIN_PASSWORD)=(\S+) make run$", start.strip())
     port = free_port()
     running = processes(

@@ -1,50 +1,39 @@
-"""The page for task authors: its lines run, and its tables name what there is."""
+"""The reference has every public name of the Python API, and every option of a task."""
 
+import importlib
 import inspect
 import re
-from pathlib import Path
-from typing import Any
+from pkgutil import resolve_name
 
 import pytest
 
-from leaseforge import Client, Context, JobState, task
-from leaseforge.client.default import redirect_to
+from leaseforge import task
 from leaseforge.model.job_request import SharedOptions
-from tests.support import eventually_sync
+from tests.support.docs import ROOT
 
-PAGE = (Path(__file__).parents[2] / "docs" / "guides/tasks.md").read_text(encoding="utf-8")
-
-
-def section(title: str) -> str:
-    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
-
-
-def first_column(text: str) -> list[str]:
-    return re.findall(r"^\| `(\w+)", text, re.MULTILINE)
+REFERENCE = ROOT / "docs" / "reference"
+GENERATED = [
+    name for page in REFERENCE.glob("python/*.md") for name in re.findall(r"^::: (\S+)$", page.read_text("utf-8"), re.M)
+]
 
 
-def test_its_lines_run(redis_url: str) -> None:
-    lines: dict[str, Any] = {}
-    for block in re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL):
-        exec(compile(block, "docs/guides/tasks.md", "exec"), lines)
+@pytest.mark.parametrize("module", ["leaseforge", "leaseforge.testing", "leaseforge.django"])
+def test_every_public_name_is_in_the_api_reference(module: str) -> None:
+    public = {f"{module}.{name}" for name in importlib.import_module(module).__all__}
 
-    with redirect_to(redis_url):
-        lines.pop("test_a_delayed_order_is_confirmed")(redis_url)
-    tests = [name for name in lines if name.startswith("test_")]
-    for name in tests:
-        lines[name]()
-    job_id = lines["confirm"](redis_url, lines["Order"](7, "ada@example.com"))
+    assert public - set(GENERATED) == set()
 
-    assert len(tests) == 2
-    assert lines["outcomes"].counts == {"good": 1, "bad": 0}
-    with Client(redis_url) as client, lines["Worker"]([lines["confirm_order"]], redis_url=redis_url, queues="*"):
-        eventually_sync(lambda: client.job(job_id).state is JobState.COMPLETED)
+
+def test_every_name_in_the_api_reference_exists_and_stands_once() -> None:
+    for name in GENERATED:
+        if not name.startswith("leaseforge.django."):  # its backend needs Django's settings
+            resolve_name(name)
+
+    assert len(GENERATED) == len(set(GENERATED))
 
 
 @pytest.mark.parametrize("option", [*list(inspect.signature(task).parameters)[1:-1], *SharedOptions.__annotations__])
 def test_every_option_of_a_task_is_explained(option: str) -> None:
-    assert option in first_column(section("Options"))
+    section = (REFERENCE / "tasks.md").read_text("utf-8").split("\n## Options\n")[1].split("\n## ")[0]
 
-
-def test_every_member_of_the_context_is_explained_and_no_other() -> None:
-    assert set(first_column(section("Context"))) == {name for name in vars(Context) if not name.startswith("_")}
+    assert option in re.findall(r"^\| `(\w+)", section, re.MULTILINE)

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from leaseforge import Client, Context, Worker, task
-from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
 from tests.support.docs import sources
 from tests.support.leaseforge_processes import PASSWORD, SharedServer
@@ -37,10 +36,6 @@ def charge(ctx: Context, order: Order) -> str:
     return f"charged {order.number}"
 
 
-@task(queue="mail")
-def send_receipt(customer: str, reference: str) -> None: ...
-
-
 def run(source: str, **names: Any) -> dict[str, Any]:
     names |= {"task": task, "Context": Context}
     exec(source, names)
@@ -53,36 +48,12 @@ def client(redis_url: str) -> Iterator[Client]:
         yield client
 
 
-def test_client_guide_enqueues_and_waits(
-    client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    get_result, enqueue, watch, _ = sources("guides/client.md", "python")
-    monkeypatch.setitem(sys.modules, "shop", sys.modules[__name__])
-
-    with redirect_to(redis_url), Worker([charge]):
-        ref = run(get_result)["ref"]
-    run(watch, client=client, ref=ref)
-    run(
-        enqueue,
-        client=client,
-        charge=charge,
-        send_receipt=send_receipt,
-        order=Order(8, "ada"),
-        orders=[Order(9, "ada")],
-    )
-
-    assert "completed None" in capsys.readouterr().out.splitlines()
-    receipts = [client.job(job.id).payload for job in client.jobs("queue:mail")]
-    assert b'{"customer":"ada","reference":"charged 7"}' in receipts
-    assert client.count_jobs("queue:payments").total == 4
-
-
-def test_client_guide_retries_in_bulk(api_server: SharedServer) -> None:
+def test_client_reference_retries_in_bulk(api_server: SharedServer) -> None:
     with Client(api_server.redis_url) as client:
         client.enqueue(charge, Order(7, "acme"), tags=["customer:acme"])
         Worker([charge], redis_url=api_server.redis_url).run_until_idle()
 
-        assert run(sources("guides/client.md", "python")[-1], client=client)["operation"].counts.done == 1
+        assert run(sources("reference/client.md", "python")[0], client=client)["operation"].counts.done == 1
 
 
 def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
@@ -93,14 +64,6 @@ def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.
     run(print_family, client=client, job=job.id)
 
     assert f"charge_card {job.state}" in capsys.readouterr().out
-
-
-def test_fairness_guide_gives_a_job_its_key(client: Client) -> None:
-    [declare] = sources("guides/fairness.md", "python")
-
-    ref = client.enqueue(run(declare, Order=Order)["charge"], Order(7, "ada"))
-
-    assert [job.id for job in client.jobs("key:ada")] == [ref.id]
 
 
 def test_tracing_guide_enqueues_a_follow_up() -> None:

@@ -1,9 +1,13 @@
 """The example of a chord, and the programs in docs/guides/steps.md."""
 
-from types import SimpleNamespace
+import sys
+from types import ModuleType
+
+import pytest
 
 from examples.word_count import count_words, most_common_words
 from leaseforge import Client, Worker
+from leaseforge.client.default import redirect_to
 from tests.support.docs import sources
 
 
@@ -15,19 +19,40 @@ def test_chord_example_merges_the_results_of_its_children_on_one_slot(redis_url)
         assert client.result(job) == {"to": 3, "be": 2}
 
 
-def test_guide_runs_as_printed(redis_url):
-    order, signal, test = sources("guides/steps.md", "python")
-    names = {}
-    exec(order, names)
-    exec(test, names)
-    names["test_order_is_refunded_if_nobody_picks_it_up"]()
-    worker = Worker([names["fulfil"]], redis_url=redis_url)
+@pytest.fixture
+def guide(monkeypatch):
+    """The names of the guide's program. Its first block is the module `orders`."""
+    orders = ModuleType("orders")
+    monkeypatch.setitem(sys.modules, "orders", orders)
+    for source in sources("guides/steps.md", "python"):
+        exec(source, vars(orders))
+    return orders
 
-    with Client(redis_url) as client, worker:
-        job = client.enqueue(names["fulfil"].job(7))
+
+def test_webhook_of_the_guide_continues_the_order(guide, redis_url):
+    with redirect_to(redis_url), Client() as client, Worker([guide.fulfil]) as worker:
+        guide.place_order(7)
         worker.run_until_idle(skip_delays=True)
-        assert client.job(job).waits_for == "signal"
-        exec(signal, {"client": client, "event": SimpleNamespace(job_id=job.id)})
+        assert client.job(guide.job_ids[7]).waits_for == "signal"
+
+        answers = [guide.parcel_picked_up(7, "DHL-1") for _ in range(2)]
         worker.run_until_idle(skip_delays=True)
 
-        assert client.result(job) == "shipped as DHL-1"
+        assert answers == ["ok", "ok"]
+        assert client.result(guide.job_ids[7]) == "shipped as DHL-1"
+
+
+def test_approval_and_children_of_the_guide(guide, redis_url):
+    tasks = [guide.refund, guide.count_all, guide.count_words]
+
+    with redirect_to(redis_url), Client() as client, Worker(tasks) as worker:
+        refund, count = guide.refund.enqueue(7, 4900), guide.count_all.enqueue(["to be", "or not to be"])
+        worker.run_until_idle()
+        client.decide(refund.id, "review", approved=False, by="ada")
+
+        assert (refund.result(timeout=30), count.result(timeout=30)) == ("rejected by ada", 6)
+
+
+def test_tests_of_the_guide_pass(guide):
+    guide.test_order_is_shipped()
+    guide.test_order_is_refunded_if_nobody_picks_it_up()

@@ -1,9 +1,11 @@
 """The exception of a dead job reaches Python's logging and Sentry."""
 
+import itertools
 import json
 import logging
 import traceback
 import weakref
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,8 +13,9 @@ import structlog
 from structlog.testing import capture_logs
 
 from leaseforge import Context, task
-from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call, sweep_call
 from leaseforge.model.jobs import ResultCode
+from leaseforge.model.limits import MAX_RECOVERIES
 from leaseforge.model.validation import new_job
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER
 from leaseforge_worker.claiming.recorder import JobRecorder
@@ -224,3 +227,28 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
         JobRecorder(Monitor().metrics).settled([job], [job.settlement], answer)
 
     assert [(line["event"], line["job_id"]) for line in logs] == [("job_dead", job.claim.id)]
+
+
+@pytest.mark.parametrize("is_running", [False, True], ids=["found at the start", "found later"])
+async def test_a_job_that_killed_its_workers_is_reported_once(store, redis_url, caplog, is_running):
+    [job_id] = await enqueue(store, new_job("kills"))
+    numbers = itertools.count(1)
+
+    async def is_claimed(lease_ms):
+        call = exchange_call("default", run_id="killed", number=next(numbers), lease_ms=lease_ms, want=1)
+        return (await store.run(call)).claimed
+
+    async def is_recovered():
+        return (await store.run(sweep_call("default", backoff_base_ms=1, backoff_cap_ms=1))).recovered
+
+    for _ in range(MAX_RECOVERIES):
+        await eventually(partial(is_claimed, 1))
+        await eventually(is_recovered)
+    await eventually(partial(is_claimed, 500 if is_running else 1))
+
+    async with a_worker(redis_url, log_in), a_worker(redis_url, log_in):
+        await eventually(lambda: " is dead" in caplog.text)
+
+    [record] = [record for record in caplog.records if record.name == DEAD_JOBS_LOGGER]
+    assert (record.job_id, record.type, record.queue) == (job_id, "kills", "default")
+    assert record.exc_text.startswith("poison: a job of type kills lost its lease too often")

@@ -96,7 +96,10 @@ class Worker(BaseWorker):
             if skip_delays:
                 _promote_delayed(store, queue)
             sweep = sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms)
-            if store.run(sweep).pending_forwards:
+            swept = store.run(sweep)
+            if self._jobs is not None:
+                self._jobs.recorder.poisoned(queue, swept.poison)
+            if swept.pending_forwards:
                 busy.add(queue)
         # Queues are read one by one. Only equal totals prove that no job has enqueued another one in between.
         for queue, info in self._read_queues(store).items():

@@ -4,6 +4,7 @@ import logging
 import threading
 import traceback
 from collections.abc import Mapping
+from contextlib import suppress
 from contextvars import Context
 from queue import SimpleQueue
 
@@ -13,7 +14,6 @@ from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import sentry
 from leaseforge.observability.logging import DEAD_JOBS_LOGGER, has_program_handler
 from leaseforge_worker.jobs.error_copies import ErrorCopy, rebuild_error
-from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.jobs.variables import AttemptVariables
 
 MAX_WAITING = 1000
@@ -34,23 +34,28 @@ class DeadJobReporter:
     def __init__(self) -> None:
         self._variables = AttemptVariables()
         self._reports: SimpleQueue[_Report | None] = SimpleQueue()
+        self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
 
-    def report(self, job: ClaimedJob, settlement: Settlement) -> None:
+    def report(
+        self,
+        fields: Mapping[str, str],
+        settlement: Settlement,
+        raised: _Raised = None,
+        variables: Context | None = None,
+    ) -> None:
         """Queues a report if Sentry or a log handler of the program would get it."""
         # The second logger has the event `job_dead` if the program passes structlog's lines to Python's logging.
         sentry.ignore_loggers(DEAD_JOBS_LOGGER, "leaseforge_worker.claiming.recorder")
         if not (sentry.is_active() or _is_logged()) or self._reports.qsize() >= MAX_WAITING:
             return
-        variables = self._variables.create(None) if job.variables is None else job.variables.copy()
-        self._reports.put((variables, job.log_fields, settlement, job.error))
-        if self._thread is None:
-            thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
-            try:
+        variables = self._variables.create(None) if variables is None else variables.copy()
+        self._reports.put((variables, fields, settlement, raised))
+        with self._lock, suppress(RuntimeError):  # if the system refuses a thread, the next report tries again
+            if self._thread is None:
+                thread = threading.Thread(target=self._run, name="dead-jobs", daemon=True)
                 thread.start()
-            except RuntimeError:  # the system refuses a thread: the next report tries again
-                return
-            self._thread = thread
+                self._thread = thread
 
     def close(self) -> None:
         """Waits for the last reports. Blocks: not for the event loop."""

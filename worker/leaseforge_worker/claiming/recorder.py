@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from leaseforge.core.transitions.worker import ExchangeResult, Outcome, Settlement
+from leaseforge.core.transitions.worker import ExchangeResult, Outcome, PoisonJob, Settlement
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.model.jobs import JobState, ResultCode
 from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
@@ -54,6 +54,16 @@ class JobRecorder:
         if self._traces is not None:
             self._traces.moved(transitions, since_ns=since_ns)
 
+    def poisoned(self, queue: str, jobs: Sequence[PoisonJob]) -> None:
+        """A sweep made these jobs dead. Their own workers could not report them. Callable from any thread."""
+        for job in jobs:
+            fields = {"job_id": job.id, "type": job.type, "queue": queue}
+            message = f"a job of type {job.type} lost its lease too often; it may have killed its workers"
+            self.dead_jobs.report(
+                fields, Settlement(job.id, "", Outcome.CRASH, error_kind="poison", error_message=message)
+            )
+            log.error(log_events.JOB_DEAD, attempt=job.attempts, error_kind="poison", error=message, **fields)
+
     def claimed(self, jobs: Sequence[ClaimedJob], *, since_ns: int) -> None:
         """A call claimed these jobs."""
         self.metrics.claimed += len(jobs)
@@ -92,7 +102,7 @@ class JobRecorder:
         if self._log_tracebacks and settlement.traceback:
             log_fields["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
-            self.dead_jobs.report(job, settlement)
+            self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
             log.error(log_events.JOB_DEAD, **log_fields)
         elif settlement.is_spared or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
             # Redis decides the delay, or the job expires before its retry.

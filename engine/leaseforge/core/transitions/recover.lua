@@ -16,7 +16,7 @@
 -- ARGV[4] backoff_cap_ms  int longest pause
 -- ARGV[5] spread          int 0 to 1000, spreads recovered jobs over up to half the pause (1000)
 -- ARGV[6] lease_cap_ms    int longest lease that counts for the pause after an outage
--- returns recovered (ready or retrying), dead, 1 if the limit was reached
+-- returns recovered (ready or retrying), dead, 1 if the limit was reached, (id, type, attempts) of each new poison job
 -- flags allow-oom
 -- uses queue, crash_budget
 
@@ -68,10 +68,10 @@ local function recover(K, A)
   local limit, max_recoveries = tonumber(A[1]), tonumber(A[2])
   local base, cap, spread = tonumber(A[3]), tonumber(A[4]), tonumber(A[5])
   if not may_recover(K, tonumber(A[6])) then
-    return { 0, 0, 0 }
+    return { 0, 0, 0, {} }
   end
   local expired = redis.call('ZRANGE', K.running, '-inf', text(NOW), 'BYSCORE', 'LIMIT', 0, limit)
-  local recovered, dead = 0, 0
+  local recovered, dead, poison = 0, 0, {}
   for _, id in ipairs(expired) do
     local job, fault = load_job(id)
     if not job then
@@ -85,6 +85,7 @@ local function recover(K, A)
       recover_job(K, job, max_recoveries, base, cap, spread)
       if job.state == 'dead' then
         dead = dead + 1
+        poison[#poison + 1] = { id, job.type or 'unknown', int_or_zero(job.attempts) }
       elseif job.state ~= 'cancelled' then
         count('recovered')
         recovered = recovered + 1
@@ -94,5 +95,5 @@ local function recover(K, A)
   if #expired > 0 then
     wake_if_claimable(K)
   end
-  return { recovered, dead, #expired == limit and 1 or 0 }
+  return { recovered, dead, #expired == limit and 1 or 0, poison }
 end

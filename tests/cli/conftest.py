@@ -17,6 +17,7 @@ from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_cal
 from leaseforge.model.jobs import JobState
 from leaseforge.model.validation import new_job
 from leaseforge.store.sync_store import SyncStore, connect_sync
+from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.main import main
 from tests.support.leaseforge_processes import SECRET, SharedServer
 
@@ -96,6 +97,13 @@ def run(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, con
         return Ran(int(ended.value.code or 0), printed.out, printed.err)
 
     return run
+
+
+def use_token(api: Api, monkeypatch: pytest.MonkeyPatch, *permissions: str, **fields: object) -> None:
+    """Lets commands use a new service token with only these permissions."""
+    with ApiClient(api.url, api.token) as client:
+        created = client.post("tokens", {"name": "limited", "kind": "service", "permissions": permissions, **fields})
+    monkeypatch.setenv("LEASEFORGE_TOKEN", created["token"])
 
 
 def add(store: SyncStore, queue: str, **fields: object) -> str:

@@ -8,13 +8,13 @@ from litestar.params import JSONBody
 from msgspec import Meta, Struct
 
 from leaseforge.model import limits
-from leaseforge.model.jobs import Enqueued, NewJob, ResultCode
+from leaseforge.model.jobs import NewJob
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import BulkResult, EnqueueManyResponse, convert_jobs
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.enqueue import enqueue_jobs
+from leaseforge_control.actions import import_jobs as actions
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job
 
 
@@ -31,20 +31,15 @@ class ImportRequest(Struct, frozen=True, forbid_unknown_fields=True):
     **performs(catalog.JOB_ENQUEUE),
 )
 async def import_jobs(data: JSONBody[ImportRequest], context: ActionCtx) -> EnqueueManyResponse:
-    """Enqueues the jobs under new ids that derive from the old ones. A job that was imported before is a duplicate."""
+    """Enqueues the jobs under new ids that derive from the old ones.
+
+    A job that was imported before is a duplicate. It is refused if it differs from the job that has its id.
+    """
 
     def convert(index: int, job: ExportedJob) -> NewJob:
         return import_job(job, created_by=context.identity.username, prefix=f"jobs[{index}].")
 
     # Validating 16 MB of payloads would block the event loop.
     jobs = await asyncio.to_thread(convert_jobs, data.jobs, convert)
-    results = list(map(_result, jobs, await enqueue_jobs(context, jobs)))
+    results = [BulkResult(*result) for result in await actions.import_jobs(context, jobs)]
     return EnqueueManyResponse([result.id for result in results], results)
-
-
-def _result(job: NewJob, enqueued: Enqueued) -> BulkResult:
-    if enqueued.answer is ResultCode.REFUSED:
-        return BulkResult(enqueued.id, ResultCode.REFUSED, "it was imported with other content in the last 24 h")
-    if enqueued.id != job.id:
-        return BulkResult(enqueued.id, ResultCode.REFUSED, f"the unfinished job {enqueued.id} has its unique key")
-    return BulkResult(enqueued.id, enqueued.answer, None)

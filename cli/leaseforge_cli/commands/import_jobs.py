@@ -3,25 +3,32 @@
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from datetime import UTC
+from functools import partial
 from typing import IO
 
 import click
 import msgspec
 
 from leaseforge.model import limits
-from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ResultCode
-from leaseforge.model.json_depth import MAX_JSON_DEPTH
-from leaseforge.model.typed_text import trim
 from leaseforge_cli.api_client.client import ApiClient, api_client, printable
 from leaseforge_cli.api_client.files import open_input, read_lines
 from leaseforge_cli.api_client.output import count_of, progress_bar
+from leaseforge_cli.commands.import_file import MAX_LINE_LENGTH, is_future, read_job, read_objects
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_control.jobs.exported_job import ExportedJob, import_job
 
-MAX_LINE_LENGTH = 4 * 1024 * 1024
 MAX_PROBLEMS = 20
+"""Invalid lines that are named, and lines that are named for each warning."""
+_MAX_KINDS_OF_WARNINGS = 100
 _REQUEST_BYTES = 4 * 1024 * 1024
+_ADVICE = {
+    ExitCode.NOT_PERMITTED: "use a token that may enqueue these jobs, or remove their lines",
+    ExitCode.NOT_LOGGED_IN: "then run the command again",
+    ExitCode.API_UNAVAILABLE: "run the command again",
+}
 
 
 @click.command("import")
@@ -49,10 +56,11 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
     """Writes each job to `checked`, after its line number. Returns their count. Raises CommandFailed."""
     total = invalid = 0
     advice = ""
-    for number, line in enumerate(map(trim, lines), 1):
+    warnings: Counter[str] = Counter()
+    for number, text in read_objects(lines):
         job = None
         try:
-            if not line or (job := _read_job(number, line)) is None:
+            if (job := read_job(text, partial(_warn, warnings, number))) is None:
                 continue
             if job.payload_masked and skip_masked:
                 _report(number, "skipped: the payload is masked")
@@ -67,60 +75,60 @@ def _check_lines(lines: Iterable[str], checked: IO[bytes], *, skip_masked: bool)
         else:
             checked.write(b"%d %b\n" % (number, msgspec.json.encode(job)))
             total += 1
+    for message, count in warnings.items():
+        if count > MAX_PROBLEMS:
+            click.echo(printable(f"{count_of(count - MAX_PROBLEMS, 'more line')}: warning: {message}"), err=True)
     if invalid:
         raise CommandFailed(f"nothing was imported: {count_of(invalid, 'invalid line')}{advice}", ExitCode.USAGE)
     return total
 
 
-def _read_job(number: int, line: str) -> ExportedJob | None:
-    """Returns None for the last line of an incomplete export. Raises BadInput."""
-    if number == 1 and not line.startswith("{"):
-        advice = 'export "JSON Lines with payloads"'
-        raise CommandFailed(f"the file must have one JSON object on each line: {advice}", ExitCode.USAGE)
-    try:
-        fields = msgspec.json.decode(line, type=dict[str, msgspec.Raw])
-        if fields.keys() == {"cut"}:
-            _report(number, "warning: the export is incomplete and ends here")
-            return None
-        used = {name: value for name, value in fields.items() if name in ExportedJob.__struct_fields__}
-        # Tools that edit such files may write 3 as 3.0 or "3".
-        return msgspec.json.decode(msgspec.json.encode(used), type=ExportedJob, strict=False)
-    except RecursionError:
-        raise BadInput([FieldProblem("JSON", f"is nested deeper than {MAX_JSON_DEPTH} levels")]) from None
-    except msgspec.DecodeError as error:
-        raise BadInput([FieldProblem("not an exported job", str(error))]) from error
-
-
 def _send_jobs(client: ApiClient, checked: IO[bytes], total: int) -> Counter[str]:
+    """Returns the number of jobs with each outcome. Raises CommandFailed."""
     outcomes: Counter[str] = Counter()
+    due_times = []
     with progress_bar(total) as bar:
         for jobs in _group_jobs(checked):
             try:
                 results = client.post("jobs/import", {"jobs": list(jobs.values())})["results"]
             except CommandFailed as error:
-                done = f"stopped after {outcomes.total():,} of {count_of(total, 'job')}, run the command again"
-                raise CommandFailed(f"{error}; {done}", error.code) from error
-            for number, result in zip(jobs, results, strict=True):
+                done = f"stopped at line {min(jobs)}, after {outcomes.total():,} of {count_of(total, 'job')}"
+                advice = f": {_ADVICE[error.code]}" if error.code in _ADVICE else ""
+                raise CommandFailed(f"{error}; {done}{advice}", error.code) from error
+            for (number, job), result in zip(jobs.items(), results, strict=True):
                 outcomes[result["outcome"]] += 1
                 if result["detail"]:
                     _report(number, f"not imported: {result['detail']}")
+                if result["outcome"] == ResultCode.CREATED and job.due_at and is_future(job.due_at):
+                    due_times.append(job.due_at)
             bar.update(len(jobs))
+    if due_times:
+        last = max(due_times).astimezone(UTC)
+        click.echo(f"{count_of(len(due_times), 'job')} scheduled, the last for {last:%Y-%m-%d %H:%M} UTC", err=True)
     return outcomes
 
 
-def _group_jobs(checked: IO[bytes]) -> Iterator[dict[int, msgspec.Raw]]:
+def _group_jobs(checked: IO[bytes]) -> Iterator[dict[int, ExportedJob]]:
     """Yields the jobs of one request at a time, by their line numbers."""
-    jobs: dict[int, msgspec.Raw] = {}
+    jobs: dict[int, ExportedJob] = {}
     size = 0
     for line in checked:
         number, _, job = line.partition(b" ")
-        jobs[int(number)] = msgspec.Raw(job)
+        jobs[int(number)] = msgspec.json.decode(job, type=ExportedJob)
         size += len(job)
         if len(jobs) == limits.MAX_BULK or size >= _REQUEST_BYTES:
             yield jobs
             jobs, size = {}, 0
     if jobs:
         yield jobs
+
+
+def _warn(counts: Counter[str], number: int, message: str) -> None:
+    """Prints a warning for the first lines that have it, and counts the others."""
+    if message in counts or len(counts) < _MAX_KINDS_OF_WARNINGS:
+        counts[message] += 1
+    if counts[message] <= MAX_PROBLEMS:
+        _report(number, f"warning: {message}")
 
 
 def _report(number: int, message: str) -> None:

@@ -1,5 +1,6 @@
 """A job in a JSON Lines export, and the new job that an import makes of it."""
 
+import base64
 import uuid
 from datetime import datetime
 from typing import Annotated, Any
@@ -10,7 +11,9 @@ from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import Job, NewJob, to_ms
 from leaseforge.model.json_depth import check_json_depth
+from leaseforge.model.redaction import MASK
 from leaseforge.model.validation import JSON, is_job_id, new_job
+from leaseforge_control.masking import shown
 
 # Another value would make a repeated import store its jobs again.
 _NAMESPACE = uuid.UUID("6d1f5c0e-8a3b-4f47-9c52-2b7e0d94a1c3")
@@ -53,8 +56,11 @@ class ExportedJob(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults
 
 
 def export_options(job: Job) -> dict[str, Any]:
-    """Returns the options of a job under their names in `ExportedJob`."""
-    return {
+    """Returns the options of a job under their names in `ExportedJob`, and what it waits for."""
+    # The due time of a waiting job is a deadline or the next check, not a time to start.
+    waiting = {"due_at": None} if job.waits_for else {}
+    return waiting | {
+        "waits_for": "batch" if job.members and job.members.open else job.waits_for,
         "max_attempts": job.options.max_attempts,
         "timeout_seconds": job.options.timeout,
         "retry_delay_seconds": job.options.retry_delay,
@@ -78,7 +84,7 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
     try:
         if not is_job_id(job.id.lower()):
             raise BadInput([FieldProblem("id", "must be a UUID with hyphens")])
-        return new_job(
+        imported = new_job(
             job.type,
             _payload(job),
             id=imported_id(job.id),
@@ -101,6 +107,9 @@ def import_job(job: ExportedJob, *, created_by: str | None, prefix: str = "") ->
             expires_at=job.expires_at,
             created_by=created_by,
         )
+        if _has_masked_secret(imported):
+            raise BadInput([FieldProblem("payload", f"still has {MASK} in place of a secret: put the secret back")])
+        return imported
     except BadInput as error:
         raise type(error)(
             [FieldProblem(prefix + _FIELDS.get(each.field, each.field), each.message) for each in error.problems]
@@ -111,12 +120,25 @@ def _payload(job: ExportedJob) -> bytes:
     if job.payload_masked:
         raise BadInput([FieldProblem("payload", 'is masked: put the secrets back and set "payload_masked" to false')])
     if job.payload_base64 is not None:
+        if job.payload is not UNSET and bytes(job.payload) != b"null":
+            raise BadInput([FieldProblem("payload", 'cannot be combined with "payload_base64": remove one of them')])
         return job.payload_base64
     if job.payload is UNSET:
         raise BadInput([FieldProblem("payload", 'is missing: export "JSON Lines with payloads"')])
     if len(job.payload) <= limits.MAX_PAYLOAD_BYTES:  # `new_job` refuses a larger one
         check_json_depth(bytes(job.payload), "payload")
     return bytes(job.payload)
+
+
+def _has_masked_secret(job: NewJob) -> bool:
+    """Returns whether the mask stands where an export puts it. In other places it is ordinary text."""
+    if MASK.encode() not in job.payload:
+        return False
+    # Masking again removes the marker only from the places of secrets.
+    marker = uuid.uuid4().hex.encode()
+    marked = job.payload.replace(MASK.encode(), marker)
+    masked = shown(marked, job.content_type)
+    return (masked.json or base64.b64decode(masked.base64 or "")).count(marker) < marked.count(marker)
 
 
 def _ms(seconds: float | None) -> int | None:

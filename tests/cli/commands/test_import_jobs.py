@@ -2,22 +2,32 @@
 
 import json
 from datetime import UTC, datetime
+from typing import get_args
 from uuid import uuid4
 
 import pytest
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge.features.batches.producer import create_batch
+from leaseforge.features.search.counts import count_jobs
+from leaseforge.model.jobs import JobState, WaitReason
 from leaseforge.model.query import parse_query
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_cli.exit_codes import ExitCode
 from leaseforge_console.jobs.export_file import Format, write_file
 from leaseforge_control.jobs.exported_job import imported_id
-from tests.cli.conftest import add
+from tests.cli.conftest import add, use_token
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import HOUR_MS, start, start_children, suspend
 
 pytestmark = pytest.mark.usefixtures("api")
+LATER = "2035-01-01T00:00:00Z"
+SCHEDULED = "1 job scheduled, the last for 2035-01-01 00:00 UTC\n"
 KEPT = [
     "queue",
     "type",
@@ -39,7 +49,7 @@ async def export(redis_url, queue):
         return False
 
     async with connect(redis_url) as store:
-        query = parse_query(f"queue:{queue}")
+        query = parse_query(f"queue:{queue}").narrow(state=JobState)
         chunks = write_file(store, query, format=Format.JSONL, with_content=True, has_ended=has_ended)
         return b"".join([chunk async for chunk in chunks])
 
@@ -67,7 +77,7 @@ async def test_an_export_comes_back_once_with_its_options(run, api, api_store, t
 
     first, again = run("jobs", "import", str(tmp_path / "saved.jsonl")), run("jobs", "import", "-", stdin=content)
 
-    assert (first.code, first.out, first.err) == (0, "imported 4 of 4 jobs\n", "")
+    assert (first.code, first.out, first.err) == (0, "imported 4 of 4 jobs\n", SCHEDULED)
     assert (again.code, again.out) == (0, "imported 0 of 4 jobs; 4 imported before\n")
     for job in jobs:
         old, new = api_store.run(get_job(job.id)), api_store.run(get_job(imported_id(job.id)))
@@ -91,6 +101,12 @@ def test_a_job_that_is_gone_is_not_imported_again(run):
     ("bad", "message"),
     [
         (line(payload_masked=True), "line 3: payload: is masked"),
+        (line(payload={"password": "[masked]"}), "line 3: payload: still has [masked]"),
+        (
+            line(payload=None, payload_base64="cGFzc3dvcmQ9W21hc2tlZF0=", content_type="text/plain"),
+            "still has [masked]",
+        ),
+        (line(payload_base64="AA=="), "line 3: payload: cannot be combined"),
         (line().replace(', "payload": 1', ""), "line 3: payload: is missing"),
         (line(timeout_seconds=0), "line 3: timeout_seconds: "),
         (line(priority="high"), "$.priority"),
@@ -98,7 +114,7 @@ def test_a_job_that_is_gone_is_not_imported_again(run):
         (line()[:30], "line 3: not an exported job"),
         (line(payload="deep").replace('"deep"', "[" * 100_000 + "]" * 100_000), "nested deeper than 64"),
     ],
-    ids=["masked", "no payload", "option", "type", "id", "cut off", "deep"],
+    ids=["masked", "mask", "mask in text", "two payloads", "no payload", "option", "type", "id", "cut off", "deep"],
 )
 def test_one_bad_line_stops_the_import_and_is_named(run, bad, message):
     good_id = str(uuid4())
@@ -134,3 +150,134 @@ def test_jobs_that_are_left_out_are_named_by_their_lines(run, api_store):
         "line 1003: warning: the export is incomplete and ends here",
         f"line 1002: not imported: the unfinished job {holder} has its unique key",
     ]
+
+
+def import_lines(run, *lines):
+    return run("jobs", "import", "-", stdin="".join(lines).encode())
+
+
+def fill_with_every_state(queue):
+    """Returns the ids of jobs by what they do."""
+    ids = {}
+    for kind in (StepKind.SLEEP, StepKind.SIGNAL, StepKind.APPROVAL):
+        suspend(queue, job := start(queue), kind)
+        ids[kind.value] = job.id
+    start_children(queue, job := start(queue), ["cli.children"])
+    ids["children"] = job.id
+    queue.settle(job := start(queue), Outcome.COMPLETE)
+    ids["completed"] = job.id
+    queue.settle(job := start(queue), Outcome.FAIL, max_attempts=1)
+    ids["dead"] = job.id
+    queue.settle(job := start(queue), Outcome.SNOOZE, delay_ms=HOUR_MS)
+    ids["snoozed"] = job.id
+    queue.settle(job := start(queue, backoff_base_ms=HOUR_MS, backoff_cap_ms=HOUR_MS), Outcome.FAIL, delay_ms=HOUR_MS)
+    ids["retrying"] = job.id
+    ids["running"] = start(queue, key="acme", key_limit=1).id
+    ids["key"] = queue.add(key="acme", key_limit=1)
+    assert not queue.claim()
+    then = new_job("report", queue=queue.name)
+    ids["batch"] = queue.run(create_batch([new_job("a", queue="cli.children")], then, within_ms=HOUR_MS)).id
+    for name in ("scheduled", "cancelled", "deleted"):
+        ids[name] = queue.add(delay_ms=HOUR_MS)
+    queue.run(cancel_job(ids["cancelled"], action_id="test"))
+    queue.run(delete_job(ids["deleted"]))
+    return ids | {"ready": queue.add()}
+
+
+async def test_a_job_keeps_its_time_to_start_but_not_the_deadline_of_its_wait(run, api):
+    with LiveQueue(api.redis_url, "cli.states") as queue:
+        ids = fill_with_every_state(queue)
+        old = {name: queue.run(get_job(job_id, with_deleted=True)) for name, job_id in ids.items()}
+
+        ran = run("jobs", "import", "-", stdin=await export(api.redis_url, queue.name))
+
+        due = {name: queue.job(imported_id(job_id)).due_at for name, job_id in ids.items()}
+    assert {job.state for job in old.values()} == set(JobState)
+    assert {job.waits_for for job in old.values()} == {None, *get_args(WaitReason)}
+    assert {name: time for name, time in due.items() if time} == {
+        name: old[name].due_at or old[name].scheduled_at
+        for name in ("snoozed", "retrying", "scheduled", "cancelled", "deleted")
+    }
+    warning, summary = ran.err.splitlines()
+    assert warning.endswith("warning: the job does not wait for its batch any more")
+    assert summary.startswith("5 jobs scheduled")
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "message"),
+    [
+        ({"state": "scheduled", "attempts": 1, "due_at": LATER}, "ready", "due_at may be the deadline of a wait"),
+        ({"state": "scheduled", "key": "acme", "due_at": LATER}, "ready", "due_at may be the deadline of a wait"),
+        ({"state": "scheduled", "attempts": 1, "due_at": LATER, "waits_for": None}, "scheduled", SCHEDULED),
+        ({"state": "scheduled", "key": "acme", "due_at": LATER, "scheduled_at": LATER}, "scheduled", SCHEDULED),
+        ({"state": "scheduled", "waits_for": "signal", "due_at": LATER}, "scheduled", SCHEDULED),
+        ({"scheduled_at": LATER}, "ready", "line 1: warning: scheduled_at is ignored"),
+        ({"expires_at": "2020-01-01T00:00:00Z"}, "ready", "line 1: warning: the job has expired"),
+        (
+            {"Priority": 1},
+            "ready",
+            "the unknown field 'Priority' is ignored; did you mean 'priority'?",
+        ),
+        ({"delay_seconds": 5}, "ready", "line 1: warning: the unknown field 'delay_seconds' is ignored"),
+        ({"payload": {"note": "[masked]", "password": "x"}}, "ready", ""),
+    ],
+)
+def test_older_and_edited_lines_say_what_happens(run, api_store, fields, state, message):
+    old_id = str(uuid4())
+
+    ran = import_lines(run, line(id=old_id, **fields))
+
+    assert (ran.code, api_store.run(get_job(imported_id(old_id))).state) == (0, state)
+    assert message in ran.err
+
+
+def test_a_repeated_warning_is_counted(run):
+    ran = import_lines(run, *(line(note=1) for _ in range(23)))
+
+    assert ran.err.splitlines()[20:] == ["3 more lines: warning: the unknown field 'note' is ignored"]
+
+
+@pytest.mark.parametrize("edit", [{"queue": "cli.other"}, {"payload": 2}, {"due_at": LATER}, {"priority": 1}])
+@pytest.mark.parametrize("in_one_file", [True, False])
+def test_an_edited_line_with_a_used_id_is_refused_by_its_number(run, api_store, edit, in_one_file):
+    old_id = str(uuid4())
+    if not in_one_file:
+        import_lines(run, line(id=old_id))
+
+    ran = import_lines(run, line(id=old_id), line(id=old_id, **edit), line(id=old_id))
+
+    assert ran.code == ExitCode.CONFLICT
+    [message] = ran.err.splitlines()
+    assert message.startswith("line 2: not imported: ")
+    assert f"differs in {next(iter(edit))};" in message
+    assert api_store.run(count_jobs(parse_query(f"id:{imported_id(old_id)}"))).total == 1
+
+
+def test_a_wrong_queue_can_be_corrected_after_deleting_the_job(run, api_store):
+    old_id = str(uuid4())
+    import_lines(run, line(id=old_id))
+    run("jobs", "delete", "--yes", imported_id(old_id))
+
+    assert import_lines(run, line(id=old_id, queue="cli.other")).code == 0
+    assert api_store.run(get_job(imported_id(old_id))).queue == "cli.other"
+
+
+def test_indented_json_is_the_same_job(run, api_store):
+    text = line(payload={"to": ["a"], "cc": {"b": "}"}})
+    indented = json.dumps(json.loads(text), indent=2) + "\n"
+
+    ran = import_lines(run, indented, text, '{\n  "id": 7\n}\n')
+    assert ran.err.startswith(f"line {indented.count(chr(10)) + 2}: not an exported job")
+    assert import_lines(run, indented, text).out == "imported 1 of 2 jobs; 1 imported before\n"
+
+
+def test_a_limited_token_gets_advice_that_helps_and_learns_nothing(run, api, monkeypatch):
+    old_id = str(uuid4())
+    import_lines(run, line(id=old_id, queue="cli.other"))
+    use_token(api, monkeypatch, "jobs:enqueue", queues=["cli.import"])
+
+    refused, guessed = import_lines(run, line(queue="cli.other")), import_lines(run, line(id=old_id, payload=2))
+
+    assert refused.code == ExitCode.NOT_PERMITTED
+    assert refused.err.rstrip().endswith("use a token that may enqueue these jobs, or remove their lines")
+    assert guessed.err == "line 1: not imported: another user imported a job with this id\n"

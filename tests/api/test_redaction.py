@@ -7,6 +7,7 @@ from leaseforge.model.validation import new_job
 from tests.api.bulk.test_operations import limited
 from tests.api.support import evaluate_incidents, report_worker
 
+LATER = "2031-01-01T00:00:00.000Z"
 SCHEDULE = {"cron": "0 8 * * *", "job": {"type": "digest", "payload": {"to": "ada"}}}
 
 
@@ -54,3 +55,26 @@ async def test_a_change_answers_with_details_only_to_readers(
         fields = response.json() | {f"job.{name}": value for name, value in response.json().get("job", {}).items()}
         assert fields[kept]
         assert [name for name in hidden if fields.get(name)] == (hidden if read in permissions else [])
+        assert (hidden[0] in fields.get("hidden_fields", ())) is (read not in permissions)
+
+
+@pytest.mark.parametrize(
+    ("request_line", "body", "permissions", "field", "value"),
+    [
+        ("PUT /api/schedules/daily", {"cron": "0 9 * * *"}, "schedules:write jobs:enqueue", "cron", "0 9 * * *"),
+        ("POST /api/incidents/{}/assign", {"assignee": "operator"}, "incidents:write", "assignee", "operator"),
+        ("POST /api/jobs/{job}/reprioritise", {"priority": 7}, "jobs:write", "priority", 7),
+        ("POST /api/jobs/{job}/reschedule", {"at": LATER}, "jobs:write", "due_at", LATER),
+        ("PATCH /api/users/producer", {"ends_at": LATER}, "users:write jobs:enqueue jobs:read_own", "ends_at", LATER),
+    ],
+)
+async def test_a_change_answers_with_the_fields_that_were_sent(
+    client, store, admin, incident_id, request_line, body, permissions, field, value
+):
+    job = await store.run(enqueue_job(new_job("echo", {}, queue="mail")))
+    method, path = request_line.format(incident_id, job=job.id).split()
+
+    response = await client.request(method, path, json=body, headers=await limited(client, admin, *permissions.split()))
+
+    assert response.json().get(field) == value, response.text
+    assert field not in response.json()["hidden_fields"]

@@ -3,11 +3,11 @@
 from litestar import Router, delete, get, post, put
 from litestar.di import NamedDependency
 from litestar.params import FromPath, JSONBody
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep
-from leaseforge_api.field_types import Instant, instant_or_none
+from leaseforge_api.field_types import HiddenFields, Instant, instant_or_none
 from leaseforge_api.jobs.requests import ActionRequest
 from leaseforge_api.paging import PageResponse
 from leaseforge_api.redaction import redact
@@ -35,6 +35,7 @@ class AlertRuleResponse(Struct, frozen=True):
     filter: AlertFilter
     sent_at: Instant | None
     error: str | None
+    hidden_fields: HiddenFields | UnsetType = UNSET
 
 
 class AlertTestResponse(Struct, frozen=True):
@@ -60,7 +61,8 @@ async def save(
 ) -> AlertRuleResponse:
     """Creates or replaces a rule. A new URL also gets the incidents that are already open."""
     response = _response(await actions.save_rule(context, alert_sender, alert, data.url, data.filter))
-    return redact(response, context.identity, Permission.SYSTEM_READ, keep=("name", "filter"))
+    keep = ("name", "filter", "service") if data.url else ("name", "filter")
+    return redact(response, context.identity, Permission.SYSTEM_READ, keep=keep)
 
 
 @post("/{alert:str}/test", summary="Test an alert rule", **performs(catalog.ALERT_TEST))

@@ -64,11 +64,12 @@ async def assign(
     incident_id: FromPath[str], context: ActionCtx, users: UsersDep, data: JSONBody[AssignRequest]
 ) -> IncidentResponse:
     """Names the user who handles the incident."""
-    return _changed(context, await actions.assign(context, users, incident_id, data.assignee))
+    return _changed(context, await actions.assign(context, users, incident_id, data.assignee), "assignee")
 
 
-def _changed(context: ActionContext, record: IncidentRecord) -> IncidentResponse:
-    return redact(incident_response(record), context.identity, Permission.SYSTEM_READ, keep=("id", "muted_until"))
+def _changed(context: ActionContext, record: IncidentRecord, *sent: str) -> IncidentResponse:
+    keep = ("id", "muted_until", *sent)
+    return redact(incident_response(record), context.identity, Permission.SYSTEM_READ, keep=keep)
 
 
 incidents_router = Router("/", route_handlers=[index, acknowledge, mute, unmute, assign], tags=["incidents"])

@@ -16,6 +16,9 @@ from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.jobs.schemas import JobResponse, changed_job_response
 from leaseforge_control.actions.context import ActionContext
 
+_SENT_FIELDS = {"reprioritise": ("priority",), "reschedule": ("scheduled_at", "due_at")}
+"""The fields that an action sets from its request. The response has them even if the caller may not read the job."""
+
 
 @dataclass(frozen=True, slots=True)
 class JobAction:
@@ -44,9 +47,8 @@ class JobAction:
         identity, store = self.context.identity, self.context.store
         before = await self.run(name, action)
         try:
-            return await changed_job_response(
-                identity, await store.run(get_job(self.id, queue=before.queue)), before=before
-            )
+            job = await store.run(get_job(self.id, queue=before.queue))
+            return await changed_job_response(identity, job, before=before, sent=_SENT_FIELDS.get(name, ()))
         except JobNotFound:
             return structs.replace(await changed_job_response(identity, before, before=before), status="gone")
 

@@ -1,5 +1,6 @@
 """Response types for jobs."""
 
+from collections.abc import Collection
 from typing import Any
 
 from msgspec import UNSET, Raw, Struct, UnsetType, structs
@@ -10,6 +11,7 @@ from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import Attempt, Deletion, Job, JobState, LogLine, Members, NewJob, Parent, WaitReason
 from leaseforge_api import compat
 from leaseforge_api.field_types import HiddenFields, Instant, JobStatus, instant, instant_of, instant_or_none, seconds
+from leaseforge_api.redaction import hide_fields
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import can_view, limit_job, may_read_payload
 from leaseforge_auth.access.permissions import Permission
@@ -208,13 +210,13 @@ def listed_job_response(identity: Identity, job: Job) -> JobResponse:
     return job_response(limit_job(identity, job), with_payload=False, in_list=True)
 
 
-async def changed_job_response(identity: Identity, job: Job, *, before: Job) -> JobResponse:
+async def changed_job_response(identity: Identity, job: Job, *, before: Job, sent: Collection[str] = ()) -> JobResponse:
     """Builds the response to an action. The permission for the action does not include reading the job."""
     if can_view(identity, job):
         return await job_response_for(identity, job)
     if _LISTED_FOR.get(before.state) in identity.permissions:
         return listed_job_response(identity, job)
-    return replace(_NEVER_RUN, id=job.id, status=job.state, queue="", type="", priority=0, tags=[])
+    return hide_fields(listed_job_response(identity, job), keep=("id", "status", *sent))
 
 
 def log_line_response(line: LogLine) -> LogLineResponse:

@@ -19,7 +19,7 @@ from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, StoreDe
 from leaseforge_api.field_types import instant
 from leaseforge_api.jobs.requests import ActionRequest, job_from
 from leaseforge_api.paging import PageResponse, QueueFilter
-from leaseforge_api.redaction import redact
+from leaseforge_api.redaction import redact, sent_fields
 from leaseforge_api.schedules.schemas import (
     PauseScheduleRequest,
     RunResponse,
@@ -87,7 +87,7 @@ async def save(schedule: FromPath[str], data: JSONBody[ScheduleRequest], context
     with api_field_names():
         when = data.to_schedule()
         info = await actions.save_schedule(context, schedule, await _job_to_save(context, schedule, data), when)
-    return await _shown(context.identity, info)
+    return await _shown(context.identity, info, *sent_fields(data), "description", "next_runs")
 
 
 @post("/schedules/{schedule:str}/pause", summary="Pause a schedule", **performs(catalog.SCHEDULE_PAUSE))
@@ -155,10 +155,11 @@ def _action_id(context: ActionContext, key: str | None) -> str | None:
     return uuid.uuid5(uuid.NAMESPACE_OID, f"{context.identity.username}\0{key}").hex if key else None
 
 
-async def _shown(identity: Identity, info: ScheduleInfo) -> ScheduleResponse:
+async def _shown(identity: Identity, info: ScheduleInfo, *sent: str) -> ScheduleResponse:
     with_payload = identity.can(Permission.PAYLOADS_READ, info.queue)
     response = await run_sized(len(info.job.payload), schedule_response, info, with_payload=with_payload)
-    return redact(response, identity, Permission.SCHEDULES_READ, keep=("name", "queue", "paused", "paused_until"))
+    keep = ("name", "queue", "paused", "paused_until", *sent)
+    return redact(response, identity, Permission.SCHEDULES_READ, keep=keep)
 
 
 schedules_router = Router(

@@ -9,7 +9,7 @@ from msgspec import UNSET
 from leaseforge_api.action_access import performs
 from leaseforge_api.dependencies import ActionCtx, PageDep, SessionsDep, UsersDep
 from leaseforge_api.paging import PageResponse
-from leaseforge_api.redaction import redact
+from leaseforge_api.redaction import redact, sent_fields
 from leaseforge_api.users.schemas import Account, Session, UserChangeRequest, UserRequest, account, session
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -64,7 +64,7 @@ async def change(
         queues=data.queues,
     )
     response = account(await users.show(username))
-    return redact(response, context.identity, Permission.USERS_READ, keep=("username", "disabled"))
+    return redact(response, context.identity, Permission.USERS_READ, keep=("username", "disabled", *sent_fields(data)))
 
 
 @delete("/{username:str}", summary="Delete a user", **performs(catalog.USER_DELETE, status_code=204))

@@ -66,7 +66,8 @@ async def _compare(context: ActionContext, job: NewJob, earlier: Job | NewJob) -
         return ImportResult(job.id, ResultCode.DUPLICATE, "another user imported a job with this id")
     size = len(job.payload) + len(earlier.payload or b"")
     if names := await run_sized(size, _find_differences, job, earlier, compare_secrets=is_own):
-        detail = f"it has the id of the job {job.id}, but differs in {', '.join(names)}; {_ADVICE}"
+        advice = "check that job's start time" if names == ["due_at"] else _ADVICE
+        detail = f"it has the id of the job {job.id}, but differs in {', '.join(names)}; {advice}"
         return ImportResult(job.id, ResultCode.REFUSED, detail)
     return ImportResult(job.id, ResultCode.DUPLICATE)
 

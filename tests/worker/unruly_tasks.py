@@ -2,9 +2,11 @@
 
 import asyncio
 import inspect
+import logging
 import multiprocessing
 import os
 import sys
+import threading
 import time
 from datetime import datetime, tzinfo
 
@@ -136,6 +138,24 @@ def never_looks(ctx):
     except Interrupted as error:
         print(f"{ctx.job.type} cleaned up after {error.reason}")
         raise
+
+
+LOCK = threading.Lock()
+LOGGER = logging.Logger("shared")
+LOGGER.addHandler(logging.FileHandler(os.devnull, delay=True))
+
+
+@unruly(None, modes=("def",))
+def healthy_with_shared_objects(ctx):
+    with LOCK:
+        LOGGER.warning("text")
+
+
+@unruly("timeout", modes=("def",), timeout=0.05)
+def times_out_in_shared_objects(ctx):
+    while True:
+        healthy_with_shared_objects(ctx)
+        time.sleep(0.001)
 
 
 @unruly("timeout", modes=("def", "isolated"), timeout=0.05)

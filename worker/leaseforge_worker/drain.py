@@ -1,7 +1,6 @@
 """Drains a worker that was asked to stop: finishes its running jobs and gives back the others."""
 
 import asyncio
-import math
 import time
 from collections.abc import Callable
 
@@ -11,6 +10,7 @@ from leaseforge.observability import log_events
 from leaseforge_worker.job_runner import JobRunner
 from leaseforge_worker.jobs.job import Stop
 from leaseforge_worker.loops.follow_up_forwarder import FollowUpForwarder
+from leaseforge_worker.running.recycling import Predecessor
 from leaseforge_worker.running.stopping import SHORT_GRACE_S
 from leaseforge_worker.runtime.periodic import end_tasks
 
@@ -22,6 +22,7 @@ that need longer, when their leases end."""
 _CLAIM_TIMEOUT_S = 0.5
 """Time to wait for the answer to a claim that was sent before the drain."""
 _POLL_S = 0.01
+_FINISH_POLL_S = 0.05
 
 
 async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None], forwarder: FollowUpForwarder) -> None:
@@ -54,9 +55,18 @@ async def drain(jobs: JobRunner, *, timeout_s: float, waits: asyncio.Task[None],
     log.info(log_events.WORKER_DRAINED, took_s=took_s, given_back=given_back, unsettled=jobs.unsettled)
 
 
-async def wait_for_jobs_with_timeout(jobs: JobRunner, *, unless: Callable[[], bool]) -> None:
-    """Lets the running jobs that have a timeout finish. Otherwise recycling could stop a long job again and again."""
-    await _wait_until(lambda: unless() or not any(job.deadline for job in jobs.slots.running), math.inf)
+async def finish_jobs(jobs: JobRunner, *, report: Callable[[Predecessor], None], unless: Callable[[], bool]) -> None:
+    """Lets the running jobs of a recycled process finish, however long they take. Reports each freed slot."""
+    slots, reported = jobs.slots, None
+    while not unless():
+        slots.give_back_waiting()
+        if len(slots.running) != reported:
+            reported = len(slots.running)
+            oldest = min(slots.running, key=lambda job: job.claimed_at, default=None)
+            report(Predecessor(reported, {} if oldest is None else oldest.log_fields))
+        if not slots.running and not jobs.unsettled:
+            return
+        await asyncio.sleep(_FINISH_POLL_S)
 
 
 async def _stop_running(jobs: JobRunner) -> int:

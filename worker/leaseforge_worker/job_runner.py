@@ -23,7 +23,7 @@ from leaseforge_worker.loops.progress_reporter import ProgressReporter
 from leaseforge_worker.loops.step_sender import StepSender
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.recycling import RecyclingLimits
+from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
 
@@ -67,9 +67,11 @@ class JobRunner:
             renew_soon=renew_soon,
             give_back=self._give_back,
         )
-        limits = None
+        self.recycler: Recycler | None = None
         if settings.is_recycled:
-            limits = RecyclingLimits(max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb, recycle=recycle)
+            self.recycler = Recycler(
+                self.slots, max_jobs=settings.max_jobs, max_memory_mb=settings.max_memory_mb, recycle=recycle
+            )
         self._steps = StepSender(
             store=store,
             stop_cancelled=self.stop_cancelled,
@@ -84,7 +86,7 @@ class JobRunner:
             slots=self.slots,
             settlements=self._settlements,
             release=settings.release,
-            limits=limits,
+            recycler=self.recycler,
             slots_exhausted=slots_exhausted,
             monitor=monitor,
             stop_timeout_s=settings.stop_timeout_s,

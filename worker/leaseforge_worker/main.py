@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from types import FrameType
 
 import structlog
@@ -45,14 +46,21 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
     gc.freeze()  # imported modules stay until the end, and each scan of them would delay jobs by tens of milliseconds
     try:
         asyncio.set_event_loop(own.loop)
-        began = parent.report_started if parent else lambda: None
-        beat = parent.beat if parent else lambda _is_working: None
         traces = None
         if recording is not None:
             from leaseforge_worker.jobs.tracing import JobTraces  # needs OpenTelemetry
 
             traces = JobTraces(recording, run_id)
-        worker = BaseWorker(settings, tasks, run_id=run_id, began=began, beat=beat, frozen=_exit_frozen, traces=traces)
+        create_worker = partial(BaseWorker, settings, tasks, run_id=run_id, frozen=_exit_frozen, traces=traces)
+        if parent is None:
+            worker = create_worker()
+        else:
+            worker = create_worker(
+                began=parent.report_started,
+                beat=parent.beat,
+                report_jobs=parent.report_jobs,
+                watch_predecessor=parent.watch_predecessor,
+            )
         with _stopping_signals(worker.ask_to_stop, lambda: parent is not None and not parent.is_closed):
             if parent is not None:
                 parent.stop_on_exit(worker.ask_to_stop)

@@ -11,6 +11,7 @@ from leaseforge.features.workers.crashes import InterruptedJob
 from leaseforge.features.workers.leases import ReportedJobLease
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
 from leaseforge.model.jobs import JobState
+from leaseforge.observability import log_events
 from leaseforge_console.filters import size
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery
 from leaseforge_control.live.snapshot import ALL_QUEUES, Snapshot
@@ -86,6 +87,8 @@ class Worker:
         status = self.info.exit_status
         if status is None:
             return "Cause unknown: see the container's log. It may still run without a connection to Redis."
+        if log_events.PROCESS_KILLED in self.info.last_log:
+            return "Killed by its parent process, because it stopped responding."
         if status == 128 + signal.SIGKILL:
             return f"Killed by SIGKILL, possibly out of memory. It last reported {size(self.info.rss_bytes)}."
         try:

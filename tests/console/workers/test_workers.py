@@ -79,6 +79,12 @@ def test_queues_that_would_be_left_alone_are_named() -> None:
     assert page_of(info=info, others=(sample.worker("mail", id="w2"),)).sole_queues == [("media", 0)]
 
 
+def test_a_kill_by_the_parent_does_not_blame_memory() -> None:
+    info = sample.worker("mail", exit_status=137, last_log="process_killed: no heartbeat for 40 s")
+
+    assert page_of(info=info).cause == "Killed by its parent process, because it stopped responding."
+
+
 @pytest.mark.parametrize(("status", "cause"), [(3, "Exited with status 3"), (137, "out of memory"), (139, "SIGSEGV")])
 async def test_crash_shows_cause_and_jobs_until_dismissed(
     operator: Visitor, store: Store, status: int, cause: str

@@ -74,6 +74,18 @@ def logs() -> Iterator[list[dict[str, object]]]:
         yield captured  # type: ignore[misc]  # structlog's own type for the same dictionaries
 
 
+@pytest.fixture
+def crashes(monkeypatch):
+    """The ends that the parent records for the console."""
+    ends = []
+
+    async def record(_supervisor, end):
+        ends.append(end)
+
+    monkeypatch.setattr(ProcessSupervisor, "_record_crash", record)
+    return ends
+
+
 def of(logs: list[dict[str, object]], event: str) -> list[dict[str, object]]:
     return [line for line in logs if line["event"] == event]
 
@@ -233,7 +245,7 @@ async def test_the_parent_is_ready_while_every_process_runs(parent: Callable[...
     assert await running == 0
 
 
-async def test_a_frozen_process_is_not_ready_and_a_silent_one_is_replaced(parent, logs, tmp_path, monkeypatch):
+async def test_a_frozen_process_is_not_ready_and_a_silent_one_is_replaced(parent, logs, crashes, tmp_path, monkeypatch):
     monkeypatch.setattr(supervisor, "TICK_S", 0.01)
     monkeypatch.setattr(supervisor, "BLOCKED_S", 0.0)
     one = parent(f"""
@@ -253,3 +265,64 @@ signal.pause()
     await eventually(lambda: of(logs, "process_killed") and one.health().accepts_work, within_s=60)
     one.ask_to_stop()
     await run
+    assert [end.last_log.partition(":")[0] for end in crashes] == ["process_killed"]
+
+
+RECYCLES = """
+import time
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+if life == 1:
+    began()
+    parent.sendall(b'\\x03{"busy_slots": 1}\\n')
+    while not os.path.exists("end"):
+        time.sleep(0.01)
+    os._exit(int(open("end").read() or 9))
+if os.path.exists("port in use") and not os.path.exists("end"):
+    sys.exit(7)
+began()
+with open("received", "wb", buffering=0) as received:
+    while True:
+        received.write(parent.recv(100))
+"""
+
+
+def received():
+    return Path("received").read_text().splitlines() if Path("received").exists() else []
+
+
+@pytest.mark.parametrize("status", [76, 9])
+async def test_a_replacement_starts_at_once_and_learns_when_its_predecessor_ends(parent, logs, crashes, status):
+    workers = parent(RECYCLES)
+    running = asyncio.create_task(workers.run())
+    await eventually(lambda: set(received()) == {'{"busy_slots": 1}'} and workers.health().accepts_work)
+
+    Path("status").write_text(str(status))
+    Path("status").rename("end")
+
+    await eventually(lambda: received()[-1] == "null")
+    workers.ask_to_stop()
+    assert (await running, lives()) == (0, 2)
+    assert [end.status for end in crashes] == ([] if status == 76 else [9])
+
+
+async def test_a_stop_reaches_the_predecessor(parent):
+    workers = parent(RECYCLES)
+    running = asyncio.create_task(workers.run())
+    await eventually(received)
+
+    workers.ask_to_stop()
+
+    assert await running == 0
+
+
+async def test_a_replacement_that_cannot_start_beside_its_predecessor_is_tried_again(parent):
+    Path("port in use").touch()
+    workers = parent(RECYCLES)
+    running = asyncio.create_task(workers.run())
+    await eventually(lambda: lives() > supervisor.MAX_FAILED_STARTS + 1)
+
+    Path("end").touch()
+
+    await eventually(lambda: received()[-1:] == ["null"])
+    workers.ask_to_stop()
+    assert await running == 0

@@ -7,17 +7,27 @@ import socket
 import threading
 from collections.abc import Callable
 
+import msgspec
+
 from leaseforge.observability.logging import warning_listeners
+from leaseforge_worker.running.recycling import Predecessor
 
 WORKING = b"\x01"
 BLOCKED = b"\x02"
-"""The heartbeats of a child: its event loop works, or is blocked. Log lines never contain these bytes."""
+"""The heartbeats of a child: its event loop works, or is blocked."""
+RECYCLING = b"\x03"
+"""Starts a line with the Predecessor of a recycled child, as JSON. The parent passes the JSON to the replacement."""
+NO_PREDECESSOR = b"null"
+
+_decode_predecessor = msgspec.json.Decoder(Predecessor | None).decode
 
 
 class ParentChannel:
     """The child's end of a socket pair with its parent process.
 
-    The child sends one byte when it starts to claim jobs, then a heartbeat each second. The parent sends nothing.
+    The child sends one byte when it starts to claim jobs, then a heartbeat each second. The parent sends only
+    lines about the child's predecessor.
+
     When the parent exits or is killed, the socket closes: the worker then drains and exits.
     A process that still loads its tasks exits at once.
     """
@@ -29,8 +39,13 @@ class ParentChannel:
         self._lock = threading.Lock()
         self._stop: Callable[[], None] | None = None
         self._sends_stack = False
+        self._unread = b""
+        self._predecessor: Predecessor | None = None
+        self._on_predecessor: Callable[[Predecessor | None], None] = lambda _predecessor: None
         self.is_closed = False
         """True if the parent has exited."""
+        with contextlib.suppress(OSError):  # the first line is there before the process starts
+            self._receive(socket.MSG_DONTWAIT)
         threading.Thread(target=self._wait_for_parent_exit, name="parent", daemon=True).start()
 
     def stop_on_exit(self, stop: Callable[[], None]) -> None:
@@ -54,8 +69,28 @@ class ParentChannel:
         """Tells the parent that this process is alive, and whether its event loop works."""
         self._send(WORKING if is_working else BLOCKED)
 
+    def report_jobs(self, jobs: Predecessor) -> None:
+        """Tells the parent which jobs this recycled process still runs. The first call starts the replacement."""
+        self._send(RECYCLING + msgspec.json.encode(jobs) + b"\n")
+
+    def watch_predecessor(self, listener: Callable[[Predecessor | None], None]) -> None:
+        """Calls `listener` now, and from another thread after each change. None: there is no predecessor."""
+        with self._lock:
+            self._on_predecessor = listener
+            listener(self._predecessor)
+
+    def _receive(self, flags: int = 0) -> bool:
+        """Reads from the parent. Returns False if it has exited."""
+        data = self._socket.recv(4096, flags)
+        *lines, self._unread = (self._unread + data).split(b"\n")
+        with self._lock:
+            for line in lines:
+                self._predecessor = _decode_predecessor(line)
+                self._on_predecessor(self._predecessor)
+        return bool(data)
+
     def _send_line(self, line: str) -> None:
-        self._send(f"{line}\n".encode(errors="replace"))
+        self._send(f"{line}\n".encode(errors="replace").translate(None, WORKING + BLOCKED + RECYCLING))
 
     def _send(self, data: bytes) -> None:
         with contextlib.suppress(OSError):  # a parent that does not read must not block the worker
@@ -63,7 +98,7 @@ class ParentChannel:
 
     def _wait_for_parent_exit(self) -> None:
         with contextlib.suppress(OSError):
-            while self._socket.recv(1):
+            while self._receive():
                 pass
         with self._lock:
             if self._sends_stack:

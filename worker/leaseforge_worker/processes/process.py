@@ -1,6 +1,7 @@
 """One child process, as its parent sees it."""
 
 import asyncio
+import re
 import signal
 import socket
 import time
@@ -12,7 +13,7 @@ from enum import StrEnum
 from leaseforge.features.workers.crashes import MAX_LOG_BYTES
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge_worker.loops.watchdog import BLOCKED_S
-from leaseforge_worker.processes.parent_link import BLOCKED, WORKING
+from leaseforge_worker.processes.parent_link import BLOCKED, RECYCLING, WORKING
 from leaseforge_worker.processes.signals import signal_child
 
 FIRST_RESTART_DELAY_S = 0.5
@@ -20,6 +21,7 @@ MAX_RESTART_DELAY_S = 10.0
 STABLE_AFTER_S = 30.0
 """After a process ran this long, the restart delay begins at its first value again."""
 _LAST_MESSAGE_TIMEOUT_S = 1.0
+_RECYCLING_LINE = re.compile(RECYCLING + rb"(.*)\n")
 
 
 class ProcessState(StrEnum):
@@ -69,8 +71,9 @@ class WorkerProcess:
     """Starts one child process, as often as needed, and sends it signals.
 
     `command` returns the command line for the descriptor of the child's socket (see ParentChannel). The child writes to
-    the parent's stdout and stderr. `on_started` is called each time a worker starts to claim jobs. A child with its own
-    session does not get the signal of Ctrl-C in a terminal.
+    the parent's stdout and stderr. `on_started` is called each time a worker starts to claim jobs.
+    `on_recycling` gets each report of a recycled worker.
+    A child with its own session does not get the signal of Ctrl-C in a terminal.
     """
 
     def __init__(
@@ -81,6 +84,7 @@ class WorkerProcess:
         environment: Mapping[str, str] | None = None,
         has_own_session: bool = False,
         on_started: Callable[[], None] = lambda: None,
+        on_recycling: Callable[[bytes], None] = lambda _report: None,
     ) -> None:
         self.number = number
         self.starts = 0
@@ -95,6 +99,10 @@ class WorkerProcess:
         self._environment = environment
         self._has_own_session = has_own_session
         self._on_started = on_started
+        self._on_recycling = on_recycling
+        self._predecessor = b""
+        self._writer: asyncio.StreamWriter | None = None
+        self._log_tail = bytearray()
         self._delays = restart_delays()
         self._process: asyncio.subprocess.Process | None = None
         self._ending: asyncio.subprocess.Process | None = None
@@ -127,7 +135,9 @@ class WorkerProcess:
         self.has_started = self._is_blocked = False
         self.silent_s = 0.0
         started_at = time.monotonic()
+        self._log_tail.clear()
         parent_socket, child_socket = socket.socketpair()
+        parent_socket.sendall(self._predecessor)
         with child_socket:
             try:
                 self._process = await asyncio.create_subprocess_exec(
@@ -143,8 +153,9 @@ class WorkerProcess:
         if self._last_signal is not None:  # it was sent while the process was being started
             self._signal(self._last_signal)
         reader, writer = await asyncio.open_connection(sock=parent_socket)
-        tail = bytearray()
-        listening = asyncio.create_task(self._listen(reader, tail))
+        self._writer = writer
+        writer.write(self._predecessor)  # it may have changed during the start
+        listening = asyncio.create_task(self._listen(reader))
         try:
             code = await self._process.wait()
             # The process may have reported its start just before it died.
@@ -153,9 +164,14 @@ class WorkerProcess:
             listening.cancel()
             writer.close()
         status = code if code >= 0 else 128 - code
-        return ProcessExit(
-            self._process.pid, status, self.has_started, time.monotonic() - started_at, tail.decode(errors="replace")
-        )
+        last_log = self._log_tail.decode(errors="replace")
+        return ProcessExit(self._process.pid, status, self.has_started, time.monotonic() - started_at, last_log)
+
+    def send_predecessor(self, report: bytes) -> None:
+        """Passes on a report of the process that this one replaces. Each later start gets the last report."""
+        self._predecessor = report + b"\n"
+        if self._writer is not None and not self._writer.is_closing():
+            self._writer.write(self._predecessor)
 
     def restart_delay_s(self, end: ProcessExit) -> float:
         """Returns the delay before the next start. It grows while the process keeps ending soon."""
@@ -188,9 +204,10 @@ class WorkerProcess:
             return False
         return True
 
-    def kill_current_run(self) -> None:
-        """Like `kill`, but the process may be started again."""
+    def kill_current_run(self, log_line: str) -> None:
+        """Like `kill`, but the process may be started again. `log_line` becomes the end of its last log."""
         if self._process is not None:
+            self._log_tail += f"{log_line}\n".encode()
             signal_child(self._process, signal.SIGKILL)
 
     def kill(self) -> None:
@@ -202,8 +219,9 @@ class WorkerProcess:
         if self._process is not None:
             signal_child(self._process, number)
 
-    async def _listen(self, reader: asyncio.StreamReader, tail: bytearray) -> None:
-        """Waits for the start, then keeps the end of the child's log in `tail`."""
+    async def _listen(self, reader: asyncio.StreamReader) -> None:
+        """Waits for the start, then reads heartbeats and reports, and keeps the end of the child's log."""
+        tail = self._log_tail
         with suppress(OSError):
             if await reader.read(1):
                 self.has_started = True
@@ -213,4 +231,7 @@ class WorkerProcess:
                 if WORKING in chunk or BLOCKED in chunk:
                     self._is_blocked = chunk.rfind(BLOCKED) > chunk.rfind(WORKING)
                 tail += chunk.translate(None, WORKING + BLOCKED)
+                while line := _RECYCLING_LINE.search(tail):
+                    self._on_recycling(bytes(line[1]))
+                    del tail[line.start() : line.end()]
                 del tail[:-MAX_LOG_BYTES]

@@ -4,7 +4,7 @@ import asyncio
 import signal
 import socket
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -21,6 +21,7 @@ from leaseforge.observability.logging import configure_logging
 from leaseforge.observability.metrics import process_metrics, render_metrics
 from leaseforge.store.async_store import connect
 from leaseforge_worker.loops.watchdog import BLOCKED_S, TICK_S
+from leaseforge_worker.processes.parent_link import NO_PREDECESSOR
 from leaseforge_worker.processes.process import ProcessExit, ProcessState, WorkerProcess
 from leaseforge_worker.processes.signals import SIGNALS, StopSignals
 from leaseforge_worker.settings import WorkerSettings
@@ -68,8 +69,10 @@ class ProcessSupervisor:
     """Starts, restarts and stops worker processes.
 
     The first process starts alone, so that an error in the settings is reported once. The others start when it claims
-    jobs. A process that crashes is restarted after a growing delay. A process that is recycled or whose slots are
-    exhausted is restarted at once. A process that exits with status 0 was stopped by an operator and is not restarted.
+    jobs. A process that crashes is restarted after a growing delay. A process whose slots are exhausted is restarted
+    at once. A process that exits with status 0 was stopped by an operator and is not restarted.
+
+    A recycled process is replaced at once, and finishes its jobs as the predecessor of its replacement.
     """
 
     def __init__(self, settings: WorkerSettings, command: ProcessCommand, *, fatal_statuses: Collection[int]) -> None:
@@ -82,10 +85,15 @@ class ProcessSupervisor:
         self._statuses = [OK]
         self._signals = StopSignals()
         self._killed_status = OK
-        self._processes = [
-            WorkerProcess(partial(command, number), number=number, on_started=self._process_started)
-            for number in range(1, settings.processes + 1)
-        ]
+        self._command = command
+        self._processes = [self._create_process(number) for number in range(1, settings.processes + 1)]
+        self._predecessors: dict[int, WorkerProcess] = {}
+        """The recycled processes that still run, by number."""
+        self._replaced: dict[int, asyncio.Future[None]] = {}
+
+    @property
+    def _all_processes(self) -> list[WorkerProcess]:
+        return [*self._processes, *self._predecessors.values()]
 
     async def run(self) -> int:
         """Runs all processes until they have exited. Returns the exit status."""
@@ -105,13 +113,13 @@ class ProcessSupervisor:
         killer = asyncio.create_task(self._kill_after_timeout())
         monitor = asyncio.create_task(self._kill_silent_processes())
         try:
-            await asyncio.gather(*map(self._keep_running, self._processes))
+            await asyncio.gather(*(self._keep_running(process.number) for process in self._processes))
         finally:
             killer.cancel()
             monitor.cancel()
             for number in SIGNALS:
                 loop.remove_signal_handler(number)
-            for process in self._processes:
+            for process in self._all_processes:
                 process.kill()  # has an effect only after an unexpected error: otherwise all have exited
             if server is not None:
                 await asyncio.to_thread(server.close)
@@ -124,7 +132,7 @@ class ProcessSupervisor:
     def ask_to_stop(self) -> None:
         """Drains all processes. Calling it again has no effect."""
         self._stop.set()
-        for process in self._processes:
+        for process in self._all_processes:
             process.drain()
 
     def health(self) -> Health:
@@ -155,42 +163,73 @@ class ProcessSupervisor:
         """Drains at the first signal, kills at the second. Ctrl-C in a terminal also signals the processes directly."""
         if self._signals.is_second(number):
             self._killed_status = 128 + number
-            for process in self._processes:
+            for process in self._all_processes:
                 process.kill()
         elif not self._stop.is_set():
             log.info(log_events.PROCESSES_STOPPING, signal=signal.Signals(number).name)
             self.ask_to_stop()
 
-    async def _keep_running(self, process: WorkerProcess) -> None:
-        """Starts a process, and restarts it until it is to stop."""
-        if process is not self._processes[0]:
+    def _create_process(self, number: int) -> WorkerProcess:
+        return WorkerProcess(
+            partial(self._command, number),
+            number=number,
+            on_started=self._process_started,
+            on_recycling=partial(self._pass_on_report, number),
+        )
+
+    async def _keep_running(self, number: int) -> None:
+        """Starts the process with this number, and replaces it until it is to stop."""
+        if number > 1:
             await self._wait_for(self._any_started)
-        while not self._stop.is_set():
-            end = await self._run_once(process)
-            if self._stop.is_set():
-                break
-            if end.status == RECYCLED and end.has_started:
-                continue
-            if end.status == OK and end.has_started:
-                log.info(log_events.PROCESS_LEFT, process=process.number)
-                break
-            if not end.has_started and (failure := self._check_failed_start(process, end)) is not None:
-                self._failure = failure
-                self.ask_to_stop()
-                break
-            delay_s = 0.0 if end.has_started and end.status == SLOTS_EXHAUSTED else process.restart_delay_s(end)
-            log.warning(
-                log_events.PROCESS_ENDED,
-                process=process.number,
-                pid=end.pid,
-                how=end.description,
-                lived_s=round(end.lifetime_s, 1),
-                next_start_in_s=round(delay_s, 2),
-            )
-            await asyncio.gather(self._record_crash(end), self._wait_for(self._stop, timeout_s=delay_s))
-        process.is_stopped = True
-        if all(other.is_stopped for other in self._processes):
+        async with asyncio.TaskGroup() as group:
+            while not self._stop.is_set():
+                process = self._processes[number - 1]
+                has_predecessor = number in self._predecessors
+                replaced = self._replaced[number] = asyncio.get_running_loop().create_future()
+                run = group.create_task(self._run_once(process))
+                await asyncio.wait((run, replaced), return_when=asyncio.FIRST_COMPLETED)
+                if replaced.done():
+                    group.create_task(self._wait_for_predecessor(number, run))
+                elif self._stop.is_set() or not await self._prepare_restart(process, run.result(), has_predecessor):
+                    break
+        self._processes[number - 1].is_stopped = True
+        if all(process.is_stopped for process in self._processes):
             self._stop.set()
+
+    async def _prepare_restart(self, process: WorkerProcess, end: ProcessExit, had_predecessor: bool) -> bool:
+        """Reports the end of a process and waits for its next start. Returns False if there is none."""
+        if end.status == RECYCLED and end.has_started:
+            return True
+        if end.status == OK and end.has_started:
+            log.info(log_events.PROCESS_LEFT, process=process.number)
+            return False
+        # A start beside a predecessor may fail only because that holds a port or a lock.
+        if not end.has_started and not had_predecessor and (failure := self._check_failed_start(process, end)):
+            self._failure = failure
+            self.ask_to_stop()
+            return False
+        delay_s = 0.0 if end.has_started and end.status == SLOTS_EXHAUSTED else process.restart_delay_s(end)
+        _log_end(process.number, end, next_start_in_s=round(delay_s, 2))
+        await asyncio.gather(self._record_crash(end), self._wait_for(self._stop, timeout_s=delay_s))
+        return True
+
+    def _pass_on_report(self, number: int, report: bytes) -> None:
+        """A recycled process reports its running jobs. Its first report makes it the predecessor of a new process."""
+        if number not in self._predecessors:
+            predecessor = self._predecessors[number] = self._processes[number - 1]
+            replacement = self._processes[number - 1] = self._create_process(number)
+            replacement.starts = predecessor.starts
+            self._replaced[number].set_result(None)
+        self._processes[number - 1].send_predecessor(report)
+
+    async def _wait_for_predecessor(self, number: int, run: Awaitable[ProcessExit]) -> None:
+        """Gives all slots to the replacement when the recycled process has ended."""
+        end = await run
+        del self._predecessors[number]
+        self._processes[number - 1].send_predecessor(NO_PREDECESSOR)
+        if end.status not in (OK, RECYCLED) and not self._stop.is_set():
+            _log_end(number, end)
+            await self._record_crash(end)
 
     async def _record_crash(self, end: ProcessExit) -> None:
         """Stores the cause for the console. If Redis is unavailable, only the log has it."""
@@ -238,7 +277,7 @@ class ProcessSupervisor:
         await self._stop.wait()
         timeout_s = self._settings.drain_s + EXIT_TIMEOUT_S
         await asyncio.sleep(timeout_s)
-        for process in self._processes:
+        for process in self._all_processes:
             if process.pid is not None:
                 log.error(log_events.PROCESS_KILLED, process=process.number, after_s=timeout_s)
                 process.kill()
@@ -248,12 +287,12 @@ class ProcessSupervisor:
         timeout_s = max(self._settings.lease_s, BLOCKED_S) + self._settings.stop_timeout_s
         while True:
             await asyncio.sleep(TICK_S)  # counts ticks, because the parent may be suspended too
-            for process in self._processes:
+            for process in self._all_processes:
                 if process.state is ProcessState.RUNNING and not process.is_stopping:
                     process.silent_s += TICK_S
                     if process.silent_s > timeout_s:
                         log.error(log_events.PROCESS_KILLED, process=process.number, after_s=timeout_s)
-                        process.kill_current_run()
+                        process.kill_current_run(f"{log_events.PROCESS_KILLED}: no heartbeat for {timeout_s:g} s")
 
     async def _wait_for(self, event: asyncio.Event, *, timeout_s: float | None = None) -> None:
         """Waits for the event, the request to stop, or the timeout."""
@@ -263,3 +302,8 @@ class ProcessSupervisor:
         finally:
             for task in waits:
                 task.cancel()
+
+
+def _log_end(number: int, end: ProcessExit, **fields: float) -> None:
+    lived_s = round(end.lifetime_s, 1)
+    log.warning(log_events.PROCESS_ENDED, process=number, pid=end.pid, how=end.description, lived_s=lived_s, **fields)

@@ -28,7 +28,7 @@ from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import end_with_steps
 from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.recycling import RecyclingLimits
+from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.running.steps import StepRequests, Submit
 from leaseforge_worker.running.stopping import Stopper
@@ -64,7 +64,7 @@ class Attempts:
         submit_step: Submit,
         is_published: Callable[[str], Awaitable[bool]] | None = None,
         state: object = NO_STATE,
-        limits: RecyclingLimits | None = None,
+        recycler: Recycler | None = None,
         release: str = "",
         verbose: bool = False,
         traces: "JobTraces | None" = None,
@@ -77,7 +77,7 @@ class Attempts:
         self._policies = {task.name: defaults.with_options(task.options) for task in tasks}
         self._slots = slots
         self._settlements = settlements
-        self._limits = limits
+        self._recycler = recycler
         self._is_starting = False
         self._metrics = monitor.metrics
         self._is_published = is_published
@@ -131,6 +131,8 @@ class Attempts:
 
     def run(self, job: ClaimedJob) -> None:
         """Starts an attempt, and returns while its handler runs."""
+        if self._recycler is not None:
+            self._recycler.count_start()
         attempt = self._run_attempt(job)
         next(attempt, None)
         job.attempt = attempt
@@ -207,8 +209,8 @@ class Attempts:
         if job.started_at:
             job.ended_at = self._clock()
             self._metrics.ran(claim.type, job.ended_at - job.started_at)
-        if self._limits is not None:
-            self._limits.count_job()
+        if self._recycler is not None:
+            self._recycler.check_memory()
 
         # Give the slot to the next job, and queue the settlement for Redis.
         self._slots.free(job)

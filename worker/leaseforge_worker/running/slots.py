@@ -89,6 +89,8 @@ class Slots:
         self.idle = asyncio.Event()
         self.is_accepting = True
         self.count = count
+        self.starts_left: int | None = None
+        """The jobs that may still start before the process is recycled. No more are claimed."""
         self.batch_size = batch_size
         self._is_strict = not selection.every and selection.weights is None
         self._weights = selection.weights or {}
@@ -196,6 +198,11 @@ class Slots:
         self.is_accepting = True
         self.expect_work_everywhere()
 
+    def resize(self, count: int) -> None:
+        """Changes the number of slots. Running jobs go on."""
+        self.count = count
+        self._wake_next()
+
     # Claimed jobs
 
     @property
@@ -270,6 +277,8 @@ class Slots:
         if not self.is_accepting:
             return 0
         to_start = self._free_slots() + depth
+        if self.starts_left is not None:
+            to_start = min(to_start, self.starts_left - self.buffered - self.reserved)
         to_settle = self.count + 4 * self.batch_size - len(self._claimed_jobs) - self.reserved
         return max(0, min(to_start, to_settle))
 

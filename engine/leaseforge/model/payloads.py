@@ -189,12 +189,31 @@ def decoder(annotation: Any) -> Callable[[bytes], Any]:
     """
     if annotation is bytes:
         return bytes
-    for cls in _custom_classes(annotation):
+    try:
+        classes = list(_custom_classes(annotation))
+        decode = msgspec.json.Decoder(annotation, dec_hook=_load_model).decode
+    except TypeError as error:
+        raise TypeError(_with_cure(str(error))) from None
+    for cls in classes:
+        if is_model(cls) and cls.__name__ == "BaseModel" and cls.__module__.startswith("pydantic."):
+            raise TypeError("BaseModel has no fields: name the class of your model")
         if is_model(cls):
             cls.model_rebuild()
         elif cls is not object and not _is_path(cls):
             raise TypeError(f"{getattr(cls, '__name__', cls)} is not supported: use {_SUPPORTED_TYPES}")
-    return msgspec.json.Decoder(annotation, dec_hook=_load_model).decode
+    return decode
+
+
+def _with_cure(message: str) -> str:
+    """Adds what to do to msgspec's reason for refusing a type."""
+    if "union" in message.lower():
+        return (
+            f"{message}. For Pydantic models, use `RootModel[A | B]`. For other classes, use `msgspec.Struct` with "
+            "`tag=True`. Otherwise name one type"
+        )
+    if message.endswith(".Self' is not supported"):
+        return f"{message}: write the name of the class"
+    return f"{message}: use {_SUPPORTED_TYPES}" if message.endswith("is not supported") else message
 
 
 def _custom_classes(annotation: Any) -> Iterator[Any]:

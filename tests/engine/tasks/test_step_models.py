@@ -1,0 +1,79 @@
+"""The result of a step follows the rules of payloads, and a refused type names its cure."""
+
+from dataclasses import dataclass
+from typing import Self
+
+import msgspec
+import pytest
+from pydantic import BaseModel, RootModel
+
+from leaseforge import Steps, task
+from leaseforge.testing import run_task
+
+
+class ToolCall(BaseModel):
+    tool: str
+    limit: int | None = None
+
+
+class Answer(BaseModel):
+    text: str
+
+
+@dataclass
+class Paid:
+    cents: int
+
+
+@dataclass
+class Refused:
+    reason: str
+
+
+class Sent(msgspec.Struct, tag=True): ...
+
+
+class Bounced(msgspec.Struct, tag=True): ...
+
+
+def run_step(value, annotation):
+    """Returns the outcome of a task, and what it got from the step in each attempt."""
+    seen = []
+
+    def function():
+        return value
+
+    @task
+    def workflow() -> None:
+        steps = Steps()
+        seen.append(steps.run("make", function))
+        steps.sleep("pause", 1)
+
+    function.__annotations__["return"] = annotation
+    return run_task(workflow), seen
+
+
+@pytest.mark.parametrize(
+    ("annotation", "cure"),
+    [
+        (ToolCall | Answer, "use `RootModel[A | B]`"),
+        (list[Paid | Refused], "use `msgspec.Struct` with `tag=True`"),
+        (Self, "write the name of the class"),
+        (BaseModel, "name the class of your model"),
+    ],
+)
+def test_refused_annotation_names_its_cure(annotation, cure):
+    outcome, _ = run_step(None, annotation)
+
+    assert (outcome.reason, outcome.steps) == ("bad_step", ())
+    assert cure in outcome.error.message
+
+
+@pytest.mark.parametrize(
+    ("value", "annotation"),
+    [(RootModel[ToolCall | Answer](Answer(text="yes")), RootModel[ToolCall | Answer]), (Bounced(), Sent | Bounced)],
+)
+def test_cure_of_a_union_works(value, annotation):
+    _, seen = run_step(value, annotation)
+
+    assert seen == [value, value]

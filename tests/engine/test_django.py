@@ -9,13 +9,15 @@ from typing import Any
 import pytest
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+from django.test import override_settings
 from django.utils.safestring import mark_safe
 
 from leaseforge import BadInput, JobFailed, JobState, Schedule, Task, TaskError, Worker
 from leaseforge.client.default import redirect_to
-from leaseforge.django import Backend, task_options
+from leaseforge.django import Backend, task_job, task_options
 from leaseforge.django.adapter import Adapter
 from leaseforge.django.compat import TaskResultDoesNotExist, signals, task_backends
+from leaseforge.testing import run_task
 from tests.support import eventually_sync
 
 
@@ -175,6 +177,44 @@ def test_wait_at_a_step_is_no_failure(tasks: Any, redis_url: str, statuses: list
     result.refresh()
     assert (statuses[2::2], result.return_value) == (["READY", "FAILED", "SUCCESSFUL"], 1)
     assert [error.exception_class for error in result.errors] == [ZeroDivisionError]
+
+
+def test_task_can_be_a_child(tasks: Any, backend: Backend, redis_url: str) -> None:
+    result = tasks.add_in_children.enqueue([[1, 2], [3, 4]])
+
+    run_jobs(redis_url)
+
+    child = backend.client.steps(result.id)[0].children[1]
+    assert tasks.add_in_children.get_result(result.id).return_value == [3, 7]
+    assert tasks.add.get_result(child.id).kwargs == {"b": 4}
+
+
+def test_job_has_the_options_of_its_task_and_backend(tasks: Any) -> None:
+    job = tasks.invite.using(queue_name="mail", priority=3).job("ada", team=7)
+
+    assert (job.queue, job.priority, job.key, job.options.max_attempts) == ("mail", 3, "7", 2)
+
+
+@pytest.mark.parametrize("name", ["use_steps", "await_steps"])
+def test_run_task_runs_steps(tasks: Any, name: str) -> None:
+    outcome = run_task(getattr(tasks, name).job(), attempt=3).raise_if_failed()
+
+    assert [step.name for step in outcome.steps] == ["pause", "divide"]
+    assert outcome.result == 0.5
+
+
+def test_run_task_works_with_a_backend_for_tests(tasks: Any) -> None:
+    dummy = TaskResultDoesNotExist.__module__.replace("exceptions", "backends.dummy.DummyBackend")
+
+    with override_settings(TASKS={"default": {"BACKEND": dummy}}):
+        outcome = run_task(task_job(tasks.add_in_children, [[1, 2]]), steps={"add": [3]}).raise_if_failed()
+
+    assert (outcome.result, run_task(task_job(tasks.add, 1, b=2)).result) == ([3], 3)
+
+
+def test_task_itself_is_refused_with_the_cure(tasks: Any) -> None:
+    with pytest.raises(BadInput, match=r"pass task\.job\(\.\.\.\)"):
+        run_task(tasks.add)
 
 
 def test_failed_task_is_retried_with_signals_for_each_attempt(tasks: Any, redis_url: str, statuses: list[str]) -> None:

@@ -40,6 +40,35 @@ def adapt(django_task: DjangoTask) -> "Adapter":
     return _adapters[function]
 
 
+def task_job(django_task: DjangoTask, /, *args: Any, **kwargs: Any) -> NewJob[Any]:
+    """Creates the job of one call for `steps.call`, `ctx.enqueue`, a batch or `run_task`. Nothing is stored yet.
+
+    It works with every backend. Raises TypeError for arguments that are not JSON, or BadInput.
+    """
+    adapter, payload = adapt(django_task), Payload(normalize_json(args), normalize_json(kwargs), django_task.backend)
+    job = adapter.create_job(django_task, payload, django_task.get_backend().options)
+    job.task = adapter.task_for_tests
+    return job
+
+
+def new_result(django_task: DjangoTask, job_id: str, payload: Payload) -> JobResult:
+    """Describes a job that is not stored."""
+    return JobResult(
+        task=django_task,
+        id=job_id,
+        status=TaskResultStatus(TaskResultStatus.READY),
+        enqueued_at=None,
+        started_at=None,
+        last_attempted_at=None,
+        finished_at=None,
+        args=payload.args,
+        kwargs=payload.kwargs,
+        backend=payload.backend,
+        errors=[],
+        worker_ids=[],
+    )
+
+
 class Adapter:
     """A Django task with its options. `task` is what a worker runs."""
 
@@ -47,9 +76,14 @@ class Adapter:
         self._django_task = django_task
         self._own_options = options_of(django_task.func)
         try:
-            self.task = self._create_task()
+            self.task = self._create_task(self._read_result)
         except (TypeError, ValueError) as error:
             raise TaskError(f"task '{django_task.module_path}': {error}") from None
+
+    @cached_property
+    def task_for_tests(self) -> AnyTask:
+        """The same task for `run_task`, which has no job in Redis and may use another backend."""
+        return self._create_task(self._result_in_test)
 
     def create_job(self, variant: DjangoTask, payload: Payload, backend_options: dict[str, Any]) -> NewJob[Any]:
         """Creates the job of one call. Raises BadInput."""
@@ -62,12 +96,12 @@ class Adapter:
             job.search = search_tags(encode_json(self._by_name(payload)), self.task.search)
         return job
 
-    def _create_task(self) -> AnyTask:
+    def _create_task(self, get_result: Callable[[Context, Payload], JobResult]) -> AnyTask:
         django_task, options = self._django_task, dict(self._own_options)
         function, no_arguments = django_task.func, Payload(backend=django_task.backend)
 
         def run(ctx: Context, payload: Payload = no_arguments) -> Any:
-            return self._run(ctx, payload)
+            return self._run(ctx, get_result(ctx, payload))
 
         run.__module__, run.__qualname__, run.__doc__ = function.__module__, function.__qualname__, function.__doc__
         # The payload has the arguments as they were passed, but options refer to them by name.
@@ -103,14 +137,27 @@ class Adapter:
     def _by_name(self, payload: Payload) -> dict[str, Any]:
         return self._arguments.bind(tuple(payload.args), payload.kwargs)
 
-    def _run(self, ctx: Context, payload: Payload) -> Any:
-        """Calls the task and sends Django's signals. An error in a receiver is logged and does not fail the job."""
+    def _read_result(self, ctx: Context, payload: Payload) -> JobResult:
         if not is_own_backend(payload.backend):
             raise PermanentFailure(f"set TASKS[{payload.backend!r}]['BACKEND'] to 'leaseforge.django.Backend'")
         backend = task_backends[payload.backend]
         job = client_for(backend.options).job(JobRef(ctx.job_id, ctx.job.queue, created=False))
-        result = to_result(job, self._django_task, payload)
-        signals.task_started.send_robust(type(backend), task_result=result)
+        return to_result(job, self._django_task, payload)
+
+    def _result_in_test(self, ctx: Context, payload: Payload) -> JobResult:
+        now = timezone.now()
+        return replace(
+            new_result(self._django_task, ctx.job_id, payload),
+            status=TaskResultStatus(TaskResultStatus.RUNNING),
+            enqueued_at=now,
+            started_at=now,
+            last_attempted_at=now,
+            worker_ids=["test"] * ctx.attempt,
+        )
+
+    def _run(self, ctx: Context, result: JobResult) -> Any:
+        """Calls the task and sends Django's signals. An error in a receiver is logged and does not fail the job."""
+        signals.task_started.send_robust(type(result.task.get_backend()), task_result=result)
         context = [TaskContext(task_result=result)] if result.task.takes_context else []
         try:
             call = result.task.call

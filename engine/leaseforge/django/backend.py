@@ -13,17 +13,10 @@ from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client
 from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_checked_jobs
-from leaseforge.django.adapter import adapt
+from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.aliases import check_options, client_for
 from leaseforge.django.apps import OnCommit
-from leaseforge.django.compat import (
-    BaseTaskBackend,
-    Task,
-    TaskResultDoesNotExist,
-    TaskResultStatus,
-    normalize_json,
-    signals,
-)
+from leaseforge.django.compat import BaseTaskBackend, Task, TaskResultDoesNotExist, normalize_json, signals
 from leaseforge.django.results import DjangoTask, JobResult, Payload, to_django_time, to_result
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import JobRef, NewJob
@@ -31,9 +24,17 @@ from leaseforge.store.call import Call, Plan
 from leaseforge.tasks.codec import EMPTY_PAYLOADS
 
 
+class TaskWithJobs(DjangoTask):
+    """A Django task of this backend. It has the method `job`, as the tasks of Leaseforge do."""
+
+    __slots__ = ()
+    job = task_job
+
+
 class Backend(BaseTaskBackend):
     """Stores each call of a Django task as a job. The job's type is the task's import path."""
 
+    task_class = TaskWithJobs
     supports_defer = True
     supports_async_task = True
     supports_get_result = True
@@ -56,20 +57,7 @@ class Backend(BaseTaskBackend):
         self.validate_task(task)
         payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
         job = adapt(task).create_job(task, payload, self.options)
-        result = JobResult(
-            task=task,
-            id=job.id,
-            status=TaskResultStatus(TaskResultStatus.READY),
-            enqueued_at=None,
-            started_at=None,
-            last_attempted_at=None,
-            finished_at=None,
-            args=payload.args,
-            kwargs=payload.kwargs,
-            backend=self.alias,
-            errors=[],
-            worker_ids=[],
-        )
+        result = new_result(task, job.id, payload)
         store = partial(self._store, job, result)
         if not (self.options.get("on_commit") and OnCommit().defer(store)):
             store()

@@ -340,6 +340,8 @@ def build_job(
         return job_from_options(target, payload, options, default_queue)
     if isinstance(target, Enum):
         return job_from_options(target.value, payload, options, default_queue)
+    if hasattr(target, "takes_context"):
+        raise BadInput([FieldProblem("task", "is a Django task: pass task.job(...), or task_job(task, ...)")])
     if not isinstance(target, NewJob):
         kind = f"{type(target).__module__}.{type(target).__name__}".removeprefix("builtins.")
         raise BadInput([FieldProblem("task", f"must be a function with @task of Leaseforge or its name, not {kind}")])

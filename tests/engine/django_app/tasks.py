@@ -8,7 +8,7 @@ from django.core.exceptions import PermissionDenied
 from django.utils.safestring import mark_safe
 
 from leaseforge import AsyncSteps, Retry, Schedule, Steps
-from leaseforge.django import task_options
+from leaseforge.django import task_job, task_options
 from leaseforge.django.compat import TaskContext
 
 if TYPE_CHECKING or django.VERSION < (6, 0):
@@ -86,3 +86,8 @@ async def await_steps(context: TaskContext) -> float:
 @task(queue_name="nightly")
 def clean_up(days: int = 30) -> int:
     return days
+
+
+@task()
+def add_in_children(pairs: list[list[int]]) -> list[int]:
+    return Steps().map("add", [task_job(add, a, b=b) for a, b in pairs])

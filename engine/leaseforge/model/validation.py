@@ -120,7 +120,7 @@ def _random_id() -> str:
 def check_job(job: NewJob) -> NewJob:
     """Returns the job if all fields are valid. Raises BadInput with all invalid fields, or PayloadTooLarge.
 
-    Replaces Enum members and subclasses of str and int in the job with plain values.
+    Replaces Enum members and subclasses of str and int in the job with plain values, and trims the job's type.
     """
     # The checks accept exact types only, so that other jobs do not pay for the conversion.
     if _job_problems(job):
@@ -134,6 +134,8 @@ def _make_plain(job: NewJob) -> None:
     for field in fields(job):
         if field.name != "durability":
             setattr(job, field.name, to_plain(getattr(job, field.name)))
+    if isinstance(job.type, str):
+        job.type = job.type.strip(" ")
     if isinstance(job.tags, tuple):
         job.tags = tuple(map(to_plain, job.tags))
     if job.options is not NO_OPTIONS:
@@ -266,6 +268,8 @@ def _common_problems(queue: str, job_type: str, content_type: str, priority: int
     if message := queue_name_problem(queue if type(queue) is str else None):
         yield FieldProblem("queue", message)
     yield from name_problems("type", job_type, limits.MAX_TYPE_BYTES)
+    if type(job_type) is str and job_type != job_type.strip(" "):
+        yield FieldProblem("type", "must not start or end with a space")
     yield from name_problems("content_type", content_type, limits.MAX_CONTENT_TYPE_BYTES)
     yield from _integer_problems("priority", priority, limits.MIN_PRIORITY, limits.MAX_PRIORITY)
 

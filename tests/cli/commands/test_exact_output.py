@@ -25,3 +25,7 @@ def test_long_numbers_are_not_rounded(run, payload):
 @pytest.mark.parametrize("size", [MAX_VALUE_BYTES, 2**21])
 def test_a_large_signal_names_the_limit_of_signals(run, size):
     assert "larger than 256 KiB" in run("jobs", "signal", "any", "paid", f'"{"a" * size}"').err
+
+
+def test_the_api_trims_a_type(run):
+    assert run("enqueue", "echo ", "--json").json()["type"] == "echo"

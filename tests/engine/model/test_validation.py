@@ -249,3 +249,8 @@ def test_plain_job_raises_the_same_error_as_new_job(invalid: dict[str, Any]) -> 
         plain_job(**arguments)
 
     assert raised.value.problems == expected.value.problems
+
+
+@pytest.mark.parametrize("typed", ["echo ", "  echo"])
+def test_spaces_around_a_type_are_removed(typed):
+    assert new_job(typed).type == plain_job(typed, None, "mail", 0).type == "echo"

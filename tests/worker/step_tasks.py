@@ -39,6 +39,7 @@ def square(number: int, file: str = "") -> int:
 
 
 def _order(file: str) -> list[object]:
+    current_context().log("order started")
     steps = Steps()
     receipt = steps.run("charge", note, file, "charge")
     steps.run("flaky", fail_once, file, ValueError)
@@ -60,6 +61,7 @@ def order_in_child(file: str) -> list[object]:
 
 
 async def _async_order(file: str) -> list[object]:
+    current_context().log("order started")
     steps = AsyncSteps()
     receipt, _ = await asyncio.gather(
         steps.run("charge", note, file, "charge"), steps.run("flaky", fail_once, file, ValueError)

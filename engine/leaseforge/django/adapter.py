@@ -26,7 +26,7 @@ from leaseforge.tasks.current import run_state
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import PermanentFailure, TaskError
-from leaseforge.tasks.step_runner import StepExit
+from leaseforge.tasks.step_values import StepExit
 
 _adapters: dict[Callable[..., Any], "Adapter"] = {}
 

@@ -39,3 +39,4 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     expires_in_ms: int | None = None
     """The time from the claim until the attempt may no longer start."""
     is_child: bool = False
+    has_steps: bool = False

@@ -1,5 +1,6 @@
 """The context of a running job."""
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
@@ -7,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack
 from leaseforge import compat
 from leaseforge.model import limits
 from leaseforge.model.claim import Claim
-from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.errors import AttemptEnded, BadInput, FieldProblem
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import Durability, JobOptions, JobRef, Members, NewJob, Options, Parent
 from leaseforge.model.redaction import redact_and_cut
@@ -291,11 +292,17 @@ class Context(Generic[State]):
         """Adds a line of at most 1 KiB to the job's log. The console shows it within about a second.
 
         The log keeps the last 200 lines. If a job logs more than 200 lines in a second, the oldest are dropped and a
-        line says how many. Raises BadInput.
+        line says how many. A task with steps does not repeat the lines that come before a finished step.
+        Raises BadInput.
         """
         if not isinstance(text, str):
             raise BadInput([FieldProblem("text", "must be a string")])
-        self._run.add_log_line(redact_and_cut(text, limits.MAX_LOG_LINE_BYTES))
+        line = redact_and_cut(text, limits.MAX_LOG_LINE_BYTES)
+        if self._claimed.has_steps:
+            with suppress(AttemptEnded):
+                self._run.open_steps().log.add(line)
+        else:
+            self._run.add_log_line(line)
 
 
 def as_follow_up(job: NewJob, claimed: Claim) -> NewJob:

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import Any, ParamSpec, Unpack
 
+import msgspec
+
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
@@ -124,6 +126,7 @@ async def run_task_async(
         registry = Registry([job.task.copy(isolation=None)], app=App(middleware=[recorder, *middleware]))
         while True:
             claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
+            claim = msgspec.structs.replace(claim, has_steps=bool(memory.steps))
             claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
             if cancelled:
                 claimed_job.stop = Stop.CANCELLED

@@ -179,6 +179,21 @@ def test_step_in_finally_runs_after_the_wait_and_causes_no_warning():
     assert (names(outcome), [line for line in lines if line["log_level"] == "warning"]) == (["nap", "release"], [])
 
 
+def test_log_has_each_line_once_and_keeps_the_lines_of_a_replay_that_fails():
+    def body(steps):
+        ctx = current_context()
+        ctx.log("start")
+        steps.run("charge", ctx.log, "charging")
+        ctx.log("charged")
+        if ctx.attempt == 4:
+            raise ValueError
+        steps.sleep("nap", 1)
+        ctx.log("awake")
+        steps.run("ship", int)
+
+    assert run(body).log == ("start", "charging", "charged", "awake", "charged")
+
+
 # Results
 
 

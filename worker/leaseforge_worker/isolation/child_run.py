@@ -10,7 +10,8 @@ import time
 from leaseforge.model.errors import AttemptEnded
 from leaseforge.model.jobs import NewJob, ResultCode
 from leaseforge.tasks.definition import AnyTask
-from leaseforge.tasks.step_runner import Deliver, StepReply, StepRequest, StepRunner
+from leaseforge.tasks.step_requests import Deliver, SaveStep, StepReply, StepRequest
+from leaseforge.tasks.step_runner import StepRunner
 from leaseforge_worker.isolation.protocol import FromChild, ProgressFrame, Run, StepAnswer, StepCall, encode_frame
 from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
 from leaseforge_worker.jobs.job import Stop
@@ -170,11 +171,13 @@ class ChildRun:
     def close(self) -> None:
         """The handler has ended: sends its last progress and ignores later reports."""
         self.ended = True
+        if self.steps is not None:
+            self.steps.log.end_replay()
         self._progress.close()
         self.send_progress()
 
     def _send_step(self, request: StepRequest, deliver: Deliver) -> None:
-        if request.name:
+        if isinstance(request, SaveStep):
             self._failures = 0  # as Redis does when it stores the step
         if self.ended:  # the worker would take it for a step of the next job
             deliver(StepReply(ResultCode.FENCED))

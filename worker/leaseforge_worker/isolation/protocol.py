@@ -8,7 +8,7 @@ import msgspec
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import NewJob
 from leaseforge.tasks.isolation import Isolation, TaskReference
-from leaseforge.tasks.step_runner import StepReply, StepRequest
+from leaseforge.tasks.step_requests import StepReply, StepRequest
 from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.jobs.error_copies import ErrorCopy
 from leaseforge_worker.jobs.job import Stop

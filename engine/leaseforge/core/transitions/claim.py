@@ -29,6 +29,7 @@ _OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
     b"scheduled_at": ("scheduled_at_ms", lambda raw: int_or_zero(raw) or None),
     b"members": ("members", read_members),
     b"reply_as": ("is_child", bool),
+    b"step": ("has_steps", bool),
     b"key_limit": ("has_key_limit", bool),
     b"expires_in": ("expires_in_ms", int_or_zero),
 }

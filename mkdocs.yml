@@ -102,16 +102,22 @@ nav:
           - reference/batches.md
           - reference/fairness.md
           - reference/django.md
+          - reference/search.md
+          - reference/incidents.md
           - reference/access.md
+          - reference/redis.md
+          - reference/journal.md
       - reference/configuration.md
       - reference/cli.md
       - reference/api.md
       - reference/grpc.md
       - reference/metrics.md
       - reference/events.md
+      - reference/spans.md
       - reference/performance.md
       - Changelog: repository/CHANGELOG.md
   - Internals:
       - internals/architecture.md
       - internals/redis-layout.md
+      - internals/commands.md
       - Contributing: repository/CONTRIBUTING.md

@@ -15,7 +15,8 @@ from leaseforge.store.sync_store import SyncStore
 from tests.support import OwnServer
 from tests.support.live_queue import LiveQueue
 
-PAGE = (Path(__file__).parents[2] / "docs" / "reference/performance.md").read_text("utf-8")
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = "".join((DOCS / page).read_text("utf-8") for page in ("reference/performance.md", "internals/commands.md"))
 MOST_BYTES = 700
 
 

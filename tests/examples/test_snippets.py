@@ -23,12 +23,6 @@ class Order:
     customer: str
 
 
-@dataclass
-class Payment:
-    order: int
-    customer: str
-
-
 @task(queue="payments", max_attempts=1)
 def charge(ctx: Context, order: Order) -> str:
     if order.customer == "acme":
@@ -37,7 +31,6 @@ def charge(ctx: Context, order: Order) -> str:
 
 
 def run(source: str, **names: Any) -> dict[str, Any]:
-    names |= {"task": task, "Context": Context}
     exec(source, names)
     return names
 
@@ -58,7 +51,7 @@ def test_client_reference_retries_in_bulk(api_server: SharedServer) -> None:
 
 def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
     declare, print_family = sources("operations/search.md", "python")
-    client.enqueue(run(declare, Payment=Payment)["charge_card"], Payment(4711, "ada"))
+    client.enqueue(run(declare)["charge_card"].job(4711, "ada"))
 
     [job] = client.jobs("order:4711")
     run(print_family, client=client, job=job.id)
@@ -69,7 +62,7 @@ def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.
 def test_tracing_guide_enqueues_a_follow_up() -> None:
     [declare] = sources("operations/tracing.md", "python")
 
-    assert [job.type for job in run_task(run(declare)["charge"], {}).follow_ups] == ["send_receipt"]
+    assert [job.type for job in run_task(run(declare)["charge"].job(7)).follow_ups] == ["send_receipt"]
 
 
 @pytest.mark.system

@@ -61,6 +61,10 @@ def describe_cron(cron: str) -> str:
     """Returns a valid expression in words."""
     fields = cron.split()
     needs_day_and_weekday = fields[2].startswith("*") or fields[4].startswith("*")
+    parsed = CronSim(cron, datetime.now(UTC))
+    if not needs_day_and_weekday and (parsed.days >= set(range(1, 32)) or parsed.weekdays >= set(range(7))):
+        # Either field is enough, so every day matches. cronsim would name only the other field.
+        fields[2] = fields[4] = "*"
     for position, (_, first, size) in enumerate(_FIELDS):
         # cronsim would describe a step that is too large as an interval.
         for match in _STEP.finditer(fields[position]):

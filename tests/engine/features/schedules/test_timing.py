@@ -140,6 +140,8 @@ def test_task_refuses_a_schedule_that_cannot_run(function: Any, options: dict[st
     [
         ("0 9 */32,1-7 * MON", "through 7 if it's on Monday"),
         ("0 9 13 * */8", "if it's on Sunday"),
+        ("0 9 1-31 * FRI", "every day"),
+        ("0 9 1,15 * 0-6", "every day"),
         ("0 9 1/32 * MON", "and on Monday"),
     ],
 )

@@ -24,7 +24,7 @@ MAX_PROBLEMS = 20
 """Invalid lines that are named, and lines that are named for each warning."""
 _MAX_KINDS_OF_WARNINGS = 100
 _REQUEST_BYTES = 4 * 1024 * 1024
-_ADVICE = {
+_ADVICE: dict[int, str] = {
     ExitCode.NOT_PERMITTED: "use a token that may enqueue these jobs, or remove their lines",
     ExitCode.NOT_LOGGED_IN: "then run the command again",
     ExitCode.API_UNAVAILABLE: "run the command again",

@@ -39,7 +39,8 @@ _INTERRUPTIONS: Final = {
 class Interrupted(BaseException):
     """Raised in a task that still runs 2 s after `ctx.cancelled` became true. Clean up and let it pass.
 
-    `reason` is timeout, cancelled, lease_lost or shutdown. `except Exception` does not catch it.
+    `reason` is timeout, cancelled, lease_lost or shutdown. `except Exception` does not catch it. A `def` task that is
+    not isolated gets it only in its own code, before a call or a turn of a loop.
     """
 
     reason: str = "cancelled"

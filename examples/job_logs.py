@@ -23,7 +23,7 @@ app = App(middleware=[job_lines])
 
 
 @task
-async def greet(ctx: Context, name: str) -> str:
+async def greet(name: str) -> str:
     """Logs a line, which contains these fields."""
     log.info("greeting", length=len(name))
     return f"Hello {name}"

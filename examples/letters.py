@@ -1,6 +1,6 @@
 """A batch: run `leaseforge dev letters`, then `python letters.py`."""
 
-from leaseforge import Client, Context, JobRef, PermanentFailure, current_context, task
+from leaseforge import Client, JobRef, PermanentFailure, current_context, task
 
 
 @task(queue="mail")
@@ -12,17 +12,18 @@ def send_letter(address: str) -> None:
 
 
 @task(queue="reports")
-def report(ctx: Context, campaign: str) -> str:
+def report(campaign: str) -> str:
     """Runs when all letters have ended."""
-    if ctx.members is None:
+    members = current_context().members
+    if members is None:
         raise PermanentFailure("enqueue this task with client.batch(..., then=...)")
-    return f"{campaign}: {ctx.members.completed} sent, {ctx.members.dead} bounced"
+    return f"{campaign}: {members.completed} sent, {members.dead} bounced"
 
 
 def start_campaign(client: Client, campaign: str, addresses: list[str]) -> JobRef[str]:
     """Enqueues the letters and the report. Calling it again within 24 hours enqueues no letter twice."""
     letters = (send_letter.job(address) for address in addresses)
-    return client.batch(letters, then=report.job(campaign, idempotency_key=campaign))
+    return client.batch(letters, then=report.using(idempotency_key=campaign).job(campaign))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Sends mail through an SMTP server: `SMTP_SERVER=localhost:25 leaseforge worker mails --queues mail`.
 
-    Client().enqueue(send_mail, Mail(to="ada@example.com", subject="Hello", text="..."))
+    send_mail.enqueue("ada@example.com", subject="Hello", text="...")
 
 Jobs run at least once: if a worker crashes after the server accepted the mail, the next attempt sends it again. All
 attempts use the job's id as Message-ID, so that the mail system of the recipient can detect duplicates.
@@ -11,19 +11,9 @@ import smtplib
 from email.message import EmailMessage
 from email.utils import format_datetime
 
-import msgspec
-
-from leaseforge import Context, PermanentFailure, task
+from leaseforge import PermanentFailure, current_context, task
 
 TIMEOUT_S = 20.0
-
-
-class Mail(msgspec.Struct, forbid_unknown_fields=True):
-    """A mail to one address. For several addresses, enqueue several jobs, so that each is retried separately."""
-
-    to: str
-    subject: str
-    text: str
 
 
 class NotSent(Exception):
@@ -31,9 +21,12 @@ class NotSent(Exception):
 
 
 @task(queue="mail", max_attempts=10, timeout=3 * TIMEOUT_S, retry_delay=5, max_retry_delay=1800)
-def send_mail(ctx: Context, mail: Mail) -> str:
-    """Sends the mail and returns its Message-ID. This is a `def` task, because smtplib blocks."""
-    message = compose(ctx, mail)
+def send_mail(to: str, subject: str, text: str) -> str:
+    """Sends the mail and returns its Message-ID. This is a `def` task, because smtplib blocks.
+
+    For several addresses, enqueue several jobs, so that each is retried separately.
+    """
+    message = compose(to, subject, text)
     host, _, port = os.environ.get("SMTP_SERVER", "localhost:25").partition(":")
     try:
         with smtplib.SMTP(host, int(port or 25), timeout=TIMEOUT_S) as server:
@@ -50,21 +43,22 @@ def send_mail(ctx: Context, mail: Mail) -> str:
     return str(message["Message-ID"])
 
 
-def compose(ctx: Context, mail: Mail) -> EmailMessage:
+def compose(to: str, subject: str, text: str) -> EmailMessage:
     """Creates the message. It is the same in every attempt, because its id and date come from the job."""
+    ctx = current_context()
     sender = os.environ.get("SMTP_FROM", "jobs@localhost")
     message = EmailMessage()
     try:
         message["From"] = sender
-        message["To"] = mail.to
-        message["Subject"] = mail.subject
+        message["To"] = to
+        message["Subject"] = subject
     except ValueError as error:  # a line break would add another header
         raise PermanentFailure(f"invalid header: {error}") from error
     if len(message["To"].addresses) != 1:
-        raise PermanentFailure(f"{mail.to!r} is not one address")
+        raise PermanentFailure(f"{to!r} is not one address")
     message["Message-ID"] = f"<{ctx.job_id}@{sender.rpartition('@')[2]}>"
     message["Date"] = format_datetime(ctx.job.created_at)
-    message.set_content(mail.text)
+    message.set_content(text)
     return message
 
 

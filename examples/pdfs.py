@@ -1,6 +1,6 @@
 """Writes PDFs to a folder: `PDF_FOLDER=/srv/statements leaseforge worker pdfs --queues pdfs`.
 
-    Client().enqueue(print_statement, Statement(account="ada", month="2026-05", lines=["12.50 coffee"]))
+    print_statement.enqueue("ada", month="2026-05", lines=["12.50 coffee"])
 
 A job's result has at most 256 KiB and is kept for a day. Store larger files elsewhere, and return their location.
 """
@@ -12,18 +12,12 @@ from typing import Annotated
 
 import msgspec
 
-from leaseforge import Context, task
+from leaseforge import current_context, task
 from leaseforge_worker.demo.pdf import one_page
 
 Line = Annotated[str, msgspec.Meta(max_length=200)]
-
-
-class Statement(msgspec.Struct, forbid_unknown_fields=True):
-    """The content of the page."""
-
-    account: Line
-    month: Annotated[str, msgspec.Meta(pattern=r"^\d{4}-\d{2}$")]
-    lines: Annotated[list[Line], msgspec.Meta(max_length=40)] = []
+Month = Annotated[str, msgspec.Meta(pattern=r"^\d{4}-\d{2}$")]
+Lines = Annotated[list[Line], msgspec.Meta(max_length=40)]
 
 
 class Printed(msgspec.Struct):
@@ -34,12 +28,13 @@ class Printed(msgspec.Struct):
 
 
 @task(queue="pdfs", max_attempts=3, timeout=60)
-def print_statement(ctx: Context, statement: Statement) -> Printed:
+def print_statement(account: Line, month: Month, lines: Lines) -> Printed:
     """Writes the page to a file named after the job's id, so that a repeated attempt writes the same file.
 
     The file is renamed when it is complete, so that readers never see a part of it.
     """
-    page = one_page(f"Statement {statement.month}", [f"Account {statement.account}", "", *statement.lines])
+    ctx = current_context()
+    page = one_page(f"Statement {month}", [f"Account {account}", "", *lines])
     folder = Path(os.environ.get("PDF_FOLDER", "statements"))
     folder.mkdir(parents=True, exist_ok=True)
     final = folder / f"{ctx.job_id}.pdf"

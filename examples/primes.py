@@ -1,6 +1,6 @@
 """A task that needs much CPU time, in a child process: `leaseforge worker primes --queues numbers`.
 
-    Client().enqueue(count_primes, Range(below=5_000_000))
+    count_primes.enqueue(below=5_000_000)
 
 In a thread of the worker, such a task would hold the GIL and slow down all others. With `isolate=True` it runs in a
 child process on another core.
@@ -11,15 +11,9 @@ from typing import Annotated
 
 import msgspec
 
-from leaseforge import Context, task
+from leaseforge import current_context, task
 
 BLOCK = 50_000
-
-
-class Range(msgspec.Struct, forbid_unknown_fields=True):
-    """The task counts the primes below this number."""
-
-    below: Annotated[int, msgspec.Meta(ge=0, le=100_000_000)]
 
 
 class Stopped(Exception):
@@ -27,18 +21,19 @@ class Stopped(Exception):
 
 
 @task(queue="numbers", isolate=True, memory_mb=256, cpu_time=600, timeout=900, max_attempts=3)
-def count_primes(ctx: Context, payload: Range) -> int:
-    """Counts block by block. After each block it reports progress and checks whether it must stop.
+def count_primes(below: Annotated[int, msgspec.Meta(ge=0, le=100_000_000)]) -> int:
+    """Counts the primes below a number. After each block it reports progress and checks whether it must stop.
 
     A task that does not check `ctx.cancelled` is killed when it must stop, and cannot clean up.
     """
-    small = _primes(isqrt(max(payload.below - 1, 0)))
+    ctx = current_context()
+    small = _primes(isqrt(max(below - 1, 0)))
     count = 0
-    for start in range(2, payload.below, BLOCK):
+    for start in range(2, below, BLOCK):
         if ctx.cancelled:
             raise Stopped(f"stopped at {start:,}")
-        count += _count(start, min(start + BLOCK, payload.below), small)
-        ctx.progress(100 * min(start + BLOCK, payload.below) / payload.below, f"{count:,} primes")
+        count += _count(start, min(start + BLOCK, below), small)
+        ctx.progress(100 * min(start + BLOCK, below) / below, f"{count:,} primes")
     return count
 
 

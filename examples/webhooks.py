@@ -4,7 +4,7 @@ Start a worker for it from this folder, then submit a job:
 
     WEBHOOK_HOSTS=hooks.example.com leaseforge worker webhooks --queues webhooks
 
-    Client().enqueue(deliver_webhook, Webhook(url="https://hooks.example.com/in", event="paid", data={"order": 7}))
+    deliver_webhook.enqueue("https://hooks.example.com/in", event="paid", data={"order": 7})
 
 Jobs run at least once: if a worker crashes after the call, another worker calls again. Each call has the job's id,
 which shows duplicates, and the fencing number, which shows late calls of a worker that lost the job.
@@ -18,19 +18,11 @@ from urllib.request import HTTPRedirectHandler, Request, build_opener
 
 import msgspec
 
-from leaseforge import Context, PermanentFailure, task
+from leaseforge import PermanentFailure, current_context, task
 
 TIMEOUT_S = 10.0
 RETRIED_STATUSES = {408, 409, 425, 429}
 """4xx responses that are retried. All others fail the job."""
-
-
-class Webhook(msgspec.Struct, forbid_unknown_fields=True):
-    """An event and the URL to deliver it to."""
-
-    url: str
-    event: str
-    data: dict[str, Any] = {}
 
 
 class Delivered(msgspec.Struct):
@@ -55,12 +47,13 @@ _opener = build_opener(_NoRedirects)
 
 
 @task(queue="webhooks", max_attempts=8, timeout=2 * TIMEOUT_S, retry_delay=2, max_retry_delay=900)
-def deliver_webhook(ctx: Context, payload: Webhook) -> Delivered:
+def deliver_webhook(url: str, event: str, data: dict[str, Any] | None = None) -> Delivered:
     """Posts the event as JSON. Only hosts in WEBHOOK_HOSTS are called."""
-    check_address(payload.url, allowed=os.environ.get("WEBHOOK_HOSTS", "").split(","))
+    ctx = current_context()
+    check_address(url, allowed=os.environ.get("WEBHOOK_HOSTS", "").split(","))
     request = Request(  # noqa: S310 - the scheme was checked
-        payload.url,
-        data=msgspec.json.encode({"event": payload.event, "data": payload.data}),
+        url,
+        data=msgspec.json.encode({"event": event, "data": data or {}}),
         headers={
             "Content-Type": "application/json",
             "Webhook-Id": ctx.job_id,

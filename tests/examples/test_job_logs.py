@@ -16,7 +16,7 @@ def captured(name: str) -> list[dict[str, object]]:
     before = structlog.get_config()
     structlog.configure(processors=[structlog.contextvars.merge_contextvars, capture], cache_logger_on_first_use=False)
     try:
-        run_task(greet, name, attempt=2, middleware=[job_lines])
+        run_task(greet.job(name), attempt=2, middleware=[job_lines])
     finally:
         structlog.configure(**before)
     return [dict(line) for line in capture.entries]

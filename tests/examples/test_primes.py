@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from examples.primes import BLOCK, Range, Stopped, count_primes
+from examples.primes import BLOCK, Stopped, count_primes
 from leaseforge import Client, JobState, Worker
 from leaseforge.testing import run_task
 from tests.support import eventually_sync
@@ -45,7 +45,7 @@ def client(redis_url: str) -> Iterator[Client]:
 def test_a_worker_counts_in_a_child_process_and_kills_what_is_no_longer_wanted(client: Client, redis_url: str) -> None:
     before = children()
     with Worker([count_primes], redis_url=redis_url, lease=2.0):
-        small, large = (client.enqueue(count_primes, Range(below)).id for below in (1000, 100_000_000))
+        small, large = (client.enqueue(count_primes.job(below)).id for below in (1000, 100_000_000))
         eventually_sync(lambda: client.job(small).state is JobState.COMPLETED, within_s=30)
         eventually_sync(lambda: client.job(large).progress, within_s=30)
         assert children() - before

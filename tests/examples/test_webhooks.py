@@ -2,18 +2,19 @@
 
 import json
 import threading
+import uuid
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
 
 import pytest
 
-from examples.webhooks import Delivered, NotDelivered, Webhook, check_address, deliver_webhook
-from leaseforge import Context, JobState, PermanentFailure
+from examples.webhooks import Delivered, NotDelivered, check_address, deliver_webhook
+from leaseforge import JobState, PermanentFailure
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
+from leaseforge.testing import run_task
 from tests.support.waiting import free_port
-from tests.worker.builders import Clock, claimed, held
 from tests.worker.workers import a_worker, ended, enqueue
 
 
@@ -64,13 +65,12 @@ def receiver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
     made.server.server_close()
 
 
-def context(**facts: Any) -> Context:
-    job = held(Clock(), claimed("deliver_webhook", **facts))
-    return Context(job.claim, job)
+def deliver(url: str, data: dict[str, Any] | None = None, **facts: Any) -> Any:
+    return run_task(deliver_webhook, {"url": url, "event": "paid", "data": data}, **facts).raise_if_failed().result
 
 
 def test_an_event_is_posted_and_the_answer_is_the_result(receiver: Receiver) -> None:
-    result = deliver_webhook(context(attempt=2), Webhook(receiver.url, "paid", {"order": 7}))
+    result = deliver(receiver.url, {"order": 7}, attempt=2)
 
     assert result == Delivered(200, 2)
     assert receiver.taken == [{"event": "paid", "data": {"order": 7}}]
@@ -81,7 +81,7 @@ def test_a_receiver_in_trouble_is_tried_again(receiver: Receiver, status: int) -
     receiver.answers = [status]
 
     with pytest.raises(NotDelivered, match=str(status)):
-        deliver_webhook(context(), Webhook(receiver.url, "paid"))
+        deliver(receiver.url)
 
 
 def test_a_receiver_that_is_away_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -89,7 +89,7 @@ def test_a_receiver_that_is_away_is_tried_again(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setenv("WEBHOOK_HOSTS", host)
 
     with pytest.raises(NotDelivered, match="cannot be reached"):
-        deliver_webhook(context(), Webhook(f"http://{host}/", "paid"))
+        deliver(f"http://{host}/")
 
 
 @pytest.mark.parametrize("status", [400, 404, 302])
@@ -97,15 +97,15 @@ def test_a_refusal_is_final_and_no_redirect_is_followed(receiver: Receiver, stat
     receiver.answers = [status]
 
     with pytest.raises(PermanentFailure, match=str(status)):
-        deliver_webhook(context(), Webhook(receiver.url, "paid"))
+        deliver(receiver.url)
 
 
 def test_a_late_call_of_a_worker_that_lost_the_job_is_refused_by_its_fence(receiver: Receiver) -> None:
-    webhook = Webhook(receiver.url, "paid")
-    deliver_webhook(context(id="one", fence=20), webhook)
+    job_id = str(uuid.uuid4())
+    deliver(receiver.url, id=job_id, fence=20)
 
     with pytest.raises(PermanentFailure, match="410"):
-        deliver_webhook(context(id="one", fence=10), webhook)
+        deliver(receiver.url, id=job_id, fence=10)
 
     assert len(receiver.taken) == 1
 

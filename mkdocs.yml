@@ -32,11 +32,12 @@ plugins:
             docstring_style: null
             filters: ["!^_"]
             inherited_members: true
+            line_length: 100
             members_order: source
-            merge_init_into_class: true
             preload_modules: [leaseforge_worker]
             separate_signature: true
             show_if_no_docstring: true
+            show_labels: false
             show_root_full_path: true
             show_root_heading: true
             show_signature_annotations: true

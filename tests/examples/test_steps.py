@@ -42,17 +42,21 @@ def test_webhook_of_the_guide_continues_the_order(guide, redis_url):
         assert client.result(guide.job_ids[7]) == "shipped as DHL-1"
 
 
-def test_approval_and_children_of_the_guide(guide, redis_url):
-    tasks = [guide.refund, guide.count_all, guide.count_words]
+def test_reminders_approval_and_children_of_the_guide(guide, redis_url):
+    tasks = [guide.collect, guide.refund, guide.count_all, guide.count_words]
 
     with redirect_to(redis_url), Client() as client, Worker(tasks) as worker:
         refund, count = guide.refund.enqueue(7, 4900), guide.count_all.enqueue(["to be", "or not to be"])
+        collect = guide.collect.enqueue(7)
         worker.run_until_idle()
+        client.signal(collect.id, "paid", "pay-7")
         client.decide(refund.id, "review", approved=False, by="ada")
 
         assert (refund.result(timeout=30), count.result(timeout=30)) == ("rejected by ada", 6)
+        assert collect.result(timeout=30) == "paid with pay-7"
 
 
 def test_tests_of_the_guide_pass(guide):
     guide.test_order_is_shipped()
+    guide.test_invoice_is_paid_after_one_reminder()
     guide.test_order_is_refunded_if_nobody_picks_it_up()

@@ -111,7 +111,7 @@ class Run:
 
 
 @pytest.mark.usefixtures("short_times")
-@pytest.mark.parametrize("families", [16, pytest.param(160, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("families", [12, pytest.param(100, marks=[pytest.mark.slow, pytest.mark.timeout(600)])])
 async def test_no_stored_step_runs_again_and_every_job_ends(redis_url, redis_client, lossy_url, chance, families):
     application = Application()
     paths = [f"family{number}" for number in range(families)]

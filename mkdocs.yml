@@ -5,7 +5,12 @@ hooks: [docs/repository_links.py]
 exclude_docs: |
   *.py
   __pycache__/
+# The single pages have moved. They stay because releases print their addresses.
 not_in_nav: |
+  /alerts.md
+  /api.md
+  /configuration.md
+  /metrics.md
   /repository/
   /runbook/
 validation:

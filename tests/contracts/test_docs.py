@@ -154,6 +154,11 @@ def test_links_of_the_project_files_work(name: str) -> None:
     assert list(broken_links(ROOT / name)) == []
 
 
+@pytest.mark.parametrize("name", ["alerts.md", "api.md", "configuration.md", "metrics.md", "runbook", "upgrading.md"])
+def test_addresses_that_releases_print_still_exist(name: str) -> None:
+    assert (ROOT / "docs" / name).exists()
+
+
 def test_this_release_has_notes_and_a_layout_version() -> None:
     assert f"\n## [{PROJECT['version']}]" in read("CHANGELOG.md")
     layouts = dict(re.findall(r"^\| (\S+) \| (\d+) \|$", read("docs/upgrading.md"), re.MULTILINE))

@@ -3,11 +3,15 @@
 Servers that start as a new interpreter, as in the browser stories, have none of these shortcuts.
 """
 
-from functools import partial
+import copy
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any
 
 import jinja2
 import structlog
 from jinja2.bccache import Bucket
+from litestar.handlers import HTTPRouteHandler
 
 from leaseforge_auth.accounts import passwords
 from leaseforge_console import templating
@@ -28,9 +32,33 @@ class _TemplateCache(jinja2.BytecodeCache):
         self._compiled[bucket.key] = bucket.bytecode_to_string()
 
 
-def take_shortcuts() -> None:
-    """Makes password hashes, templates and logged exceptions cheap. The fixture `real_hash_cost` undoes the first."""
-    passwords.TIME_COST, passwords.MEMORY_COST_KIB = 1, 8
+class _Lazy:
+    """Stands in for an object, and builds it at its first use."""
+
+    def __init__(self, build: Callable[[], Any]) -> None:
+        self._build = cache(build)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._build(), name)
+
+
+def _copy_handler(handler: HTTPRouteHandler, memo: dict[int, Any]) -> HTTPRouteHandler:
+    copied = memo[id(handler)] = copy.copy(handler)
+    copied.owner = copy.deepcopy(handler.owner, memo)
+    return copied
+
+
+def _build_applications_quickly() -> None:
+    """The tests build about 200 applications. Each has over 500 handlers, and a test calls a few of them."""
+    create = HTTPRouteHandler.create_kwargs_model
+    HTTPRouteHandler.create_kwargs_model = lambda handler, **options: _Lazy(partial(create, handler, **options))
+    HTTPRouteHandler.__deepcopy__ = _copy_handler  # Litestar copies all handlers for each level of routers
     templating.Environment = partial(jinja2.Environment, bytecode_cache=_TemplateCache())
+
+
+def take_shortcuts() -> None:
+    """Makes password hashes, applications and logged exceptions cheap. `real_hash_cost` undoes the first."""
+    passwords.TIME_COST, passwords.MEMORY_COST_KIB = 1, 8
+    _build_applications_quickly()
     # By default structlog draws each traceback with rich, which blocks the event loop for up to seconds.
     structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback

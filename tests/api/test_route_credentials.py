@@ -83,6 +83,7 @@ async def worthless(
 
 
 @pytest.mark.parametrize("route", API, ids=str)
+@pytest.mark.slow
 async def test_a_credential_that_is_worth_nothing_opens_nothing(
     route: Route, client: Client, worthless: dict[str, str]
 ) -> None:

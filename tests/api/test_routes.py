@@ -266,6 +266,7 @@ async def test_other_sites_change_nothing_through_a_browser(
 
 
 @pytest.mark.parametrize("route", ROUTES, ids=str)
+@pytest.mark.slow
 async def test_options_tells_the_methods_and_nothing_else(route: Route, client: Client) -> None:
     answer = await client.request("OPTIONS", route.path)
 
@@ -277,6 +278,7 @@ async def test_options_tells_the_methods_and_nothing_else(route: Route, client: 
 
 
 @pytest.mark.parametrize("route", ROUTES, ids=str)
+@pytest.mark.slow
 async def test_methods_a_path_does_not_have_are_refused_with_the_list_of_those_it_has(
     route: Route, client: Client, admin: dict[str, str]
 ) -> None:

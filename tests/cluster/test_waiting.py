@@ -35,7 +35,6 @@ async def test_one_subscription_hears_every_node(cluster: OwnCluster, monkeypatc
     await check_notifications(cluster.url, cluster.url, list(by_node.values()))
 
 
-@pytest.mark.slow
 async def test_notifications_work_through_sentinel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     stop_polling(monkeypatch)
     with sentinel_topology(tmp_path) as topology:

@@ -163,6 +163,7 @@ def _is_ready(port: int) -> bool:
         connection.close()
 
 
+@pytest.mark.slow
 async def test_an_action_at_one_server_is_on_the_very_next_page_of_another_that_is_busy(
     processes: Callable[..., Process], redis_url: str, store: Store
 ) -> None:

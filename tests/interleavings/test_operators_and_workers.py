@@ -15,8 +15,6 @@ from tests.interleavings.races import Race, job_number
 from tests.support.live_queue import LiveQueue
 from tests.support.waiting import eventually_sync
 
-pytestmark = pytest.mark.slow
-
 JOB, SECOND, THIRD = (job_number(number) for number in (1, 2, 3))
 
 

@@ -102,6 +102,7 @@ BAD_BODIES = {
 
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
+@pytest.mark.slow
 async def test_a_body_that_is_refused_leaves_a_pair_of_entries(
     route: Route, client: Client, store: Store, sessions: Sessions, bearer: Bearer
 ) -> None:

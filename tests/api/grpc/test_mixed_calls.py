@@ -23,6 +23,7 @@ TASK = NewTask(task_type="a", payload=b'{"a":1}')
 
 
 @pytest.mark.parametrize("calls", [300, pytest.param(10_000, marks=[pytest.mark.soak, pytest.mark.timeout(600)])])
+@pytest.mark.slow
 async def test_mixed_calls_succeed(stub: Any, store: Store, bearer: Bearer, calls: int) -> None:
     metadata = as_metadata(bearer(Role.OPERATOR))
     numbers = iter(range(calls))

@@ -42,6 +42,7 @@ def test_any_bytes_are_read_or_refused(body: bytes, model: type[Any]) -> None:
 
 
 @given(ALMOST_JOBS, MODELS, st.integers(0, 200))
+@pytest.mark.slow
 def test_almost_right_jobs_whole_or_torn_are_read_or_refused(asked: dict[str, Any], model: type[Any], cut: int) -> None:
     body = json.dumps({"jobs": [asked]} if model is EnqueueManyRequest else asked).encode()
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 import uvicorn
 
 from leaseforge_api.server.serve import Server
@@ -75,6 +76,7 @@ async def test_an_idle_connection_does_not_delay_the_stop() -> None:
         writer.close()
 
 
+@pytest.mark.slow
 def test_a_server_reports_that_it_stops_while_it_still_takes_requests(
     processes: Callable[..., Process], redis_url: str
 ) -> None:

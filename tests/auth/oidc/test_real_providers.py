@@ -17,6 +17,8 @@ from tests.auth.oidc.providers.running import CALLBACK, RealProvider
 from tests.console.browsing import words
 from tests.support import eventually
 
+pytestmark = pytest.mark.slow
+
 APP = "https://app.example.com"
 LISTS = {
     "ADMIN_EMAILS": "Ada@Example.com, grace@example.com",

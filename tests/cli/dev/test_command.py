@@ -135,6 +135,7 @@ def test_the_first_start_prints_a_login_and_runs_demo_and_own_tasks(development:
     eventually_sync(lambda: not (kept / "first-password").exists())
 
 
+@pytest.mark.slow
 def test_after_a_kill_the_next_start_finds_redis_and_login_again_and_stops_in_order(development: Development) -> None:
     first = development.start()
     password = password_in(first.output())
@@ -164,6 +165,7 @@ def test_after_a_kill_the_next_start_finds_redis_and_login_again_and_stops_in_or
     assert development.redis.pid is None
 
 
+@pytest.mark.slow
 def test_a_killed_worker_and_a_killed_redis_are_replaced_and_every_job_ends(development: Development) -> None:
     running = development.start()
     [worker] = eventually_sync(development.worker_pids)

@@ -104,6 +104,7 @@ def test_a_secret_is_masked_before_the_text_is_cut() -> None:
         ),
     ],
 )
+@pytest.mark.slow
 def test_a_hostile_text_is_read_in_linear_time(piece: str) -> None:
     """Were the time quadratic, each of these would take minutes, and the suite's limit would end it."""
     redacted_text(f"://{piece * (512 * 1024 // len(piece))}")

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 CONFTEST = 'pytest_plugins = ["leaseforge.testing.fixtures"]\n'
 TASKS = """
 from leaseforge import Context, task

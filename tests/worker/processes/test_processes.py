@@ -204,6 +204,7 @@ def test_all_processes_work_serve_metrics_and_drain_after_one_signal(parent: Cal
     assert not any(map(is_alive, pids))
 
 
+@pytest.mark.slow
 def test_a_second_signal_ends_all_at_once(parent: Callable[..., Parent]) -> None:
     running = parent(2, "--concurrency", "1")
     held = running.start_holding(2)
@@ -219,6 +220,7 @@ def test_a_second_signal_ends_all_at_once(parent: Callable[..., Parent]) -> None
     assert {running.job(job_id).state for job_id in held} == {JobState.RUNNING}  # recovered when the lease ends
 
 
+@pytest.mark.slow
 def test_a_killed_process_is_started_again(parent: Callable[..., Parent]) -> None:
     running = parent(2)
     before = running.pids()
@@ -238,6 +240,7 @@ def test_a_killed_process_is_started_again(parent: Callable[..., Parent]) -> Non
     assert running.process.wait() == ExitCode.OK  # an old crash is no part of the status
 
 
+@pytest.mark.slow
 def test_parent_records_signal_and_stack_of_a_crash(parent: Callable[..., Parent], sync_store: SyncStore) -> None:
     running = parent(2)
     eventually_sync(lambda: len(running.pids()) == 2, within_s=20)
@@ -267,6 +270,7 @@ def test_a_killed_parent_leaves_processes_that_drain_and_go(parent: Callable[...
     assert running.workers() == []
 
 
+@pytest.mark.slow
 def test_a_process_an_operator_stops_stays_away_and_the_others_go_on(
     parent: Callable[..., Parent], sync_store: SyncStore
 ) -> None:
@@ -297,6 +301,7 @@ def test_a_process_an_operator_stops_stays_away_and_the_others_go_on(
         ),
     ],
 )
+@pytest.mark.slow
 def test_a_startup_error_is_printed_once_and_keeps_its_exit_code(
     command: Start, arguments: list[str], env: dict[str, str], code: ExitCode, said: str
 ) -> None:

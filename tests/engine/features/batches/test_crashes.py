@@ -10,6 +10,8 @@ from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from tests.support.batch_simulation import QUEUES, BatchSimulation, run_random_batch
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def client(redis_url: str) -> Iterator[Client]:

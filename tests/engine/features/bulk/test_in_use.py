@@ -13,6 +13,8 @@ from leaseforge.model.errors import InvalidTransition, JobNotFound, UniqueKeyTak
 from tests.support.bulk_steps import Runner
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 ACTIONS = ("retry", "requeue", "cancel", "delete", "promote")
 
 

@@ -20,6 +20,8 @@ from leaseforge.model.validation import new_job
 from tests.engine.features.search.test_find import pages
 from tests.support.live_queue import LiveQueue
 
+pytestmark = pytest.mark.slow
+
 VALUES: dict[str, Callable[[Job], list[str | None]]] = {
     "id": lambda job: [job.id],
     "queue": lambda job: [job.queue],

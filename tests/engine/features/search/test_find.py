@@ -291,6 +291,7 @@ def spread(live_queue: LiveQueue, queues: int, each: int) -> list[str]:
 
 
 @pytest.mark.parametrize("limit", [1, 2, 7, 11, 12, 13, 100])
+@pytest.mark.slow
 def test_pages_of_far_more_queues_than_a_page_has_rows_hold_each_job_once_and_in_order(
     live_queue: LiveQueue, limit: int
 ) -> None:

@@ -21,6 +21,8 @@ from tests.support import eventually_sync, free_port
 from tests.support.leaseforge_processes import start_worker
 from tests.support.processes import StartProcess
 
+pytestmark = pytest.mark.slow
+
 JOBS = 300
 
 

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
 import redis
 
 from tests.support import OwnServer
@@ -91,6 +92,7 @@ def test_our_packages_import_nothing_of_opentelemetry() -> None:
     assert json.loads(ran(IMPORTS)) == []
 
 
+@pytest.mark.slow
 def test_a_worker_sends_the_same_commands_with_and_without(server: OwnServer) -> None:
     counted: list[dict[str, int]] = []
     modules: list[int] = []

@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from tests.engine.observability.tracing.collector import Collector, Seen
 from tests.engine.observability.tracing.conftest import (
     SECRET,
@@ -13,6 +15,8 @@ from tests.engine.observability.tracing.conftest import (
     one,
 )
 from tests.support import Process, eventually_sync
+
+pytestmark = pytest.mark.slow
 
 Workers = Callable[..., Process]
 

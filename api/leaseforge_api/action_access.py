@@ -15,8 +15,9 @@ from leaseforge_auth.access.route_access import (
     permission,
 )
 from leaseforge_auth.audit.action import SCOPE_KEY
-from leaseforge_control.actions.catalog import ActionRule, QueueFrom
+from leaseforge_control.actions.catalog import ActionRule, Scope
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.reads.reader import Reader
 
 RULE = "rule"
 
@@ -35,7 +36,7 @@ def performs(rule: ActionRule, *, status_code: int = 200, **opt: Any) -> ActionD
 
 def confirms(rule: ActionRule, /, **opt: Any) -> Declaration:
     """Declares the form or dialog of an action. It needs the same permission."""
-    opt |= {CHECKS_QUEUES: rule.queue is not QueueFrom.NONE, REFUSAL_AUDIT: rule.audit}
+    opt |= {CHECKS_QUEUES: rule.scope is not Scope.GLOBAL, REFUSAL_AUDIT: rule.audit}
     return permission(*rule.permissions, **opt) if rule.permissions else any_identity(**opt)
 
 
@@ -47,3 +48,8 @@ def action_context(request: Request[Any, Any, Any], store: StoreDep) -> ActionCo
 def context_of(scope: Any, store: Store) -> ActionContext:
     """Does the same for routes that save the time of a dependency."""
     return ActionContext(scope["route_handler"].opt[RULE], scope["user"], scope.get(SCOPE_KEY), store)
+
+
+def reader_of(request: Request[Any, Any, Any]) -> Reader:
+    """Builds the reader for the caller of a request."""
+    return Reader(request.app.state.store, request.user, request.app.state.history)

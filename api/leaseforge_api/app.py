@@ -13,7 +13,7 @@ from litestar.openapi.spec import Components, SecurityScheme
 from litestar.types import ASGIApp
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.action_access import action_context
+from leaseforge_api.action_access import action_context, reader_of
 from leaseforge_api.auth.oidc_routes import is_browser_login
 from leaseforge_api.errors import answer_problem
 from leaseforge_api.events.stream import TokenValidity
@@ -94,6 +94,7 @@ def create_app(
                 "store": runtime.store,
                 "audit_refusal": runtime.services.authenticate.audit_refusal,
                 "enqueuer": runtime.enqueuer,
+                "history": runtime.history,
                 "journal": runtime.meters.journal,
                 "redis_kind": runtime.store.address.kind,
             }
@@ -118,7 +119,7 @@ def _dependencies(runtime: Runtime) -> dict[str, Provide]:
     return {
         "store": _always(runtime.store),
         "enqueuer": _always(runtime.enqueuer),
-        "job_reader": _always(runtime.job_reader),
+        "reader": Provide(reader_of, sync_to_thread=False),
         "bulk_wakeup": _always(runtime.bulk_wakeup),
         "scrapes": _always(Scrapes(runtime.store, runtime.meters)),
         "history_lock": _always(asyncio.Lock()),  # parallel reads of metrics would starve other requests

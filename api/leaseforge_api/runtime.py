@@ -3,8 +3,9 @@
 import asyncio
 import secrets
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from functools import partial
+from typing import TYPE_CHECKING
 
 from leaseforge.store.async_store import Store, connect
 from leaseforge_api.events.feed import EventFeed
@@ -20,8 +21,10 @@ from leaseforge_control.background.statistics_rollup import run_statistics_rollu
 from leaseforge_control.background.wakeup import WakeupEvent
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.jobs.enqueuer import Enqueuer
-from leaseforge_control.jobs.reader import JobReader
 from leaseforge_control.live.poller import Live
+
+if TYPE_CHECKING:
+    from leaseforge.features.journal.history import JobHistory
 
 STORE_RETRY_S = 2.0
 """Requests wait this long for Redis to come back before they get a 503."""
@@ -49,12 +52,13 @@ class Runtime:
             failovers=self._failovers,
         )
         self.enqueuer = Enqueuer(self.store, is_alone=self.meters.http.is_alone)
-        self.job_reader = JobReader(self.store, settings.journal.pg_dsn)
+        self.history: JobHistory | None = None
         self.alert_sender = AlertSender(settings)
         if settings.journal.pg_dsn:
-            from leaseforge.features.journal.writer import JournalProgress  # needs the extra `postgres`
+            from leaseforge.features.journal import history, writer  # need the extra `postgres`
 
-            self.meters.journal = JournalProgress()
+            self.history = history.JobHistory(self.store, settings.journal.pg_dsn)
+            self.meters.journal = writer.JournalProgress()
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -62,7 +66,8 @@ class Runtime:
         settings, services = self.settings, self.services
         try:
             await services.password_login.bootstrap(settings.auth.declared_accounts, has_sso=settings.oidc.is_on)
-            async with self.enqueuer.running(), self.job_reader.running(), self._running_loops():
+            history = self.history.running() if self.history else nullcontext()
+            async with self.enqueuer.running(), history, self._running_loops():
                 yield
         finally:
             self.stop.set()

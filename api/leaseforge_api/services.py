@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.server.bodies import read_json
 from leaseforge_api.settings import ServerSettings
 from leaseforge_auth.access.middleware import Authenticate
 from leaseforge_auth.accounts.password_login import PasswordLogin
@@ -73,6 +74,7 @@ def build_services(settings: ServerSettings, store: Store, *, is_alone: Callable
             api_tokens=api_tokens,
             sessions=sessions,
             trail=AuditTrail(store, Chain(auth.auth_secret), keep=auth.audit_keep),
+            read_json=read_json,
             web_url=auth.web_url,
             trusted_proxies=auth.trusted_proxies,
         ),

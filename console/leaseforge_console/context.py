@@ -12,7 +12,7 @@ from litestar.di import NamedDependency
 from litestar.params import FromQuery
 
 from leaseforge.store.async_store import Store
-from leaseforge_api.action_access import action_context
+from leaseforge_api.action_access import action_context, reader_of
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -39,6 +39,8 @@ from leaseforge_console.queue_access import check_dialog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.live.poller import Live
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.reader import Reader
+from leaseforge_control.reads.visibility import limit
 
 ACTION_COOKIE = "leaseforge-action"
 """A random id of the browser's last action. Another server process learns from it that its cache is outdated."""
@@ -67,6 +69,11 @@ class RequestContext:
         return self.identity.username
 
     @property
+    def reader(self) -> Reader:
+        """Reads jobs, steps, schedules and operations as the user may see them."""
+        return reader_of(self.request)
+
+    @property
     def action(self) -> ActionContext:
         """The first argument of the functions in `leaseforge_control.actions`."""
         refresh_pages = partial(self.live.refresh, self.request.auth)
@@ -87,10 +94,6 @@ class RequestContext:
     async def form(self) -> FormData:
         """Reads the submitted form."""
         return await read_form(self.request)
-
-    def audit(self, **details: Any) -> None:
-        """Adds details to the audit entry of this request."""
-        action_of(self.request).note(**details)
 
     async def explain_refusal(self, error: QueueNotPermitted) -> str:
         """Audits a refusal that the page shows beside a field, and returns its text."""
@@ -131,13 +134,16 @@ class RequestContext:
         """Renders a page, or streams its live regions if the request asks for events. Raises TooManyStreams."""
         topic = live_page.topic
 
+        def build(current: Snapshot, shared: object) -> object:
+            return live_page.build(current, limit(self.identity, shared))
+
         def render_update(current: Snapshot, data: object) -> str:
-            return self._render_text(template, live_page.build(current, data), self._layout(live_page.info, current))
+            return self._render_text(template, build(current, data), self._layout(live_page.info, current))
 
         if is_event_stream(self.request):
             return stream_updates(self.live.subscribe(topic, user=self.user, session=self.request.auth), render_update)
         snapshot = snapshot or await self.snapshot()
-        page = live_page.build(snapshot, await topic.load(self.store, snapshot, *topic.args))
+        page = build(snapshot, await topic.load(self.store, snapshot, *topic.args))
         layout = self._layout(live_page.info, snapshot, is_live=self.request.method == "GET")
         return self._respond(template, page, layout, status, message)
 

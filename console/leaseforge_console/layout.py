@@ -5,10 +5,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from leaseforge.features.workers.model import WorkerState
-from leaseforge.model.jobs import JobState
+from leaseforge.model.jobs import Job, JobState
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console.flash import Flash
+from leaseforge_control.actions import catalog
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -65,6 +66,17 @@ SIDEBAR = (
     SidebarItem("Admin", "users", "Users and tokens", "/users", "u", Permission.USERS_READ),
 )
 
+JOB_RULES = {
+    "retry": catalog.JOB_RETRY,
+    "promote": catalog.JOB_PROMOTE,
+    "requeue": catalog.JOB_REQUEUE,
+    "cancel": catalog.JOB_CANCEL,
+    "restart": catalog.JOB_RESTART,
+    "delete": catalog.JOB_DELETE,
+    "restore": catalog.JOB_RESTORE,
+}
+"""The actions on a job, by the last part of their path."""
+
 
 @dataclass(frozen=True, slots=True)
 class Layout:
@@ -84,6 +96,13 @@ class Layout:
     def can(self, *permissions: str, queue: str | None = None) -> bool:
         """Returns true if the user has all these permissions, in `queue` if given. `*` stands for all queues."""
         return all(self.identity.can(permission, queue) for permission in permissions)
+
+    def can_do(self, verb: str, job: Job) -> bool:
+        """Returns true if the user's permissions and the job's state allow an action of `JOB_RULES`."""
+        rule = JOB_RULES[verb]
+        if job.state not in rule.states or (job.is_in_journal and verb != "delete"):
+            return False
+        return any(self.identity.can(permission, job.queue) for permission in rule.permissions)
 
     def has_queues(self, queues: Iterable[str]) -> bool:
         """Returns true if the user's permissions apply in all these queues."""

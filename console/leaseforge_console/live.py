@@ -26,7 +26,10 @@ Render = Callable[[Snapshot, Any], str]
 
 @dataclass(frozen=True, slots=True)
 class LivePage:
-    """A page with live regions. `topic` reads its data once for all users; `build` makes one user's view of it."""
+    """A page with live regions.
+
+    `topic` reads its data once for all users. `build` gets the part that one user may see, and makes the page.
+    """
 
     topic: Topic
     info: PageInfo

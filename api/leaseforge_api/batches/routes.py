@@ -13,10 +13,11 @@ from leaseforge_api.action_access import performs
 from leaseforge_api.batches.schemas import BatchRequest, MembersRequest
 from leaseforge_api.dependencies import ActionCtx
 from leaseforge_api.jobs.requests import IdempotencyKey, JobRequest, convert_jobs, job_from
-from leaseforge_api.jobs.routes import check_readable, trace_of
+from leaseforge_api.jobs.routes import trace_of
 from leaseforge_api.jobs.schemas import JobResponse, gone_job_response, job_response_for
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import check_readable
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.enqueue import add_to_batch, create_batch
 

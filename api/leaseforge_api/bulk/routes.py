@@ -19,7 +19,7 @@ from leaseforge_api.bulk.schemas import (
     to_bulk_pace,
     to_bulk_request,
 )
-from leaseforge_api.dependencies import ActionCtx, PageDep, StoreDep
+from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep
 from leaseforge_api.jobs.requests import IdempotencyKey
 from leaseforge_api.paging import PageResponse
 from leaseforge_auth.access.permissions import Permission
@@ -54,16 +54,16 @@ async def create(
 
 
 @get("/", summary="List bulk operations", **permission(Permission.JOBS_READ))
-async def index(store: StoreDep, page: PageDep) -> PageResponse[BulkOperationResponse]:
+async def index(reader: ReaderDep, page: PageDep) -> PageResponse[BulkOperationResponse]:
     """Bulk operations of the last 7 days, the newest first."""
-    found = await store.run(list_operations(offset=page.offset, limit=page.limit))
+    found = await reader.run(list_operations(offset=page.offset, limit=page.limit))
     return page.response([operation_response(operation) for operation in found.items], found.total)
 
 
 @get("/{operation_id:str}", summary="Show a bulk operation", **permission(Permission.JOBS_READ))
-async def show(operation_id: FromPath[str], store: StoreDep) -> BulkOperationResponse:
+async def show(operation_id: FromPath[str], reader: ReaderDep) -> BulkOperationResponse:
     """One bulk operation; the counts of a running one are at most about a second old."""
-    return operation_response(await store.run(get_operation(operation_id)))
+    return operation_response(await reader.run(get_operation(operation_id)))
 
 
 @post("/{operation_id:str}/run", summary="Run a bulk operation", **performs(catalog.BULK_RUN))

@@ -13,7 +13,7 @@ from leaseforge.model.limits import MAX_SEEN_WITHIN_S
 from leaseforge.model.query import JobQuery
 from leaseforge_api.action_access import performs
 from leaseforge_api.dead.schemas import ErrorGroupResponse, MarkKnownRequest, PurgeDeadRequest, error_group_response
-from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, StoreDep
+from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep, StoreDep
 from leaseforge_api.jobs.action_routes import retry_with_payload
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, DeadPage, read_dead_page
@@ -36,11 +36,9 @@ SeenWithin = Annotated[
 
 
 @get("/", summary="List dead jobs", dependencies=JOB_QUERY, **permission(Permission.DLQ_READ))
-async def index(
-    store: StoreDep, identity: IdentityDep, job_query: NamedDependency[JobQuery], page: PageDep
-) -> DeadPage:
+async def index(reader: ReaderDep, job_query: NamedDependency[JobQuery], page: PageDep) -> DeadPage:
     """Dead jobs of all queues, or of one, newest first, without payloads."""
-    return await read_dead_page(store, identity, job_query, page)
+    return await read_dead_page(reader, job_query, page)
 
 
 @get("/groups", summary="Group dead jobs by error", **permission(Permission.DLQ_READ))

@@ -4,10 +4,9 @@ from litestar import Router, delete, get, post
 from litestar.di import NamedDependency
 from litestar.params import JSONBody
 
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
 from leaseforge_api.action_access import performs
-from leaseforge_api.dependencies import IdentityDep, PageDep, StoreDep
+from leaseforge_api.dependencies import PageDep, ReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.lists import JOB_QUERY, JobPage, read_job_page
 from leaseforge_api.jobs.requests import ActionRequest
@@ -15,15 +14,14 @@ from leaseforge_api.jobs.schemas import JobResponse
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
+from leaseforge_control.actions.catalog import DELAYED
 from leaseforge_control.actions.jobs import cancel_job, promote_job
-
-DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 
 
 @get("/", summary="List delayed jobs", dependencies=JOB_QUERY, **permission(Permission.DELAYED_READ))
-async def index(store: StoreDep, identity: IdentityDep, job_query: NamedDependency[JobQuery], page: PageDep) -> JobPage:
+async def index(reader: ReaderDep, job_query: NamedDependency[JobQuery], page: PageDep) -> JobPage:
     """Scheduled and retrying jobs by due time."""
-    return await read_job_page(store, identity, job_query.narrow(state=DELAYED), page)
+    return await read_job_page(reader, job_query.narrow(state=DELAYED), page)
 
 
 @post("/{job_id:str}/promote", summary="Promote a delayed job", **performs(catalog.JOB_PROMOTE))

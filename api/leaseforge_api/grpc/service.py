@@ -23,9 +23,9 @@ from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceServicer
 from leaseforge_api.grpc.requests import job_from
 from leaseforge_api.grpc.task_buffer import TaskBuffer
 from leaseforge_api.jobs.requests import convert_jobs
-from leaseforge_api.jobs.routes import check_readable, readable
+from leaseforge_api.jobs.routes import readable
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import may_read_payload
+from leaseforge_auth.access.jobs import check_readable, may_read_payload
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext

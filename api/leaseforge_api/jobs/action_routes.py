@@ -9,7 +9,7 @@ from msgspec import UNSET
 
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge_api.action_access import performs
-from leaseforge_api.dependencies import ActionCtx, JobReaderDep
+from leaseforge_api.dependencies import ActionCtx, ReaderDep
 from leaseforge_api.jobs.job_action import JOB_ACTION, JobAction
 from leaseforge_api.jobs.requests import (
     ActionRequest,
@@ -34,7 +34,6 @@ from leaseforge_control.actions.jobs import (
 )
 from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import step_value
 
 
 @post("/{job_id:str}/retry", summary="Retry a job", **performs(catalog.JOB_RETRY))
@@ -79,25 +78,23 @@ async def cancel(job: NamedDependency[JobAction], data: JSONBody[ActionRequest |
 
 @post("/{job_id:str}/reveal", summary="Reveal a job's payload and result", **performs(catalog.JOB_REVEAL))
 async def reveal(
-    job_id: FromPath[str], data: JSONBody[RevealRequest], context: ActionCtx, job_reader: JobReaderDep
+    job_id: FromPath[str], data: JSONBody[RevealRequest], context: ActionCtx, reader: ReaderDep
 ) -> Revealed:
     """Shows payload and result, or a step's value, without masking. The audit trail records who did this and why."""
     if data.step is not None:
-        value = step_value(await reveal_step(context, job_id, data.step))
+        value = await reveal_step(context, job_id, data.step)
         return Revealed(**await run_sized(len(value or b""), revealed_value, value))
-    job = await reveal_job(context, job_reader, job_id)
+    job = await reveal_job(context, reader, job_id, shown="response")
     return Revealed(**await run_sized(content_size(job), revealed_contents, job))
 
 
 @delete("/{job_id:str}", summary="Delete a job", **performs(catalog.JOB_DELETE, status_code=204))
-async def remove(
-    job_id: FromPath[str], context: ActionCtx, job_reader: JobReaderDep, erase: FromQuery[bool] = False
-) -> None:
+async def remove(job_id: FromPath[str], context: ActionCtx, reader: ReaderDep, erase: FromQuery[bool] = False) -> None:
     """Deletes a job that is not running. It can be restored for 24 hours.
 
     `erase` removes the job for good, also one that is already deleted.
     """
-    await delete_kept_job(context, job_reader, job_id, erase=erase)
+    await delete_kept_job(context, reader, job_id, erase=erase)
 
 
 @post("/{job_id:str}/restore", summary="Restore a deleted job", **performs(catalog.JOB_RESTORE))

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.family import get_family
-from leaseforge_api.dependencies import IdentityDep, JobReaderDep, PageDep, StoreDep
+from leaseforge_api.dependencies import PageDep, ReaderDep, StoreDep
 from leaseforge_api.field_types import Instant, instant
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageResponse
@@ -48,18 +48,16 @@ class SearchFieldResponse(Struct, frozen=True):
 
 
 @get("/{job_id:str}/family", summary="Show a job's family", **permission(Permission.JOBS_READ))
-async def show_family(
-    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep
-) -> FamilyResponse:
+async def show_family(job_id: FromPath[str], reader: ReaderDep) -> FamilyResponse:
     """The job's ancestors, up to 200 of their follow-ups and up to 200 members of its batch, without payloads."""
-    family = await store.run(get_family(await job_reader.get_job(job_id, with_deleted=True)))
+    family = await reader.run(get_family(await reader.get_job(job_id, with_deleted=True)))
     members = [
         FamilyMemberResponse(
             id=member.id,
             queue=member.queue,
             type=member.type,
             depth=member.depth,
-            job=listed_job_response(identity, member.job) if member.job else None,
+            job=listed_job_response(reader.identity, member.job) if member.job else None,
             missing_follow_ups=member.missing_follow_ups,
         )
         for member in family.members

@@ -8,7 +8,7 @@ from litestar.params import QueryParameter
 from msgspec import Struct
 
 from leaseforge.model.jobs import JobState
-from leaseforge_api.dependencies import IdentityDep, JobReaderDep, PageDep
+from leaseforge_api.dependencies import PageDep, ReaderDep
 from leaseforge_api.jobs.lists import CreatedBy, Tag, Type
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import QueueFilter
@@ -25,8 +25,7 @@ class HistoryPage(Struct, frozen=True):
 
 @get("/history", summary="Search ended jobs", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
 async def search_history(
-    job_reader: JobReaderDep,
-    identity: IdentityDep,
+    reader: ReaderDep,
     page: PageDep,
     queue: QueueFilter = None,
     in_state: Annotated[
@@ -44,13 +43,7 @@ async def search_history(
 
     A producer sees its own jobs only. Without a journal the list is empty.
     """
-    if not identity.can(Permission.JOBS_READ):
-        if created_by not in (None, identity.username):
-            return HistoryPage([], None)
-        created_by = identity.username
-    if job_reader.history is None:
-        return HistoryPage([], None)
-    found = await job_reader.history.search(
+    found = await reader.search_history(
         queue=queue,
         type=type,
         state=in_state,
@@ -61,7 +54,9 @@ async def search_history(
         place=page.position,
         limit=page.limit,
     )
-    items = [listed_job_response(identity, job) for job in found.items]
+    if found is None:
+        return HistoryPage([], None)
+    items = [listed_job_response(reader.identity, job) for job in found.items]
     return HistoryPage(items, None if found.next is None else page.cursor_for(found.next))
 
 

@@ -8,20 +8,17 @@ from litestar.di import Provide
 from litestar.params import QueryParameter
 from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
-from leaseforge.features.search.counts import JobCounts, count_jobs
-from leaseforge.features.search.find import find_jobs
+from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, parse_query
-from leaseforge.store.async_store import Store
 from leaseforge_api.dependencies import StoreDep
 from leaseforge_api.field_types import unix_ms
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageRequest, QueueFilter
-from leaseforge_auth.access.identity import Identity
-from leaseforge_control.jobs.query_limits import limit_search
+from leaseforge_control.reads.reader import Reader
 
 MAX_QUERY_LENGTH = 4096
 MAX_TYPES = 100
@@ -135,26 +132,23 @@ def _bound_ms(at: datetime | None) -> int | None:
 JOB_QUERY = {"job_query": Provide(read_query)}
 
 
-async def read_job_page(store: Store, identity: Identity, query: JobQuery, page: PageRequest) -> JobPage:
+async def read_job_page(reader: Reader, query: JobQuery, page: PageRequest) -> JobPage:
     """Reads one page of matching jobs."""
-    return (await _read_page(store, identity, query, page))[0]
+    return (await _read_page(reader, query, page))[0]
 
 
-async def read_dead_page(store: Store, identity: Identity, query: JobQuery, page: PageRequest) -> DeadPage:
+async def read_dead_page(reader: Reader, query: JobQuery, page: PageRequest) -> DeadPage:
     """Reads one page of matching dead jobs."""
-    jobs, moment = await _read_page(store, identity, query.narrow(state=JobState.DEAD), page)
+    jobs, moment = await _read_page(reader, query.narrow(state=JobState.DEAD), page)
     return DeadPage(**structs.asdict(jobs), frozen=moment)
 
 
-async def _read_page(
-    store: Store, identity: Identity, query: JobQuery, page: PageRequest
-) -> tuple[JobPage, DeadPurgeCutoff]:
-    query = await limit_search(store, identity, query)
-    found = await store.run(find_jobs(query, cursor=page.position, limit=page.limit))
-    counts = await store.run(count_jobs(query)) if page.position is None else None
+async def _read_page(reader: Reader, query: JobQuery, page: PageRequest) -> tuple[JobPage, DeadPurgeCutoff]:
+    found = await reader.find_jobs(query, cursor=page.position, limit=page.limit)
+    counts = await reader.count_jobs(query) if page.position is None else None
     total = counts.total if counts and found.total is None else found.total
     jobs = JobPage(
-        items=[listed_job_response(identity, job) for job in found.items],
+        items=[listed_job_response(reader.identity, job) for job in found.items],
         total=total,
         next=None if found.next is None else page.cursor_for(found.next),
         counts=_show_counts(counts) if counts else UNSET,

@@ -12,13 +12,13 @@ from litestar.params import FromPath, JSONBody
 from litestar.types import ASGIApp, Receive, Scope, Send
 
 from leaseforge.core.queries.jobs import get_job, get_job_log
-from leaseforge.model.errors import JobNotFound
+from leaseforge.features.workers.stopping import get_unstopped
 from leaseforge.model.jobs import Job, NewJob, ResultCode
 from leaseforge.model.trace_context import TraceContext, read_headers
 from leaseforge.observability import tracing
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import context_of, performs
-from leaseforge_api.dependencies import ActionCtx, IdentityDep, JobReaderDep, PageDep, StoreDep
+from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep
 from leaseforge_api.jobs.import_routes import import_jobs
 from leaseforge_api.jobs.requests import (
     BulkResult,
@@ -41,7 +41,7 @@ from leaseforge_api.paging import PageResponse
 from leaseforge_api.server.bodies import MAX_BULK_BODY_BYTES
 from leaseforge_auth.access.headers import first_header
 from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import can_view, may_read_payload
+from leaseforge_auth.access.jobs import can_view, check_readable, may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
@@ -119,36 +119,27 @@ async def enqueue_many(
 
 
 @get("/{job_id:str}", summary="Show a job", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def show(job_id: FromPath[str], job_reader: JobReaderDep, request: Request[Identity, Any, Any]) -> JobResponse:
+async def show(job_id: FromPath[str], reader: ReaderDep) -> JobResponse:
     """Shows one job, from the Postgres journal if Redis no longer has it. Producers can read only their own jobs."""
-    identity = request.user  # faster than a dependency: with two of them, Litestar starts a task for each
-    job = check_readable(identity, await job_reader.get_job(job_id))
-    response, stop_state = await job_response_for(identity, job), await job_reader.get_unstopped(job)
+    job = await reader.get_job(job_id)
+    response = await job_response_for(reader.identity, job)
+    stop_state = await reader.run(get_unstopped(job)) if job.history else None
     return msgspec.structs.replace(response, stop_state=stop_state) if stop_state else response
 
 
 @get(
     "/{job_id:str}/log", summary="List a job's log lines", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN)
 )
-async def log_lines(
-    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep, page: PageDep
-) -> PageResponse[LogLineResponse]:
+async def log_lines(job_id: FromPath[str], reader: ReaderDep, page: PageDep) -> PageResponse[LogLineResponse]:
     """Log lines of the job's attempts, oldest first. The last 200 lines are kept."""
-    job = check_readable(identity, await job_reader.get_job(job_id))
-    lines = await store.run(get_job_log(job.queue, job.id))
+    job = await reader.get_job(job_id)
+    lines = await reader.run(get_job_log(job.queue, job.id))
     return page.response([log_line_response(line) for line in page.slice(lines)], len(lines))
 
 
 async def readable(job_id: str, store: Store, identity: Identity) -> Job:
     """Returns a job that Redis has. Raises JobNotFound also if the caller may not read it."""
     return check_readable(identity, await store.run(get_job(job_id)))
-
-
-def check_readable(identity: Identity, job: Job) -> Job:
-    """Returns the job. Raises JobNotFound if the caller may not read it."""
-    if not can_view(identity, job):
-        raise JobNotFound(job.id)
-    return job
 
 
 def _checked(data: EnqueueManyRequest, identity: Identity, key: str | None, trace: TraceContext | None) -> list[NewJob]:

@@ -20,7 +20,7 @@ from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.leases import inspect_job, restart_job
+from leaseforge_control.actions.leases import read_stack, restart_job
 from leaseforge_control.jobs.leases import LeaseFilter, read_leases
 from leaseforge_control.live.snapshot_cache import read_snapshot
 
@@ -41,12 +41,12 @@ async def index(
     return page.response([lease_response(lease) for lease in leases], len(matches))
 
 
-@post("/{job_id:str}/stack", summary="Show a job's stack", **performs(catalog.JOB_INSPECT))
+@post("/{job_id:str}/stack", summary="Show a job's stack", **performs(catalog.JOB_STACK))
 async def stack(
     job_id: FromPath[str], context: ActionCtx, data: JSONBody[ActionRequest | None] = None
 ) -> StackResponse:
     """Asks the job's worker where its code is, and waits up to 8 seconds. Has no local variables; masks secrets."""
-    _, found = await inspect_job(context, job_id)
+    _, found = await read_stack(context, job_id)
     return StackResponse(found.status, found.text or None, found.message or None, instant_or_none(found.captured_at))
 
 

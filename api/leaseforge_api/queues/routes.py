@@ -15,7 +15,7 @@ from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import performs
-from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, StoreDep
+from leaseforge_api.dependencies import ActionCtx, IdentityDep, PageDep, ReaderDep, StoreDep
 from leaseforge_api.jobs.schemas import JobResponse, listed_job_response
 from leaseforge_api.paging import PageResponse
 from leaseforge_api.queues.schemas import (
@@ -34,7 +34,6 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
 from leaseforge_control.actions.queues import configure_queue, pause_queue, purge_queue, resume_queue
-from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.snapshot import Snapshot
 
 State = Annotated[JobState, QueryParameter(name="state", description="Jobs in this state.")]
@@ -71,11 +70,9 @@ async def jobs(
 
 
 @get("/{name:str}/composition", summary="Show a queue's composition", **permission(Permission.JOBS_READ))
-async def composition(
-    name: FromPath[str], store: StoreDep, identity: IdentityDep, in_state: State = JobState.READY
-) -> Composition:
+async def composition(name: FromPath[str], reader: ReaderDep, in_state: State = JobState.READY) -> Composition:
     """The most frequent types of the queue's jobs in one state; tags, keys, creators and priorities from a sample."""
-    return limit_composition(identity, await store.run(get_composition(name, in_state)))
+    return await reader.run(get_composition(name, in_state))
 
 
 @get("/{name:str}/held-keys", summary="List a queue's held keys", **permission(Permission.JOBS_READ))

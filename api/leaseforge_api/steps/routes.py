@@ -4,12 +4,10 @@ from litestar import Router, get, post
 from litestar.params import FromPath, JSONBody
 from msgspec import UNSET
 
-from leaseforge.core.queries.steps import MAX_APPROVALS, get_step, list_approvals, list_steps
-from leaseforge.model.steps import StepNotFound
+from leaseforge.core.queries.steps import MAX_APPROVALS, list_approvals, list_steps
 from leaseforge_api.action_access import performs
-from leaseforge_api.dependencies import ActionCtx, IdentityDep, JobReaderDep, PageDep, StoreDep
+from leaseforge_api.dependencies import ActionCtx, PageDep, ReaderDep, StoreDep
 from leaseforge_api.jobs.requests import ActionRequest
-from leaseforge_api.jobs.routes import check_readable
 from leaseforge_api.paging import PageResponse, QueueFilter
 from leaseforge_api.steps.schemas import (
     ApprovalResponse,
@@ -19,13 +17,11 @@ from leaseforge_api.steps.schemas import (
     approval_response,
     step_response,
 )
-from leaseforge_auth.access.jobs import may_read_payload
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.steps import decide_step, signal_job, skip_step
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.jobs.reader import step_value
 
 _STEP = "/jobs/{job_id:str}/steps/{number:int}"
 
@@ -35,28 +31,20 @@ _STEP = "/jobs/{job_id:str}/steps/{number:int}"
     summary="List a job's steps",
     **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN),
 )
-async def index(
-    job_id: FromPath[str], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep, page: PageDep
-) -> PageResponse[StepResponse]:
+async def index(job_id: FromPath[str], reader: ReaderDep, page: PageDep) -> PageResponse[StepResponse]:
     """Finished steps and the open wait by number, without values. Empty if only the journal still has the job."""
-    job = check_readable(identity, await job_reader.get_job(job_id))
+    job = await reader.get_job(job_id)
     if job.is_in_journal:
         return page.response([], 0)
-    found = await store.run(list_steps(job_id, queue=job.queue, offset=page.offset, limit=page.limit))
+    found = await reader.run(list_steps(job_id, queue=job.queue, offset=page.offset, limit=page.limit))
     return page.response([step_response(step) for step in found.items], found.total)
 
 
 @get(_STEP, summary="Show a step", **permission(Permission.JOBS_READ, Permission.JOBS_READ_OWN))
-async def show(
-    job_id: FromPath[str], number: FromPath[int], store: StoreDep, job_reader: JobReaderDep, identity: IdentityDep
-) -> StepResponse:
-    """Shows one step. Callers who may read the job's result also get the masked value."""
-    job = check_readable(identity, await job_reader.get_job(job_id))
-    if job.is_in_journal:
-        raise StepNotFound(job_id, number)
-    step = await store.run(get_step(job_id, number, queue=job.queue))
-    value = step_value(step) if may_read_payload(identity, job) else None
-    return await run_sized(len(value or b""), step_response, step, value)
+async def show(job_id: FromPath[str], number: FromPath[int], reader: ReaderDep) -> StepResponse:
+    """Shows one step. Callers who may read the results of the job and of the step's children get the masked value."""
+    found = await reader.get_step(await reader.get_job(job_id), number)
+    return await run_sized(len(found.value or b""), step_response, found.step, found.value)
 
 
 @post("/jobs/{job_id:str}/signals", summary="Signal a job", **performs(catalog.JOB_SIGNAL, status_code=204))

@@ -13,16 +13,16 @@ class Identity:
     """The caller of one request, with the current roles of the account, not those at login.
 
     `kind` is the type of credential: a console session, an access token from a login, or an API token. It is
-    "anonymous" for clients of a gRPC gateway that requires no token. For a service token, `username` is `service:`
-    followed by the token's name. `csrf_token` is required in the forms of a session and empty for tokens. `token_id`
-    and `token_name` are set for API tokens only, `time_zone` for sessions of users who chose one. `queues` limits
-    changes, payloads and results.
+    "anonymous" for clients of a gRPC gateway that requires no token, and "cli" for commands that use Redis directly.
+    For a service token, `username` is `service:` followed by the token's name. `csrf_token` is required in the forms
+    of a session and empty for tokens. `token_id` and `token_name` are set for API tokens only, `time_zone` for sessions
+    of users who chose one. `queues` limits changes, payloads and results.
     """
 
     username: str
     roles: tuple[Role, ...]
     permissions: frozenset[Permission]
-    kind: Literal["session", "token", "api_token", "anonymous"]
+    kind: Literal["session", "token", "api_token", "anonymous", "cli"]
     csrf_token: str = field(default="", repr=False)
     token_id: str = ""
     token_name: str = ""

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, NewJob
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
@@ -17,9 +18,23 @@ def may_read_payload(identity: Identity, job: Job | NewJob) -> bool:
     return identity.has_queue(job.queue) and (identity.can(Permission.PAYLOADS_READ) or _is_own(identity, job))
 
 
+def check_readable(identity: Identity, job: Job) -> Job:
+    """Returns the job. Raises JobNotFound if the caller may not see it."""
+    if not can_view(identity, job):
+        raise JobNotFound(job.id)
+    return job
+
+
 def limit_job(identity: Identity, job: Job) -> Job:
-    """Removes the search fields of a job outside the caller's queues, because their values come from its payload."""
-    return job if identity.has_queue(job.queue) else replace(job, search=())
+    """Empties payload and result if the caller may not read them.
+
+    Outside the caller's queues it also removes the search fields, because their values come from the payload.
+    """
+    if job.search and not identity.has_queue(job.queue):
+        job = replace(job, search=())
+    if (job.payload or job.result) and not may_read_payload(identity, job):
+        job = replace(job, payload=job.payload and b"", result=None)
+    return job
 
 
 def _is_own(identity: Identity, job: Job | NewJob) -> bool:

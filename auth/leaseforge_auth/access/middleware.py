@@ -48,6 +48,7 @@ class Authenticate:
         api_tokens: ApiTokens,
         sessions: Sessions,
         trail: AuditTrail,
+        read_json: audit.ReadJson,
         web_url: str,
         trusted_proxies: Sequence[Network] = (),
     ) -> None:
@@ -55,6 +56,7 @@ class Authenticate:
         self.api_tokens = api_tokens
         self.sessions = sessions
         self.trail = trail
+        self.read_json = read_json
         self.web_url = web_url
         self.trusted_proxies = trusted_proxies
 
@@ -89,7 +91,7 @@ class Authenticate:
         elif not opt.get(route_access.PUBLIC):
             identity = await self._authenticate_token(scope)
             if is_audited:
-                await _authorize(Request(scope, receive, send), identity, opt)
+                await _authorize(Request(scope, receive, send), identity, opt, self.read_json)
             else:
                 _check_permission(identity, opt, scope["method"])
         await next_app(scope, receive, send)
@@ -129,7 +131,7 @@ class Authenticate:
         if identity is None:
             raise NotAuthenticated("log in first", had_credential=bool(session_id))
         request.scope["user"], request.scope["auth"] = identity, session_id
-        await _authorize(request, identity, opt, checks_form=is_change)
+        await _authorize(request, identity, opt, self.read_json, checks_form=is_change)
 
     def _prepare_audit(self, request: Request[Any, Any, Any], action_name: str) -> None:
         request.scope[audit.SCOPE_KEY] = audit.new_action(  # type: ignore[literal-required]  # open to additions
@@ -153,7 +155,12 @@ def _check_address(scope: Scope) -> None:
 
 
 async def _authorize(
-    request: Request[Any, Any, Any], identity: Identity, opt: Mapping[str, Any], *, checks_form: bool = False
+    request: Request[Any, Any, Any],
+    identity: Identity,
+    opt: Mapping[str, Any],
+    read_json: audit.ReadJson,
+    *,
+    checks_form: bool = False,
 ) -> None:
     """Checks form token and permission of an authenticated caller, and begins the audited action either way."""
     is_audited, reason = route_access.AUDIT in opt, ""
@@ -165,7 +172,7 @@ async def _authorize(
             csrf.check_token(await _sent_form_token(request), identity.csrf_token)
         _check_permission(identity, opt, request.method)
         if is_audited:
-            reason = await audit.read_reason(request)
+            reason = await audit.read_reason(request, read_json)
     except (AuthError, BadInput, HTTPException):  # HTTPException: the body is too large or incomplete
         if is_audited:
             await audit.action_of(request).begin(identity, is_limited=True)

@@ -1,13 +1,13 @@
 """Audited actions. The intent is stored before a request does anything, the outcome before it is answered."""
 
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 import structlog
 
-from leaseforge.model.errors import StoreError
+from leaseforge.model.errors import BadInput, StoreError
 from leaseforge.model.text import truncate
 from leaseforge.observability import log_events
 from leaseforge_auth.access.identity import Identity
@@ -28,7 +28,8 @@ class _WithReason(msgspec.Struct):
     reason: str = ""
 
 
-_reason_in = msgspec.json.Decoder(_WithReason).decode
+ReadJson = Callable[[bytes, type[Any]], Any]
+"""Decodes a request body as a type, in the way that routes do. Raises BadInput."""
 
 
 class Action:
@@ -77,7 +78,7 @@ class Action:
             self._entry = msgspec.structs.replace(
                 self._entry, token_id=identity.token_id, token_name=identity.token_name
             )
-        self._entry = msgspec.structs.replace(self._entry, reason=truncate(reason, MAX_REASON))
+        self._entry = msgspec.structs.replace(self._entry, reason=_shorten(reason))
         self._account, self._is_limited = account or self._entry.user, is_limited
         refusals, routine = self._trail.refusals, self._trail.routine_actions
         if refusals.has_room(self._account) and (not is_limited or routine.has_room(self._account)):
@@ -186,20 +187,26 @@ def new_action(
     return Action(trail, entry)
 
 
-async def read_reason(request: "Request[Any, Any, Any]") -> str:
+async def read_reason(request: "Request[Any, Any, Any]", read_json: ReadJson) -> str:
     """Reads `reason` from the JSON body, the form, or the query of a DELETE request. Returns '' if there is none."""
     if request.method == "DELETE":
         return request.query_params.get("reason", "")
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     try:
         if kind == "application/json":
-            return _reason_in(await request.body()).reason
+            return str(read_json(await request.body(), _WithReason).reason)
         if kind == "application/x-www-form-urlencoded":
             given = (await request.form()).get("reason", "")
             return given if isinstance(given, str) else ""
-    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+    except (BadInput, UnicodeDecodeError):
         return ""  # the route reports what is wrong with the body
     return request.query_params.get("reason", "")
+
+
+def _shorten(reason: str) -> str:
+    """Cuts a reason to `MAX_REASON` characters, and replaces those that UTF-8 cannot encode."""
+    text = reason if len(reason) <= MAX_REASON else f"{reason[: MAX_REASON - 1]}…"
+    return text.encode(errors="replace").decode()
 
 
 def _result(status: int) -> Result:

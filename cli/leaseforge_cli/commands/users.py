@@ -9,23 +9,30 @@ from typing import Any
 
 import click
 
+from leaseforge.model.errors import BadInput
 from leaseforge.model.typed_text import trim
+from leaseforge.store.async_store import Store
 from leaseforge_api.settings import ServerSettings
-from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.queues import Queues, split_queues
 from leaseforge_auth.accounts.passwords import Passwords
 from leaseforge_auth.accounts.users import Users, end_date_ms, generated_password
-from leaseforge_auth.audit.action import Action, new_action
+from leaseforge_auth.audit.action import new_action
 from leaseforge_auth.audit.chain import Chain
 from leaseforge_auth.audit.trail import AuditTrail
+from leaseforge_auth.errors import AuthError
 from leaseforge_cli.api_client.files import read_secret_line
 from leaseforge_cli.api_client.output import SettingType, confirm, parse_time, yes_option
 from leaseforge_cli.commands.server_context import connect_store, server_settings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+from leaseforge_control.actions import catalog
+from leaseforge_control.actions import users as actions
+from leaseforge_control.actions.catalog import ActionRule
+from leaseforge_control.actions.context import ActionContext
 
 PAGE_SIZE = 100
 ROLES = click.Choice([role.value for role in Role])
-Work = Callable[[Users, Action], Awaitable[str | None]]
 
 
 def _read_queues(_context: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> Queues:
@@ -60,7 +67,7 @@ def users() -> None:
 def list_users() -> None:
     """List all accounts."""
 
-    async def work(users: Users, _action: Action) -> None:
+    async def work(_store: Store, users: Users) -> None:
         click.echo(f"{'name':<24} {'roles':<24} {'from':<9} {'state':<9} {'last login':<20} {'end date':<20} queues")
         offset, total = 0, 1
         while offset < total:
@@ -74,7 +81,7 @@ def list_users() -> None:
                 line = f"{info.username:<24} {roles:<24} {info.origin:<9} {state:<9} {seen:<20} {ends:<20}"
                 click.echo(f"{line} {','.join(info.queues)}" if info.queues else line.rstrip())
 
-    _run(work)
+    asyncio.run(_run(server_settings(), work))
 
 
 @users.command("create")
@@ -86,25 +93,9 @@ def list_users() -> None:
 def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datetime | None, queues: Queues) -> None:
     """Create an account."""
     password = generated_password() if generate else _password()
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(roles=[*roles])
-        if queues:
-            action.note(queues=queues)
-        if ends_at:
-            action.note(ends_at=ends_at.isoformat())
-        await users.create(
-            username,
-            roles=[Role(role) for role in roles],
-            password=password,
-            origin="cli",
-            ends_at_ms=end_date_ms(ends_at),
-            queues=queues,
-            by=None,
-        )
-        return f"created {username} ({', '.join(roles)})" + (f", limited to {', '.join(queues)}" if queues else "")
-
-    _run(work, "user.create", username)
+    options = {"roles": [Role(role) for role in roles], "password": password, "ends_at": ends_at, "queues": queues}
+    _act(catalog.USER_CREATE, actions.create_user, username, **options)
+    click.echo(f"created {username} ({', '.join(roles)})" + (f", limited to {', '.join(queues)}" if queues else ""))
     if generate:
         click.echo(f"password: {password}")
 
@@ -114,13 +105,8 @@ def create(username: str, roles: tuple[str, ...], generate: bool, ends_at: datet
 @click.option("--role", "roles", type=ROLES, multiple=True, required=True, help="role; repeat for several")
 def set_roles(username: str, roles: tuple[str, ...]) -> None:
     """Replace the roles of an account."""
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(roles=[*roles])
-        await users.change(username, roles=[Role(role) for role in roles], by=None)
-        return f"{username} now has the roles {', '.join(roles)} and must log in again"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, roles=[Role(role) for role in roles])
+    click.echo(f"{username} now has the roles {', '.join(roles)} and must log in again")
 
 
 @users.command("queues")
@@ -131,13 +117,8 @@ def set_queues(username: str, queues: Queues, allows_all: bool) -> None:
     """Replace the queues in which an account may change jobs and read payloads."""
     if allows_all == bool(queues):
         raise click.UsageError("use either --queue or --all")
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(queues=queues or "all")
-        await users.change(username, queues=queues, by=None)
-        return f"{username} now has access to {', '.join(queues or ['all queues'])} and must log in again"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, queues=queues)
+    click.echo(f"{username} now has access to {', '.join(queues or ['all queues'])} and must log in again")
 
 
 @users.command("password")
@@ -146,13 +127,8 @@ def set_queues(username: str, queues: Queues, allows_all: bool) -> None:
 def set_password(username: str, generate: bool) -> None:
     """Change a password. Ends the account's sessions and access tokens."""
     password = generated_password() if generate else _password()
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(new_password=True)
-        await users.change(username, password=password, by=None)
-        return f"{username} has a new password"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, password=password)
+    click.echo(f"{username} has a new password")
     if generate:
         click.echo(f"password: {password}")
 
@@ -161,26 +137,16 @@ def set_password(username: str, generate: bool) -> None:
 @click.argument("username")
 def disable(username: str) -> None:
     """Disable an account immediately."""
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(disabled=True)
-        await users.change(username, disabled=True, by=None)
-        return f"{username} is disabled"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, disabled=True)
+    click.echo(f"{username} is disabled")
 
 
 @users.command("enable")
 @click.argument("username")
 def enable(username: str) -> None:
     """Enable a disabled account."""
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(disabled=False)
-        await users.change(username, disabled=False, by=None)
-        return f"{username} is enabled"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, disabled=False)
+    click.echo(f"{username} is enabled")
 
 
 @users.command("end-date")
@@ -189,25 +155,16 @@ def enable(username: str) -> None:
 def set_end_date(username: str, time: str) -> None:
     """Disable an account from TIME on, by default local time. `never` removes the end date."""
     ends_at = SettingType(_parse_end_date)(time)  # click 8.1 would take the None of `never` for a missing argument
-
-    async def work(users: Users, action: Action) -> str:
-        action.note(ends_at=ends_at and ends_at.isoformat())
-        await users.change(username, ends_at_ms=(ms := end_date_ms(ends_at)), by=None)
-        return f"{username} ends at {_time(ms)}" if ms else f"{username} has no end date"
-
-    _run(work, "user.change", username)
+    _act(catalog.USER_CHANGE, actions.change_user, username, ends_at=ends_at)
+    click.echo(f"{username} ends at {_time(end_date_ms(ends_at))}" if ends_at else f"{username} has no end date")
 
 
 @users.command("logout")
 @click.argument("username")
 def log_out(username: str) -> None:
     """End all sessions of an account and revoke its access tokens and personal API tokens."""
-
-    async def work(users: Users, _action: Action) -> str:
-        await users.log_out_everywhere(username, by=None)
-        return f"{username} is logged out everywhere"
-
-    _run(work, "user.logout", username)
+    _act(catalog.USER_LOGOUT, actions.log_out_user, username)
+    click.echo(f"{username} is logged out everywhere")
 
 
 @users.command("delete")
@@ -216,46 +173,40 @@ def log_out(username: str) -> None:
 def delete(username: str, yes: bool) -> None:
     """Delete an account."""
     confirm(f"Delete {username} with all sessions and personal API tokens? Its service tokens keep working.", yes=yes)
-
-    async def work(users: Users, _action: Action) -> str:
-        await users.delete(username, by=None)
-        return f"deleted {username}"
-
-    _run(work, "user.delete", username)
+    _act(catalog.USER_DELETE, actions.delete_user, username)
+    click.echo(f"deleted {username}")
 
 
-def _run(work: Work | Callable[[Users, Action], Awaitable[None]], audit_event: str = "", username: str = "") -> None:
-    """Runs `work` and prints its message. A change has an `audit_event`, logged before and after it."""
-    message = asyncio.run(_run_audited(server_settings(), work, audit_event, username))
-    if message:
-        click.echo(message)
+def _act(rule: ActionRule, action: Callable[..., Awaitable[None]], username: str, **options: Any) -> None:
+    """Runs an action as an administrator, with an audit entry before and after it."""
+    settings = server_settings()
+    identity = Identity(f"cli:{getpass.getuser()}", (), frozenset(Permission), "cli")
+
+    async def work(store: Store, users: Users) -> None:
+        trail = AuditTrail(store, Chain(settings.auth.auth_secret), keep=settings.auth.audit_keep)
+        audit = new_action(trail, rule.audit, address="", path_parameters={"username": username}, request_id="")
+        await audit.begin(identity)
+        try:
+            await action(ActionContext(rule, identity, audit, store), users, username, **options)
+        except BaseException as error:
+            await audit.close(_REFUSED if isinstance(error, (AuthError, BadInput)) else _FAILED)
+            raise
+        await audit.close(_DONE)
+
+    asyncio.run(_run(settings, work))
 
 
-async def _run_audited(
-    settings: ServerSettings, work: Callable[..., Awaitable[Any]], audit_event: str, username: str
-) -> Any:
+async def _run(settings: ServerSettings, work: Callable[[Store, Users], Awaitable[None]]) -> None:
     passwords = Passwords()
     try:
         async with connect_store(settings) as store:
-            trail = AuditTrail(store, Chain(settings.auth.auth_secret), keep=settings.auth.audit_keep)
-            action = new_action(trail, audit_event, address="", path_parameters={"username": username}, request_id="")
-            action.set_caller(f"cli:{getpass.getuser()}", credential="cli")
-            if not audit_event:
-                return await work(Users(store, passwords), action)
-            await action.begin()
-            try:
-                message = await work(Users(store, passwords), action)
-            except BaseException:
-                await action.close(_REFUSED)
-                raise
-            await action.close(_DONE)
-            return message
+            await work(store, Users(store, passwords))
     finally:
         passwords.close()
 
 
 # The audit trail records HTTP statuses. These are what a server would have returned.
-_DONE, _REFUSED = 200, 400
+_DONE, _REFUSED, _FAILED = 200, 400, 500
 
 
 def _password() -> str:

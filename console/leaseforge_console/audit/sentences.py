@@ -6,51 +6,16 @@ from dataclasses import dataclass
 
 from leaseforge_auth.audit.entries import Entry, Result
 from leaseforge_console.filters import plural, short, state_label
+from leaseforge_control.actions.catalog import PHRASES
 
-# Verb: (past tense, tab). Verbs that are not listed are regular and belong to no tab.
-_VERBS = {
-    "retry": ("retried", "retried"),
-    "requeue": ("requeued", "retried"),
-    "delete": ("deleted", "deleted"),
-    "erase": ("erased", "deleted"),
-    "purge": ("purged", "deleted"),
-    "restore": ("restored", "deleted"),
-    "pause": ("paused", "paused"),
-    "resume": ("resumed", "paused"),
-    "quiet": ("quieted", "paused"),
-    "stop": ("stopped", "paused"),
-    "skip": ("skipped", "paused"),
-    "change": ("changed", "settings"),
-    "save": ("saved", "settings"),
-    "cancel": ("cancelled", ""),
-    "signal": ("signalled", ""),
-    "run": ("ran", ""),
-    "reset": ("reset", ""),
+# The tab for each verb. Other verbs belong to none.
+_TABS = {
+    **dict.fromkeys(("retry", "requeue"), "retried"),
+    **dict.fromkeys(("delete", "erase", "purge", "restore"), "deleted"),
+    **dict.fromkeys(("pause", "resume", "quiet", "stop", "skip"), "paused"),
+    **dict.fromkeys(("change", "save"), "settings"),
 }
-# `{}` is the target. Any other action `resource.verb` reads "verb resource {}".
-_PHRASES = {
-    "login": "sign in",
-    "login.sso": "sign in with single sign-on",
-    "logout": "sign out",
-    "password.change": "change their password",
-    "session.revoke": "end session {}",
-    "token.refresh": "refresh their access token",
-    "user.logout": "sign out {} everywhere",
-    "queue.configure": "change the settings of {}",
-    "job.enqueue": "enqueue a job",
-    "payload.read": "read payloads",
-    "job.reveal": "reveal the masked values of job {}",
-    "job.skip": "skip the wait of job {}",
-    "dlq.purge": "purge {}",
-    "dlq.mark_known": "mark an error as known",
-    "schedule.skip": "skip the next run of {}",
-    "schedule.pause_all": "pause all schedules",
-    "schedule.resume_all": "resume all schedules",
-    "schedule.preview": "preview a schedule",
-    "worker.dismiss": "dismiss the crash of {}",
-    "bulk.create": "prepare operation {}",
-}
-_NOUNS = {"alert": "alert rule", "dlq": "failed job", "bulk": "operation", "token": "API token"}
+_BULK_VERBS = {"move": "move/moved", "erase": "erase/erased"}
 _PAGES = {
     "queue": "queues",
     "job": "jobs",
@@ -99,8 +64,8 @@ def describe(entry: Entry) -> Sentence:
     name = entry.target or str(detail.get("username") or detail.get("name") or detail.get("operation") or "")
     name = name.partition("/")[0] if resource == "job" else name  # without the number of a step
     phrase, target = _phrase(entry, name)
-    verb, _, rest = phrase.partition(" ")
-    past, kind = _VERBS.get(verb, (f"{verb.removesuffix('e')}ed", ""))
+    verbs, _, rest = phrase.partition(" ")
+    verb, _, past = verbs.partition("/")
     start, _, end = rest.partition("{}")
     if entry.result is not Result.OK:
         past, end = f"tried to {verb}", end + _outcome(entry)
@@ -111,48 +76,53 @@ def describe(entry: Entry) -> Sentence:
         target if "{}" in rest else "",
         end,
         f"/{_PAGES[resource]}/{name}" if resource in _PAGES and _NAME.fullmatch(name) else "",
-        "access" if resource in _ACCESS or verb == "reveal" else kind,
+        "access" if resource in _ACCESS or verb == "reveal" else _TABS.get(verb, ""),
     )
 
 
 def _phrase(entry: Entry, name: str) -> tuple[str, str]:
-    """Returns the action in the infinitive, and the label of its target."""
-    resource, _, verb = entry.action.partition(".")
-    phrase = _PHRASES.get(entry.action, f"{verb.replace('_', ' ') or 'use'} {_NOUNS.get(resource, resource)} {{}}")
+    """Returns the phrase of the action, in the form of `ActionRule.phrase`, and the label of its target."""
+    resource = entry.action.partition(".")[0]
+    phrase = PHRASES.get(entry.action) or f"perform/performed {entry.action}{' on {}' if name else ''}"
     if resource == "incident" and "title" in entry.detail:
         return phrase, f"“{entry.detail['title']}”"
     match entry.action, entry.detail:
         case "bulk.run", {"action": str(action), "total": int(total), "done": int(done)}:
             noun, scope = _selection(entry.detail)
             part = f"{done:,} of " if is_bulk_result(entry) and done != total else ""
-            phrase, name = f"{action} {{}}{scope}", part + plural(total, noun)
+            phrase, name = f"{_bulk_verb(action)} {{}}{scope}", part + plural(total, noun)
         case "queue.purge", {"removed": int(removed)}:
-            phrase = f"purge {plural(removed, 'job')} from {{}}"
+            phrase = f"purge/purged {plural(removed, 'job')} from {{}}"
         case "dlq.purge", {"removed": int(removed)}:
-            phrase = f"purge {plural(removed, 'failed job')} from {{}}"
+            phrase = f"purge/purged {plural(removed, 'failed job')} from {{}}"
             name = str(entry.detail.get("queue") or "all queues")
         case "dlq.purge", _:
             name = "failed jobs"
         case "job.decide", {"approved": approved}:
-            phrase = f"{'approve' if approved else 'reject'} job {{}}{_scope(entry.detail)}{_step(entry.detail)}"
+            verbs = "approve/approved" if approved else "reject/rejected"
+            phrase = f"{verbs} job {{}}{_scope(entry.detail)}{_step(entry.detail)}"
             name = short(name)
         case "dlq.mark_known", {"known": False}:
-            phrase = "mark an error as new"
+            phrase = "mark/marked an error as new"
         case "user.change", {"after": {"disabled": is_disabled, **others}} if not others:
-            phrase = "disable user {}" if is_disabled else "enable user {}"
+            phrase = "disable/disabled user {}" if is_disabled else "enable/enabled user {}"
         case _, {"before": dict(before), "after": dict(after)} if after:
             phrase += ": " + ", ".join(
                 f"{key.replace('_', ' ')} from {_value(before.get(key))} to {_value(value)}"
                 for key, value in after.items()
             )
         case "user.change", {"new_password": True}:
-            phrase = "reset the password of {}"
-        case _ if verb == "export":
-            phrase = "export jobs"
-        case _ if resource in ("job", "dlq", "bulk"):
+            phrase = "reset/reset the password of {}"
+        case _ if resource in ("job", "dlq", "bulk") and "{}" in phrase:
             name = short(name)
             phrase += _scope(entry.detail) + _step(entry.detail)
-    return phrase, name
+    return phrase + (" with a new payload" if entry.detail.get("payload_changed") else ""), name
+
+
+def _bulk_verb(action: str) -> str:
+    """A bulk action has the verb of the action on one job, if there is one."""
+    known = PHRASES.get(f"job.{action}") or _BULK_VERBS.get(action) or "change/changed"
+    return known.partition(" ")[0]
 
 
 def _selection(detail: Mapping[str, object]) -> tuple[str, str]:

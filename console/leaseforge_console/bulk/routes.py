@@ -41,6 +41,7 @@ from leaseforge_control.actions.bulk_permissions import check_bulk_permission, l
 from leaseforge_control.background.wakeup import WakeupEvent
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.visibility import limit
 
 PAGE_SIZE = 50
 COUNT_WAIT_S = 2.5
@@ -229,8 +230,6 @@ async def run_operation(
         errors["form"] = "Redis has filled up. Confirm again to delete these jobs for good."
     if errors:
         return await _render_run(ctx, view, form, errors)
-    if pace and pace.pause_after:
-        ctx.audit(pause_after=pace.pause_after)
     await actions.run_operation(ctx.action, operation_id, wakeup=bulk_wakeup, pace=pace)
     return ctx.redirect(_page_of(operation_id), "Operation started.")
 
@@ -247,7 +246,7 @@ async def _render_run(
     is_one_error = operation.order.action in REPLAY_ACTIONS and len(keys) == len(operation.queues) == 1
     if is_one_error and (group := await ctx.store.run(get_error_group(operation.queues[0], keys[0]))):
         risk = views.describe_risk(group, (worker.release for worker in snapshot.workers_of(group.queue)))
-    examples = await ctx.store.run(list_examples(operation))
+    examples = await ctx.reader.run(list_examples(operation))
     page = views.RunDialog(
         view,
         effect,
@@ -292,7 +291,7 @@ async def abort_operation(ctx: Ctx, operation_id: FromPath[str]) -> Response[Any
 
 
 async def _read_permitted(ctx: RequestContext, operation_id: str) -> OperationView:
-    view = await _read_view(ctx.store, operation_id)
+    view = limit(ctx.identity, await _read_view(ctx.store, operation_id))
     check_bulk_permission(ctx.identity, view.operation.order)
     return view
 

@@ -17,25 +17,31 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
-from leaseforge_console.delayed.views import DELAYED, RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
+from leaseforge_console.delayed.views import RANGES, STEPS_S, DelayedPage, DueTimes, choose_range
 from leaseforge_console.jobs.routes import describe_search_error, is_search, load_jobs
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.steps.waits import count_approvals
-from leaseforge_control.jobs.query_limits import limit_search
+from leaseforge_control.actions.catalog import DELAYED
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
+from leaseforge_control.reads.reader import SHARED, Reader
 
 INFO = PageInfo("Delayed", "delayed")
 _Data = tuple[JobList, DueTimes, int]
 
 
+async def _load_shared(store: Store, snapshot: Snapshot, *args: Any) -> _Data:
+    return await _load(Reader(store, SHARED), snapshot, *args)
+
+
 async def _load(
-    store: Store, snapshot: Snapshot, cache: TimedCache, query: JobQuery, cursor: str, seconds: int
+    reader: Reader, snapshot: Snapshot, cache: TimedCache, query: JobQuery, cursor: str, seconds: int
 ) -> _Data:
-    jobs = await load_jobs(store, snapshot, query, cursor)
+    store = reader.store
+    jobs = await load_jobs(reader, snapshot, query, cursor)
     sizes = {queue.name: sum(queue.counts[state] for state in DELAYED) for queue in snapshot.queues}
     queues = [name for name, size in sizes.items() if size and query.allows("queue", name)]
     read = partial(_read_due_times, store, snapshot.now, queues, seconds, sum(sizes[name] for name in queues))
@@ -68,12 +74,11 @@ async def list_delayed(
 
     try:
         query = (await ctx.store.run(resolve_query(parse_query(search)))).narrow(state=DELAYED)
-        query = await limit_search(ctx.store, ctx.identity, query)
         if is_search(query):
             snapshot = await ctx.snapshot()
-            page = build(snapshot, await _load(ctx.store, snapshot, ctx.console.cache, query, cursor, seconds))
+            page = build(snapshot, await _load(ctx.reader, snapshot, ctx.console.cache, query, cursor, seconds))
             return await ctx.render("delayed/index.html", page, INFO, snapshot)
-        topic = Topic(_load, (ctx.console.cache, query, cursor, seconds))
+        topic = Topic(_load_shared, (ctx.console.cache, query, cursor, seconds))
         return await ctx.render_live("delayed/index.html", LivePage(topic, INFO, build))
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)

@@ -7,13 +7,12 @@ from itertools import pairwise
 from urllib.parse import urlencode
 
 from leaseforge.core.queries.due_times import DueCounts
-from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery
 from leaseforge_console import charts
 from leaseforge_console.filters import number
 from leaseforge_console.jobs.views import JobList
+from leaseforge_control.actions.catalog import DELAYED
 
-DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 RANGES: Mapping[int, str] = {3600: "1 h", 86_400: "24 h", 7 * 86_400: "7 d", 30 * 86_400: "30 d"}
 STEPS_S: Mapping[int, int] = dict(zip(RANGES, (60, 1800, 3 * 3600, 12 * 3600), strict=True))
 

@@ -1,39 +1,28 @@
 """Actions on one job. A form that is sent twice acts once."""
 
 import uuid
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from litestar import Response, get, post
+from litestar.handlers import HTTPRouteHandler
 from litestar.params import FromPath
 from msgspec import Struct, field
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.model.errors import InvalidTransition, JobNotFound
-from leaseforge.model.jobs import ENDED, Job, JobState, ResultCode
+from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge_api.action_access import confirms, performs
-from leaseforge_api.dependencies import JobReaderDep
 from leaseforge_auth.audit.action import action_of
 from leaseforge_console import htmx, undo
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import state_label
 from leaseforge_console.forms import FromForm
-from leaseforge_console.layout import PageInfo
+from leaseforge_console.layout import JOB_RULES, PageInfo
 from leaseforge_console.leases.views import find_unstopped
 from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import jobs as actions
-
-_WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
-_ALLOWED_STATES: dict[str, tuple[JobState, ...]] = {
-    "retry": (JobState.DEAD,),
-    "promote": (JobState.SCHEDULED, JobState.RETRYING),
-    "requeue": ENDED,
-    "cancel": (*_WAITING, JobState.RUNNING),
-    "restart": (JobState.RUNNING,),
-    "delete": (*_WAITING, *ENDED, JobState.DELETED),
-    "restore": (JobState.DELETED,),
-}
 
 
 class ActionForm(Struct, frozen=True):
@@ -49,77 +38,60 @@ class ActionForm(Struct, frozen=True):
         return f"{verb}{self.from_step or ''}-{self.revision or uuid.uuid4().hex}"
 
 
-@get("/jobs/{job_id:str}/retry", **confirms(catalog.JOB_RETRY))
-async def confirm_retry(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
-    """Asks for a reason, and warns about a job that crashed workers."""
-    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "retry")
+# Each verb has a dialog and a form: its action, and the message after it.
+_PLAIN_ACTIONS: dict[str, tuple[Callable[..., Awaitable[ResultCode]], str]] = {
+    "retry": (actions.retry_job, "Job retried."),
+    "promote": (actions.promote_job, "The job is ready to run."),
+    "requeue": (actions.requeue_job, "The job will run again."),
+}
 
 
-@post("/jobs/{job_id:str}/retry", **performs(catalog.JOB_RETRY))
-async def retry_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
-    """Retries a failed job."""
-    action = actions.retry_job(ctx.action, job_id, action_id=data.action_id("retry"), from_step=data.from_step)
-    return await run_action(ctx, job_id, action, "Job retried.")
+def _plain_routes(verb: str) -> tuple[HTTPRouteHandler, HTTPRouteHandler]:
+    path, rule = f"/jobs/{{job_id:str}}/{verb}", JOB_RULES[verb]
+    act, message = _PLAIN_ACTIONS[verb]
 
+    @get(path, **confirms(rule))
+    async def confirm(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
+        return await confirm_action(ctx, await ctx.reader.run(get_job(job_id)), verb)
 
-@get("/jobs/{job_id:str}/promote", **confirms(catalog.JOB_PROMOTE))
-async def confirm_promote(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
-    """Asks for a reason."""
-    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "promote")
+    @post(path, **performs(rule))
+    async def submit(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
+        options = {} if verb == "promote" else {"from_step": data.from_step}
+        action = act(ctx.action, job_id, action_id=data.action_id(verb), **options)
+        return await run_action(ctx, job_id, action, message)
 
-
-@post("/jobs/{job_id:str}/promote", **performs(catalog.JOB_PROMOTE))
-async def promote_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
-    """Makes a scheduled or retrying job ready now."""
-    action = actions.promote_job(ctx.action, job_id, action_id=data.action_id("promote"))
-    return await run_action(ctx, job_id, action, "The job is ready to run.")
-
-
-@get("/jobs/{job_id:str}/requeue", **confirms(catalog.JOB_REQUEUE))
-async def confirm_requeue(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
-    """Warns that the job repeats its work."""
-    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "requeue")
-
-
-@post("/jobs/{job_id:str}/requeue", **performs(catalog.JOB_REQUEUE))
-async def requeue_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
-    """Runs an ended job again."""
-    action = actions.requeue_job(ctx.action, job_id, action_id=data.action_id("requeue"), from_step=data.from_step)
-    return await run_action(ctx, job_id, action, "The job will run again.")
+    return confirm, submit
 
 
 @get("/jobs/{job_id:str}/cancel", **confirms(catalog.JOB_CANCEL))
 async def confirm_cancel(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Explains what cancelling does in the current state."""
-    return await confirm_action(ctx, await ctx.store.run(get_job(job_id)), "cancel")
+    return await confirm_action(ctx, await ctx.reader.run(get_job(job_id)), "cancel")
 
 
 @post("/jobs/{job_id:str}/cancel", **performs(catalog.JOB_CANCEL))
 async def cancel_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Cancels a job. Does not stop a running job that the user saw waiting."""
-    was_waiting = data.state in _WAITING
-    states = _WAITING if was_waiting else _ALLOWED_STATES["cancel"]
-    ctx.audit(asked_to_stop=data.state == JobState.RUNNING)
+    was_waiting = data.state in catalog.WAITING
+    states = catalog.WAITING if was_waiting else catalog.JOB_CANCEL.states
     action = actions.cancel_job(ctx.action, job_id, action_id=data.action_id("cancel"), allowed_states=states)
     return await run_action(ctx, job_id, action, "Job cancelled." if was_waiting else "Cancellation requested.")
 
 
 @get("/jobs/{job_id:str}/delete", **confirms(catalog.JOB_DELETE))
-async def confirm_delete(ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str]) -> Response[str]:
+async def confirm_delete(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Says whether the deletion can be undone."""
-    job = await job_reader.get_job(job_id, with_deleted=True)
+    job = await ctx.reader.get_job(job_id, with_deleted=True)
     notice = "This cannot be undone." if job.deletion or job.is_in_journal else await undo.deletion_notice(ctx.store)
     return await confirm_action(ctx, job, "delete", notice)
 
 
 @post("/jobs/{job_id:str}/delete", **performs(catalog.JOB_DELETE))
-async def delete_job(
-    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], data: FromForm[ActionForm]
-) -> Response[Any]:
+async def delete_job(ctx: Ctx, job_id: FromPath[str], data: FromForm[ActionForm]) -> Response[Any]:
     """Deletes the job if it is still in the state that was shown. Erases a job that was shown as deleted."""
     erase = data.state == JobState.DELETED
     try:
-        job = await job_reader.get_job(job_id, with_deleted=erase)
+        job = await ctx.reader.get_job(job_id, with_deleted=erase)
     except JobNotFound:
         if not data.state:
             raise
@@ -127,11 +99,10 @@ async def delete_job(
     states = [state for state in JobState if state == data.state]
     try:
         await actions.delete_kept_job(
-            ctx.action, job_reader, job_id, queue=job.queue, allowed_states=states, erase=erase
+            ctx.action, ctx.reader, job_id, queue=job.queue, allowed_states=states, erase=erase
         )
     except InvalidTransition as error:
         return await _conflict(ctx, job_id, error.state)
-    ctx.audit(queue=job.queue, type=job.type, state=job.state.value)
     return await undo.redirect_after_delete(
         ctx, _list_or(ctx, f"{HOME}/jobs?q=queue:{job.queue}+state:{job.state}"), job
     )
@@ -140,7 +111,7 @@ async def delete_job(
 @get("/jobs/{job_id:str}/restore", **confirms(catalog.JOB_RESTORE))
 async def confirm_restore(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the state that the job returns to."""
-    job = await ctx.store.run(get_job(job_id, with_deleted=True))
+    job = await ctx.reader.run(get_job(job_id, with_deleted=True))
     actions.check_restore_permission(ctx.identity, job)
     return await confirm_action(ctx, job, "restore")
 
@@ -177,7 +148,7 @@ async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[An
 
 async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str = "") -> Response[str]:
     """Shows the dialog of an action, or says why the job's state does not allow it."""
-    if job.state not in _ALLOWED_STATES[verb]:
+    if job.state not in JOB_RULES[verb].states:
         return await render_unavailable(ctx, job.id, describe_state(job.state))
     if verb in ("cancel", "restart") and job.cancel_requested:
         return await render_unavailable(ctx, job.id, "Cancellation was already requested.")
@@ -198,12 +169,7 @@ def describe_state(state: str) -> str:
 
 
 routes = [
-    confirm_retry,
-    retry_job,
-    confirm_promote,
-    promote_job,
-    confirm_requeue,
-    requeue_job,
+    *(route for verb in _PLAIN_ACTIONS for route in _plain_routes(verb)),
     confirm_cancel,
     cancel_job,
     confirm_delete,

@@ -58,7 +58,6 @@ async def retry_edited(ctx: Ctx, job_id: FromPath[str]) -> Response[Any]:
         if isinstance(edit, Fault):
             return await _render_editor(ctx, job, text, edit)
         payload = edit
-        ctx.audit(payload_changed=payload is not None, bytes_before=len(job.payload or b""))
     digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
     action = retry_job(ctx.action, job_id, queue=job.queue, action_id=f"{revision[:40]}-{digest}", payload=payload)
     return await run_action(ctx, job_id, action, "Job retried with the new payload." if payload else "Job retried.")

@@ -30,7 +30,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.enqueue import enqueue_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
-from leaseforge_control.jobs.query_limits import limit_query
+from leaseforge_control.reads.queries import limit_query
 
 _INFO = PageInfo("New job", "jobs")
 

@@ -11,35 +11,33 @@ from litestar.params import FromPath, FromQuery
 
 from leaseforge.core.queries.error_groups import get_error_group
 from leaseforge.core.queries.jobs import get_job, get_job_log
-from leaseforge.core.queries.steps import get_step, list_steps
+from leaseforge.core.queries.steps import list_steps
 from leaseforge.features.search.family import get_family
 from leaseforge.features.workers.task_info import task_defaults_call
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState
-from leaseforge.model.steps import MAX_STEPS, Step
+from leaseforge.model.steps import MAX_STEPS
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
-from leaseforge_api.dependencies import IdentityDep, JobReaderDep
-from leaseforge_auth.access.identity import Identity
-from leaseforge_auth.access.jobs import limit_job
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.audit.entries import MAX_REASON, VISIBLE_CHARACTER
 from leaseforge_console.context import Ctx
 from leaseforge_console.job_detail import action_routes, edit_routes, new_routes
 from leaseforge_console.job_detail.downloads import as_file
-from leaseforge_console.job_detail.views import JobData, JobPage, build_page, format_contents
+from leaseforge_console.job_detail.views import JobData, build_page, format_contents
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
+from leaseforge_console.payloads import Shown
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import jobs as actions
 from leaseforge_control.actions.steps import reveal_step
 from leaseforge_control.jobs.leases import describe_leases
 from leaseforge_control.jobs.offload import content_size, run_sized
-from leaseforge_control.jobs.reader import step_value
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.visibility import FromPayload, limit
 
 _REVEAL = PageInfo("Reveal masked values", "jobs")
 
@@ -50,7 +48,7 @@ async def _load(store: Store, snapshot: Snapshot, job_id: str) -> JobData:
     leases = await store.run(describe_leases([job], snapshot)) if job.state is JobState.RUNNING else []
     return JobData(
         job,
-        contents=await run_sized(content_size(job), format_contents, job),
+        contents=await _format(job),
         log=await store.run(get_job_log(job.queue, job_id)),
         family=await store.run(get_family(job)) if job.root or job.follow_ups or job.batch or job.members else None,
         group=await store.run(get_error_group(job.queue, group)) if group else None,
@@ -60,22 +58,20 @@ async def _load(store: Store, snapshot: Snapshot, job_id: str) -> JobData:
     )
 
 
-def _build_for(identity: Identity, snapshot: Snapshot, data: JobData, step_offset: int | None = None) -> JobPage:
-    return build_page(snapshot, replace(data, job=limit_job(identity, data.job)), step_offset)
+async def _format(job: Job) -> FromPayload[dict[str, Shown]]:
+    return FromPayload(job.queue, await run_sized(content_size(job), format_contents, job))
 
 
 @get("/jobs/{job_id:str}", **permission(Permission.JOBS_READ))
-async def show_job(
-    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], steps: FromQuery[int | None] = None
-) -> Response[Any]:
+async def show_job(ctx: Ctx, job_id: FromPath[str], steps: FromQuery[int | None] = None) -> Response[Any]:
     """Shows a job, with its steps from the offset `steps` on. A job that only the journal has gets no live updates."""
     info = PageInfo(f"Job {job_id[:8]}", "jobs")
-    build = partial(_build_for, ctx.identity, step_offset=steps)
+    build = partial(build_page, step_offset=steps)
     try:
         return await ctx.render_live("job_detail/show.html", LivePage(Topic(_load, (job_id,)), info, build))
     except JobNotFound:
-        job = await job_reader.get_job(job_id)
-    data = JobData(job, await run_sized(content_size(job), format_contents, job))
+        job = await ctx.reader.get_job(job_id)
+    data = limit(ctx.identity, JobData(job, await _format(job)))
     snapshot = await ctx.snapshot()
     return await ctx.render("job_detail/show.html", build(snapshot, data), info, snapshot)
 
@@ -84,67 +80,64 @@ async def show_job(
 async def show_panel(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows the job in the side panel of the job list."""
     snapshot = await ctx.snapshot()
-    return ctx.render_fragment(
-        "jobs/_panel.html", _build_for(ctx.identity, snapshot, await _load(ctx.store, snapshot, job_id))
-    )
+    data = limit(ctx.identity, await _load(ctx.store, snapshot, job_id))
+    return ctx.render_fragment("jobs/_panel.html", build_page(snapshot, data))
 
 
 @get("/jobs/{job_id:str}/payload", **permission(Permission.PAYLOADS_READ))
-async def download_payload(identity: IdentityDep, job_reader: JobReaderDep, job_id: FromPath[str]) -> Response[bytes]:
+async def download_payload(ctx: Ctx, job_id: FromPath[str]) -> Response[bytes]:
     """Sends the whole payload, masked."""
-    return await _download(identity, await job_reader.get_job(job_id, with_deleted=True), "payload")
+    job = await ctx.reader.get_job(job_id, with_deleted=True)
+    ctx.identity.require_queues(job.queue)
+    return await _download(job, "payload")
 
 
 @get("/jobs/{job_id:str}/result", **permission(Permission.PAYLOADS_READ))
-async def download_result(
-    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
-) -> Response[bytes]:
+async def download_result(ctx: Ctx, job_id: FromPath[str], step: FromQuery[int | None] = None) -> Response[bytes]:
     """Sends the whole result of the job or of a step, masked."""
-    job = await job_reader.get_job(job_id, with_deleted=True)
+    job = await ctx.reader.get_job(job_id, with_deleted=True)
+    ctx.identity.require_queues(job.queue)
     if step is not None:
-        job = _with_value_of(job, await ctx.store.run(get_step(job_id, step, queue=job.queue)))
-    return await _download(ctx.identity, job, "result")
+        found = await ctx.reader.get_step(job, step)
+        ctx.identity.require_queues(*(child.queue for child in found.step.children))
+        job = _with_value(job, found.value)
+    return await _download(job, "result")
 
 
 @get("/jobs/{job_id:str}/reveal", **confirms(catalog.JOB_REVEAL))
-async def confirm_reveal(
-    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
-) -> Response[str]:
+async def confirm_reveal(ctx: Ctx, job_id: FromPath[str], step: FromQuery[int | None] = None) -> Response[str]:
     """Asks for a reason."""
-    page = {"job": await job_reader.get_job(job_id, with_deleted=True), "step": step, "reason": "", "error": ""}
+    page = {"job": await ctx.reader.get_job(job_id, with_deleted=True), "step": step, "reason": "", "error": ""}
     return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL)
 
 
 @post("/jobs/{job_id:str}/reveal", **performs(catalog.JOB_REVEAL))
-async def reveal_job(
-    ctx: Ctx, job_reader: JobReaderDep, job_id: FromPath[str], step: FromQuery[int | None] = None
-) -> Response[Any]:
+async def reveal_job(ctx: Ctx, job_id: FromPath[str], step: FromQuery[int | None] = None) -> Response[Any]:
     """Shows payload and result unmasked, or the value of a step. Can also send one of them as a file."""
     form = await ctx.form()
     reason, part = form.text("reason"), form.text("download")
-    job = await actions.reveal_job(ctx.action, job_reader, job_id, with_deleted=True)
+    is_download = part in ("payload", "result")
+    shown = part if is_download else "page"
+    job = await actions.reveal_job(ctx.action, ctx.reader, job_id, shown=shown, with_deleted=True)
     if step is not None:
-        job = _with_value_of(job, await reveal_step(ctx.action, job_id, step))
+        job = _with_value(job, await reveal_step(ctx.action, job_id, step))
     page: dict[str, object] = {"job": job, "step": step, "reason": reason}
     if not re.search(VISIBLE_CHARACTER, reason) or len(reason) > MAX_REASON:
         page["error"] = f"Enter a reason of up to {MAX_REASON} characters."
         return await ctx.render("job_detail/confirm_reveal.html", page, _REVEAL, status=422)
-    if part in ("payload", "result"):
-        ctx.audit(shown=part)
-        return await _download(ctx.identity, job, part, reveal=True)
-    ctx.audit(shown="page")
+    if is_download:
+        return await _download(job, part, reveal=True)
     page["contents"] = await run_sized(content_size(job), format_contents, job, reveal=True)
     page["audit_link"] = ctx.audit_link()
     return await ctx.render("job_detail/revealed.html", page, _REVEAL)
 
 
-def _with_value_of(job: Job, step: Step) -> Job:
+def _with_value(job: Job, value: bytes | None) -> Job:
     """The job with a step's value as its only content, so that it is shown like a result."""
-    return replace(job, payload=None, result=step_value(step))
+    return replace(job, payload=None, result=value)
 
 
-async def _download(identity: Identity, job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:
-    identity.require_queues(job.queue)
+async def _download(job: Job, part: str, *, reveal: bool = False) -> Response[bytes]:
     content, content_type = (job.payload, job.content_type) if part == "payload" else (job.result, JSON)
     if content is None:
         raise NotFoundException(f"the job has no {part}")

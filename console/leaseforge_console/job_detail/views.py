@@ -21,6 +21,7 @@ from leaseforge_console.steps.views import StepList, list_rows
 from leaseforge_console.workers.views import Worker
 from leaseforge_control.jobs.leases import LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.visibility import FromPayload
 
 MAX_RELATED = 40
 _FRAME = re.compile(r'File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}+(?!File ")(.+))?')
@@ -32,10 +33,10 @@ Span = tuple[str, float, float]
 
 @dataclass(frozen=True, slots=True)
 class JobData:
-    """The data of the page. All users share it, so the template checks who may see `contents`."""
+    """The data of the page, which all users share."""
 
     job: Job
-    contents: dict[str, payloads.Shown]
+    contents: FromPayload[dict[str, payloads.Shown]]
     log: Sequence[LogLine] = ()
     family: Family | None = None
     group: ErrorGroup | None = None

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 from litestar import Response, get
 
 from leaseforge.model.jobs import ENDED, Job
-from leaseforge_api.dependencies import JobReaderDep, PageDep
+from leaseforge_api.dependencies import PageDep
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import Ctx
@@ -28,27 +28,27 @@ class HistoryPage:
 
 
 @get(PATH, **permission(Permission.JOBS_READ))
-async def show_history(ctx: Ctx, job_reader: JobReaderDep, page: PageDep) -> Response[str]:
+async def show_history(ctx: Ctx, page: PageDep) -> Response[str]:
     """A page of ended jobs, newest first."""
     query = ctx.request.query_params
     filters = {name: query.get(name, "") for name in ("queue", "type", "state", "tag", "created_by")}
     jobs: tuple[Job, ...] = ()
     older = None
-    if job_reader.history is not None:
-        found = await job_reader.history.search(
-            queue=filters["queue"] or None,
-            type=filters["type"] or None,
-            state=next((state for state in ENDED if state == filters["state"]), None),
-            tag=filters["tag"] or None,
-            created_by=filters["created_by"] or None,
-            place=page.position,
-            limit=page.limit,
-        )
+    found = await ctx.reader.search_history(
+        queue=filters["queue"] or None,
+        type=filters["type"] or None,
+        state=next((state for state in ENDED if state == filters["state"]), None),
+        tag=filters["tag"] or None,
+        created_by=filters["created_by"] or None,
+        place=page.position,
+        limit=page.limit,
+    )
+    if found is not None:
         jobs = found.items
         if found.next:
             # The cursor is valid only with exactly the same filters.
             kept = [(name, value) for name, value in query.multi_items() if name != "cursor"]
             older = f"{PATH}?{urlencode([*kept, ('cursor', page.cursor_for(found.next))])}"
     states = (("", "Any"), *((state.value, STATE_LABELS[state].capitalize()) for state in ENDED))
-    shown = HistoryPage(jobs, filters, states, older, is_on=job_reader.history is not None)
+    shown = HistoryPage(jobs, filters, states, older, is_on=found is not None)
     return await ctx.render("jobs/history.html", shown, PageInfo("Job history", "jobs"))

@@ -7,8 +7,6 @@ from typing import Any
 from litestar import Response, get
 from litestar.params import FromQuery
 
-from leaseforge.features.search.counts import count_jobs
-from leaseforge.features.search.find import find_jobs
 from leaseforge.features.search.spelling import resolve_query
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
@@ -25,36 +23,41 @@ from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_pat
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
-from leaseforge_control.jobs.query_limits import limit_search
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.queries import is_limited_search
+from leaseforge_control.reads.reader import SHARED, Reader
 
 INFO = PageInfo("Jobs", "jobs")
 _MAX_EMPTY_PAGES = 10
 
 
-async def load_jobs(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
+async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
     """Reads one page, and counts the matches in each state."""
     found, counts = await asyncio.gather(
-        store.run(find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE)),
-        store.run(count_jobs(query.without("state").narrow(state=JobState))),
+        reader.find_jobs(query, cursor=cursor or None, limit=PAGE_SIZE),
+        reader.count_jobs(query.without("state").narrow(state=JobState)),
     )
     total = found.total
     if total is None and counts.by_state is not None:
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):
-        total = (await store.run(count_jobs(query))).total
+        total = (await reader.count_jobs(query)).total
     # The first match can be far down a long queue. If the counts show that it is within reach, skip the empty pages.
     is_within_reach = bool(total) and found.candidates <= _MAX_EMPTY_PAGES * limits.MAX_SEARCHED
     for _ in range(_MAX_EMPTY_PAGES):
         if found.items or not found.next or not is_within_reach:
             break
-        later = await store.run(find_jobs(query, cursor=found.next, limit=PAGE_SIZE))
+        later = await reader.find_jobs(query, cursor=found.next, limit=PAGE_SIZE)
         found = replace(later, searched=found.searched + later.searched)
     claimed_ahead = 0
     if query.states == (JobState.RUNNING,) and not is_search(query):
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
     return JobList(query, cursor, found, counts, total, claimed_ahead)
+
+
+async def _load_shared(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
+    return await load_jobs(Reader(store, SHARED), snapshot, query, cursor)
 
 
 @get("/jobs", **permission(Permission.JOBS_READ))
@@ -68,13 +71,11 @@ async def list_jobs(
         if add:
             return ctx.redirect(HOME + jobs_path(JobQuery(tuple(dict.fromkeys(query.terms)))))
         if is_search(query):
-            limited = await limit_search(ctx.store, ctx.identity, query)
             snapshot = await ctx.snapshot()
-            # Links keep the typed query. A prefix can stand for more queues than fit into an address.
-            found = replace(await load_jobs(ctx.store, snapshot, limited, cursor), query=query)
-            page = JobsPage(query, saved, found, is_limited=limited != query)
+            is_limited = is_limited_search(ctx.identity, query) and not query.values("queue")
+            page = JobsPage(query, saved, await load_jobs(ctx.reader, snapshot, query, cursor), is_limited=is_limited)
             return await ctx.render("jobs/index.html", page, INFO, snapshot)
-        live_page = LivePage(Topic(load_jobs, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
+        live_page = LivePage(Topic(_load_shared, (query, cursor)), INFO, lambda _, jobs: JobsPage(query, saved, jobs))
         return await ctx.render_live("jobs/index.html", live_page)
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)

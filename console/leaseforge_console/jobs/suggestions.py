@@ -9,7 +9,6 @@ from litestar.params import FromQuery
 
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.counts import count_jobs
-from leaseforge.features.search.find import find_jobs
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD, JobQuery, Term, parse_query
@@ -19,7 +18,6 @@ from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import STATE_LABELS, plural
 from leaseforge_console.jobs.views import PERIODS, jobs_path
-from leaseforge_control.jobs.query_limits import limit_search
 
 MAX_SUGGESTIONS = 12
 _MAX_COUNTED = 3
@@ -104,15 +102,14 @@ async def _matching_terms(ctx: RequestContext, query: JobQuery, term: Term) -> l
     if term.name != WORD:
         return [term]
     candidates: list[Term] = []
-    query = await limit_search(ctx.store, ctx.identity, _add(query, term))
-    for job in (await ctx.store.run(find_jobs(query))).items:
+    for job in (await ctx.reader.find_jobs(_add(query, term))).items:
         candidates += [Term(*tag.split(":", 1)) for tag in job.search]
         candidates += [Term("id", job.id), *(Term("tag", tag) for tag in job.tags)]
     return [match for match in dict.fromkeys(candidates) if match.value == term.value][:_MAX_COUNTED]
 
 
 async def _count_text(ctx: RequestContext, query: JobQuery) -> str:
-    counts = await ctx.store.run(count_jobs(await limit_search(ctx.store, ctx.identity, query)))
+    counts = await ctx.reader.count_jobs(query)
     if counts.total is None:
         return f"Up to {plural(counts.candidates, 'job')}"
     failed = (counts.by_state or {}).get(JobState.DEAD)

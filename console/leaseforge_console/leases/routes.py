@@ -68,17 +68,17 @@ async def list_leases(
     return await ctx.render_live("leases/index.html", live_page)
 
 
-@post("/jobs/{job_id:str}/stack", **performs(catalog.JOB_INSPECT))
+@post("/jobs/{job_id:str}/stack", **performs(catalog.JOB_STACK))
 async def show_stack(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Shows where the job's code is right now."""
-    job, stack = await actions.inspect_job(ctx.action, job_id)
+    job, stack = await actions.read_stack(ctx.action, job_id)
     return await ctx.render_dialog("leases/stack.html", {"job": job, "stack": stack}, PageInfo("Stack", "leases"))
 
 
 @get("/jobs/{job_id:str}/restart", **confirms(catalog.JOB_RESTART))
 async def confirm_restart(ctx: Ctx, job_id: FromPath[str]) -> Response[str]:
     """Warns that the old attempt may run on."""
-    return await confirm_action(ctx, await ctx.store.run(get_job_summary(job_id)), "restart")
+    return await confirm_action(ctx, await ctx.reader.run(get_job_summary(job_id)), "restart")
 
 
 @post("/jobs/{job_id:str}/restart", **performs(catalog.JOB_RESTART))

@@ -21,7 +21,6 @@ from leaseforge_console.payloads import visible
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_control.incidents.model import Incident, IncidentRecord
-from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.snapshot import Snapshot
 
 DEFAULT_RANGE_S = 3 * 3600
@@ -113,7 +112,7 @@ def overview_page(snapshot: Snapshot, data: OverviewData, *, identity: Identity,
     offset = offset if 0 <= offset < len(incidents) else 0
     workers = [worker for worker in snapshot.workers if worker.state is not WorkerState.LOST]
     paused_keys = [(queue.name, paused) for queue in snapshot.queues for paused in queue.paused_keys]
-    queues = [name_flood(*pair, identity) for pair in zip(data.queues, data.compositions, strict=True)]
+    queues = [name_flood(*pair) for pair in zip(data.queues, data.compositions, strict=True)]
     return OverviewPage(
         incidents=[_incident_row(each, snapshot, queues) for each in incidents[offset : offset + INCIDENTS_PER_PAGE]],
         muted=sum(record.is_muted for record in snapshot.incident_records.values()),
@@ -140,9 +139,9 @@ def find_stuck_queues(snapshot: Snapshot) -> list[tuple[QueueInfo, Diagnosis]]:
     return stuck[:MAX_QUEUES]
 
 
-def name_flood(row: QueueRow, waiting: Composition | None, identity: Identity) -> QueueRow:
+def name_flood(row: QueueRow, waiting: Composition | None) -> QueueRow:
     """Adds the tag, such as a customer, that most of a large backlog has."""
-    tags = limit_composition(identity, waiting).tags if waiting and waiting.total >= FLOOD_JOBS else ()
+    tags = waiting.tags if waiting and waiting.total >= FLOOD_JOBS else ()
     if not tags or tags[0].fraction < FLOOD_SHARE:
         return row
     return replace(row, reason=f"{row.reason}, {percent(tags[0].fraction)} have {visible(tags[0].value)}")

@@ -34,7 +34,6 @@ from leaseforge_console.live import LivePage
 from leaseforge_console.queues import action_routes, views
 from leaseforge_console.steps.waits import count_waits
 from leaseforge_console.tables import TableQuery
-from leaseforge_control.jobs.query_limits import limit_composition
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -60,8 +59,8 @@ async def show_queue(
     _find_queue(snapshot, queue)
     time_range = time_range if time_range in views.RANGES else "1h"
     # Not live: a sample costs Redis milliseconds, and its numbers would flicker.
-    composition = await ctx.store.run(composition_call(queue, JobState.READY))
-    groups = views.slice_groups(limit_composition(ctx.identity, composition))
+    composition = await ctx.reader.run(composition_call(queue, JobState.READY))
+    groups = views.slice_groups(composition)
     page = LivePage(
         Topic(_load_queue, (queue, views.RANGES[time_range])),
         PageInfo(queue, "queues"),

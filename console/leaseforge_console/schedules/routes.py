@@ -117,7 +117,6 @@ async def _save(ctx: RequestContext, form: ScheduleForm) -> Response[Any]:
     try:
         if form.stored is None:
             await _check_name_is_free(ctx.store, name)
-            ctx.audit(name=name)
         info = await actions.save_schedule(ctx.action, name, form.to_job(ctx.user), form.to_schedule())
     except BadInput as error:
         form.errors = by_field(error)
@@ -137,7 +136,7 @@ async def _check_name_is_free(store: Store, name: str) -> None:
 @get("/schedules/{schedule:str}/pause", **confirms(catalog.SCHEDULE_PAUSE))
 async def confirm_pause(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Asks for the end of the pause."""
-    page = views.PauseDialog(ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue))))
+    page = views.PauseDialog(ScheduleView(await ctx.reader.run(get_schedule(schedule, queue=queue))))
     return await ctx.render_dialog("schedules/confirm_pause.html", page, _PAGE)
 
 
@@ -145,7 +144,7 @@ async def confirm_pause(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str 
 async def pause_schedule(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Pauses a schedule, with or without an end."""
     form = await ctx.form()
-    view = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
+    view = ScheduleView(await ctx.reader.run(get_schedule(schedule, queue=queue)))
     try:
         until = parse_until(form.text("until")) if form.text("until") else None
         await actions.pause_schedule(ctx.action, schedule, queue, until)
@@ -216,7 +215,7 @@ async def skip_next_run(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str 
 @get("/schedules/{schedule:str}/delete", **confirms(catalog.SCHEDULE_DELETE))
 async def confirm_delete(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
     """Asks before deleting."""
-    page = ScheduleView(await ctx.store.run(get_schedule(schedule, queue=queue)))
+    page = ScheduleView(await ctx.reader.run(get_schedule(schedule, queue=queue)))
     return await ctx.render_dialog("schedules/confirm_delete.html", page, _PAGE)
 
 

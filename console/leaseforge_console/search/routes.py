@@ -8,13 +8,11 @@ from litestar import Response, get
 from litestar.params import FromQuery
 
 from leaseforge.features.search.counts import count_jobs
-from leaseforge.features.search.find import find_jobs
 from leaseforge.model import limits
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import ENDED, Job, JobState
 from leaseforge.model.query import JobQuery, parse_query
 from leaseforge.model.validation import is_job_id
-from leaseforge.store.async_store import Store
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import any_identity
 from leaseforge_auth.errors import QueueNotPermitted
@@ -24,7 +22,7 @@ from leaseforge_console.jobs.views import jobs_path
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
 from leaseforge_console.search.views import Result, rank
-from leaseforge_control.jobs.query_limits import limit_search
+from leaseforge_control.reads.reader import Reader
 
 _MAX_TEXT = 200
 _MAX_MATCHES = 5
@@ -54,14 +52,14 @@ async def _search(ctx: RequestContext, text: str) -> list[Result]:
     if text and ctx.identity.can(Permission.JOBS_READ):
         # Half-typed text is often invalid.
         with suppress(BadInput, QueueNotFound, QueueNotPermitted):
-            jobs += await _find_jobs(ctx, text) or await _find_by_id_prefix(ctx.store, text.lower())
+            jobs += await _find_jobs(ctx, text) or await _find_by_id_prefix(ctx.reader, text.lower())
             jobs += await _find_types(ctx, text.lower())
     return rank(text, ctx.identity, await ctx.layout_snapshot(), jobs)
 
 
 async def _find_jobs(ctx: RequestContext, text: str) -> list[Result]:
-    query = await limit_search(ctx.store, ctx.identity, parse_query(text))
-    page = await ctx.store.run(find_jobs(query, limit=_MAX_MATCHES))
+    query = parse_query(text)
+    page = await ctx.reader.find_jobs(query, limit=_MAX_MATCHES)
     results = [_job_result(job) for job in page.items]
     if len(results) > 1 or page.next:
         count = "All jobs" if page.total is None else plural(page.total, "job")
@@ -69,14 +67,14 @@ async def _find_jobs(ctx: RequestContext, text: str) -> list[Result]:
     return results
 
 
-async def _find_by_id_prefix(store: Store, prefix: str) -> list[Result]:
+async def _find_by_id_prefix(reader: Reader, prefix: str) -> list[Result]:
     """Prefixes have no index, so this checks one page of unfinished jobs and one of ended jobs."""
     if is_job_id(prefix):  # the search above covers only the queues of a limited user
-        return [_job_result(job) for job in (await store.run(find_jobs(JobQuery().narrow(id=prefix)))).items]
+        return [_job_result(job) for job in (await reader.find_jobs(JobQuery().narrow(id=prefix))).items]
     if not _ID_PREFIX.fullmatch(prefix):
         return []
     queries = [JobQuery().narrow(state=states) for states in (_UNFINISHED, ENDED)]
-    pages = [await store.run(find_jobs(query, limit=limits.MAX_PAGE)) for query in queries]
+    pages = [await reader.find_jobs(query, limit=limits.MAX_PAGE) for query in queries]
     return [_job_result(job) for page in pages for job in page.items if job.id.startswith(prefix)]
 
 

@@ -9,10 +9,10 @@ from litestar.params import FromPath, FromQuery, QueryParameter
 from msgspec import Struct
 
 from leaseforge.core.queries.jobs import Page, get_job, get_job_summary
-from leaseforge.core.queries.steps import MAX_APPROVALS, get_step, list_approvals, list_steps
+from leaseforge.core.queries.steps import MAX_APPROVALS, list_approvals, list_steps
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ENDED, Job, ResultCode
-from leaseforge.model.steps import MAX_STEPS, OpenApproval, SignalConflict, SignalTooLate, Step, StepKind, StepNotFound
+from leaseforge.model.steps import MAX_STEPS, OpenApproval, SignalConflict, SignalTooLate, StepKind, StepNotFound
 from leaseforge.model.typed_text import trim
 from leaseforge.model.validation import JSON
 from leaseforge.store.async_store import Store
@@ -33,9 +33,9 @@ from leaseforge_console.tables import offset_pager, range_text
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import steps as actions
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.jobs.reader import step_value
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.reads.reader import VisibleStep
 
 _STEP = "/jobs/{job_id:str}/steps/{number:int}"
 _INFO = PageInfo("Step", "jobs")
@@ -50,11 +50,13 @@ class DecisionForm(Struct, frozen=True):
 @get(_STEP, **permission(Permission.JOBS_READ))
 async def show_step(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Shows a step with its value, error or children."""
-    job, step = await _read_step(ctx, job_id, number)
-    value = step_value(step) if step.kind is not StepKind.APPROVAL else None
+    job, found = await _read_step(ctx, job_id, number)
+    has_value = found.step.kind is not StepKind.APPROVAL  # the note has the decision
+    value = found.value if has_value else None
     shown = await run_sized(len(value), payloads.show, value, JSON) if value else None
     snapshot = await ctx.snapshot()
-    page = {"job": job, "row": describe_step(job, step, snapshot.now), "value": shown}
+    row = describe_step(job, found.step, snapshot.now)
+    page = {"job": job, "row": row, "value": shown, "is_hidden": has_value and found.is_hidden}
     return await ctx.render_dialog("steps/show.html", page, _INFO, snapshot)
 
 
@@ -73,13 +75,13 @@ async def decide(ctx: Ctx, job_id: FromPath[str], number: FromPath[int], data: F
     return await _answer(ctx, job_id, action, "Approved." if data.approved else "Rejected.")
 
 
-@get(f"{_STEP}/signal", **confirms(catalog.STEP_SIGNAL))
+@get(f"{_STEP}/signal", **confirms(catalog.JOB_SIGNAL))
 async def confirm_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Asks for the value."""
     return await _confirm(ctx, job_id, number, "signal", StepKind.SIGNAL)
 
 
-@post(f"{_STEP}/signal", **performs(catalog.STEP_SIGNAL))
+@post(f"{_STEP}/signal", **performs(catalog.JOB_SIGNAL))
 async def send_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
     """Sends the signal. After an error in the value, the dialog keeps what was typed."""
     form = await ctx.form()
@@ -110,7 +112,7 @@ async def skip(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Respon
 @get(f"{_STEP}/retry", **confirms(catalog.JOB_REQUEUE))
 async def confirm_retry_from(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[str]:
     """Lists the steps that run again. The form goes to the job's own retry or requeue."""
-    job = await ctx.store.run(get_job(job_id))
+    job = await ctx.reader.run(get_job(job_id))
     if job.state not in ENDED:
         return await render_unavailable(ctx, job_id, describe_state(job.state))
     steps = (await ctx.store.run(list_steps(job_id, queue=job.queue, limit=MAX_STEPS))).items
@@ -142,16 +144,17 @@ async def show_approvals(
     return await ctx.render_live("steps/approvals.html", page)
 
 
-async def _read_step(ctx: RequestContext, job_id: str, number: int) -> tuple[Job, Step]:
-    job = await ctx.store.run(get_job_summary(job_id, with_deleted=True))
-    return job, await ctx.store.run(get_step(job_id, number, queue=job.queue))
+async def _read_step(ctx: RequestContext, job_id: str, number: int) -> tuple[Job, VisibleStep]:
+    job = await ctx.reader.run(get_job_summary(job_id, with_deleted=True))
+    return job, await ctx.reader.get_step(job, number)
 
 
 async def _confirm(
     ctx: RequestContext, job_id: str, number: int, verb: str, kind: str = "", *, status: int = 200, **more: object
 ) -> Response[str]:
     """Shows the dialog for an open wait, or says what has become of it."""
-    job, step = await _read_step(ctx, job_id, number)
+    job, found = await _read_step(ctx, job_id, number)
+    step = found.step
     if step.kind is StepKind.RUN or kind not in ("", step.kind):
         raise StepNotFound(job_id, number, kind or "wait")
     snapshot = await ctx.snapshot()

@@ -74,6 +74,8 @@ async def run_operation(
     context: ActionContext, operation_id: str, *, wakeup: WakeupEvent, pace: BulkPace | None = None
 ) -> BulkOperation:
     """Starts the operation, or continues it after a pause. A running one keeps its pace."""
+    if pace and pace.pause_after:
+        context.note(pause_after=pace.pause_after)
     plan = engine.run_operation(operation_id, user=context.identity.username, reason=context.reason, pace=pace)
     operation = await _run(context, log_events.BULK_RUN, operation_id, plan)
     wakeup.set()

@@ -8,7 +8,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_control.jobs.query_limits import limit_query, queues_of
+from leaseforge_control.reads.queries import limit_query, queues_of
 
 BULK_PERMISSIONS = (Permission.JOBS_WRITE, Permission.DLQ_WRITE, Permission.DELAYED_WRITE)
 """Permissions that allow some bulk operation. A user with none of them can only view operations."""

@@ -1,4 +1,4 @@
-"""The rule of each action: its name in the audit trail, who may do it, and which queue it acts on.
+"""The rule of each action: its name and phrase in the audit trail, who may do it, and what it changes.
 
 Routes of the API and the console name a rule. They declare no permission and no audit name for an action.
 """
@@ -6,118 +6,149 @@ Routes of the API and the console name a rule. They declare no permission and no
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from leaseforge.model.jobs import JobState
+from leaseforge.model.jobs import ENDED, JobState
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.actions.bulk_permissions import BULK_PERMISSIONS
 
+WAITING = (JobState.READY, JobState.SCHEDULED, JobState.RETRYING)
+DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 
-class QueueFrom(Enum):
-    """The source of the queues that an action passes to `ActionContext.authorize`."""
 
-    NONE = auto()
-    """The action belongs to no queue, so it refuses callers who are limited to some queues."""
+class Scope(Enum):
+    """What an action changes. This decides about callers who are limited to some queues."""
+
+    QUEUES = auto()
+    """Something in queues. The action passes them to `ActionContext.authorize`."""
     CALLER = auto()
-    """The action changes at most the caller's own views, sessions and tokens, so it needs no queue."""
-    REQUEST = auto()
-    """The caller names the queue. Without a name, the action covers all queues."""
-    JOB = auto()
-    SCHEDULE = auto()
-    INCIDENT = auto()
-    """An incident without a queue concerns all queues."""
-    OPERATION = auto()
-    """The query of a bulk operation. Without `queue:` it covers all of the caller's queues."""
+    """At most the caller's own views, sessions and tokens. It needs no queue."""
+    GLOBAL = auto()
+    """Something that belongs to no queue. Limited callers are refused."""
 
 
 @dataclass(frozen=True, slots=True)
 class ActionRule:
     """One of `permissions` is enough. Without any, every authenticated caller may act.
 
-    `states` limits the jobs that the permissions cover. Empty means all that the action can change.
+    `phrase` describes the action in the audit log. It starts with the verb and its past tense; `{}` is the target.
+    `states` are those of the jobs that the action applies to. If the rule `is_narrow`, the action would change jobs in
+    other states too, but the permissions do not cover those.
     """
 
     audit: str
+    phrase: str
     permissions: tuple[Permission, ...]
-    queue: QueueFrom = QueueFrom.NONE
+    scope: Scope = Scope.QUEUES
     states: tuple[JobState, ...] = ()
+    is_narrow: bool = False
     is_audited: bool = True
 
 
 # Not audited: programs enqueue thousands of jobs a second, and each job names its creator.
-JOB_ENQUEUE = ActionRule("job.enqueue", (Permission.JOBS_ENQUEUE,), QueueFrom.REQUEST, is_audited=False)
-JOBS_EXPORT = ActionRule("jobs.export", (Permission.JOBS_READ,), QueueFrom.REQUEST)
-JOB_RETRY = ActionRule("job.retry", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_REQUEUE = ActionRule("job.requeue", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_REPRIORITISE = ActionRule("job.reprioritise", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_RESCHEDULE = ActionRule("job.reschedule", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_CANCEL = ActionRule("job.cancel", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_DELETE = ActionRule("job.delete", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_RESTORE = ActionRule("job.restore", (Permission.JOBS_WRITE, Permission.DLQ_WRITE), QueueFrom.JOB)
-JOB_INSPECT = ActionRule("job.inspect", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_RESTART = ActionRule("job.restart", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-JOB_REVEAL = ActionRule("job.reveal", (Permission.PAYLOADS_REVEAL,), QueueFrom.JOB)
+JOB_ENQUEUE = ActionRule("job.enqueue", "enqueue/enqueued a job", (Permission.JOBS_ENQUEUE,), is_audited=False)
+JOBS_EXPORT = ActionRule("jobs.export", "export/exported jobs", (Permission.JOBS_READ,))
+JOB_RETRY = ActionRule("job.retry", "retry/retried job {}", (Permission.JOBS_WRITE,), states=(JobState.DEAD,))
+JOB_REQUEUE = ActionRule("job.requeue", "requeue/requeued job {}", (Permission.JOBS_WRITE,), states=ENDED)
+JOB_REPRIORITISE = ActionRule("job.reprioritise", "reprioritise/reprioritised job {}", (Permission.JOBS_WRITE,))
+JOB_RESCHEDULE = ActionRule("job.reschedule", "reschedule/rescheduled job {}", (Permission.JOBS_WRITE,))
+JOB_CANCEL = ActionRule(
+    "job.cancel", "cancel/cancelled job {}", (Permission.JOBS_WRITE,), states=(*WAITING, JobState.RUNNING)
+)
+JOB_DELETE = ActionRule(
+    "job.delete", "delete/deleted job {}", (Permission.JOBS_WRITE,), states=(*WAITING, *ENDED, JobState.DELETED)
+)
+JOB_RESTORE = ActionRule(
+    "job.restore", "restore/restored job {}", (Permission.JOBS_WRITE, Permission.DLQ_WRITE), states=(JobState.DELETED,)
+)
+JOB_STACK = ActionRule("job.inspect", "view/viewed the stack of job {}", (Permission.JOBS_WRITE,))
+JOB_RESTART = ActionRule(
+    "job.restart", "restart/restarted job {}", (Permission.JOBS_WRITE,), states=(JobState.RUNNING,)
+)
+JOB_REVEAL = ActionRule("job.reveal", "reveal/revealed the masked values of job {}", (Permission.PAYLOADS_REVEAL,))
 
-STEP_DECIDE = ActionRule("job.decide", (Permission.JOBS_APPROVE,), QueueFrom.JOB)
-STEP_SKIP = ActionRule("job.skip", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-STEP_SIGNAL = ActionRule("job.signal", (Permission.JOBS_WRITE,), QueueFrom.JOB)
-# In the API, producers can also signal the jobs that they enqueued.
-JOB_SIGNAL = ActionRule("job.signal", (Permission.JOBS_WRITE, Permission.JOBS_ENQUEUE), QueueFrom.JOB)
+STEP_DECIDE = ActionRule("job.decide", "decide/decided an approval of job {}", (Permission.JOBS_APPROVE,))
+STEP_SKIP = ActionRule("job.skip", "skip/skipped the wait of job {}", (Permission.JOBS_WRITE,))
+# Producers can also signal the jobs that they enqueued.
+JOB_SIGNAL = ActionRule("job.signal", "signal/signalled job {}", (Permission.JOBS_WRITE, Permission.JOBS_ENQUEUE))
 
 # Narrower permissions, for accounts that handle only delayed or only dead jobs.
-JOB_PROMOTE = ActionRule("job.promote", (Permission.DELAYED_WRITE,), QueueFrom.JOB)
+JOB_PROMOTE = ActionRule("job.promote", "promote/promoted job {}", (Permission.DELAYED_WRITE,), states=DELAYED)
 DELAYED_CANCEL = ActionRule(
-    "job.cancel", (Permission.DELAYED_WRITE,), QueueFrom.JOB, (JobState.SCHEDULED, JobState.RETRYING)
+    "job.cancel", "cancel/cancelled job {}", (Permission.DELAYED_WRITE,), states=DELAYED, is_narrow=True
 )
-DLQ_RETRY = ActionRule("dlq.retry", (Permission.DLQ_WRITE,), QueueFrom.JOB)
-DLQ_DELETE = ActionRule("dlq.delete", (Permission.DLQ_WRITE,), QueueFrom.JOB, (JobState.DEAD,))
-DLQ_PURGE = ActionRule("dlq.purge", (Permission.DLQ_WRITE,), QueueFrom.REQUEST)
-DLQ_MARK_KNOWN = ActionRule("dlq.mark_known", (Permission.DLQ_WRITE,), QueueFrom.REQUEST)
+DLQ_RETRY = ActionRule("dlq.retry", "retry/retried failed job {}", (Permission.DLQ_WRITE,))
+DLQ_DELETE = ActionRule(
+    "dlq.delete", "delete/deleted failed job {}", (Permission.DLQ_WRITE,), states=(JobState.DEAD,), is_narrow=True
+)
+DLQ_PURGE = ActionRule("dlq.purge", "purge/purged {}", (Permission.DLQ_WRITE,))
+DLQ_MARK_KNOWN = ActionRule("dlq.mark_known", "mark/marked an error as known", (Permission.DLQ_WRITE,))
 
-QUEUE_PAUSE = ActionRule("queue.pause", (Permission.QUEUES_WRITE,), QueueFrom.REQUEST)
-QUEUE_RESUME = ActionRule("queue.resume", (Permission.QUEUES_WRITE,), QueueFrom.REQUEST)
-QUEUE_CONFIGURE = ActionRule("queue.configure", (Permission.QUEUES_WRITE,), QueueFrom.REQUEST)
-QUEUE_PURGE = ActionRule("queue.purge", (Permission.QUEUES_WRITE,), QueueFrom.REQUEST)
+QUEUE_PAUSE = ActionRule("queue.pause", "pause/paused queue {}", (Permission.QUEUES_WRITE,))
+QUEUE_RESUME = ActionRule("queue.resume", "resume/resumed queue {}", (Permission.QUEUES_WRITE,))
+QUEUE_CONFIGURE = ActionRule("queue.configure", "change/changed the settings of {}", (Permission.QUEUES_WRITE,))
+QUEUE_PURGE = ActionRule("queue.purge", "purge/purged queue {}", (Permission.QUEUES_WRITE,))
 
-BULK_CREATE = ActionRule("bulk.create", BULK_PERMISSIONS, QueueFrom.OPERATION)
-BULK_RUN = ActionRule("bulk.run", BULK_PERMISSIONS, QueueFrom.OPERATION)
-BULK_PAUSE = ActionRule("bulk.pause", BULK_PERMISSIONS, QueueFrom.OPERATION)
-BULK_ABORT = ActionRule("bulk.abort", BULK_PERMISSIONS, QueueFrom.OPERATION)
+BULK_CREATE = ActionRule("bulk.create", "prepare/prepared operation {}", BULK_PERMISSIONS)
+BULK_RUN = ActionRule("bulk.run", "run/ran operation {}", BULK_PERMISSIONS)
+BULK_PAUSE = ActionRule("bulk.pause", "pause/paused operation {}", BULK_PERMISSIONS)
+BULK_ABORT = ActionRule("bulk.abort", "abort/aborted operation {}", BULK_PERMISSIONS)
 
-SCHEDULE_SAVE = ActionRule("schedule.save", (Permission.SCHEDULES_WRITE,), QueueFrom.REQUEST)
-SCHEDULE_PREVIEW = ActionRule("schedule.preview", (Permission.SCHEDULES_WRITE,), QueueFrom.CALLER)
-SCHEDULE_PAUSE = ActionRule("schedule.pause", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
-SCHEDULE_RESUME = ActionRule("schedule.resume", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
-SCHEDULE_RUN = ActionRule("schedule.run", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
-SCHEDULE_SKIP = ActionRule("schedule.skip", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
-SCHEDULE_DELETE = ActionRule("schedule.delete", (Permission.SCHEDULES_WRITE,), QueueFrom.SCHEDULE)
-SCHEDULE_PAUSE_ALL = ActionRule("schedule.pause_all", (Permission.SCHEDULES_WRITE,), QueueFrom.REQUEST)
-SCHEDULE_RESUME_ALL = ActionRule("schedule.resume_all", (Permission.SCHEDULES_WRITE,), QueueFrom.REQUEST)
+SCHEDULE_SAVE = ActionRule("schedule.save", "save/saved schedule {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_PREVIEW = ActionRule(
+    "schedule.preview", "preview/previewed a schedule", (Permission.SCHEDULES_WRITE,), Scope.CALLER
+)
+SCHEDULE_PAUSE = ActionRule("schedule.pause", "pause/paused schedule {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_RESUME = ActionRule("schedule.resume", "resume/resumed schedule {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_RUN = ActionRule("schedule.run", "run/ran schedule {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_SKIP = ActionRule("schedule.skip", "skip/skipped the next run of {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_DELETE = ActionRule("schedule.delete", "delete/deleted schedule {}", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_PAUSE_ALL = ActionRule("schedule.pause_all", "pause/paused all schedules", (Permission.SCHEDULES_WRITE,))
+SCHEDULE_RESUME_ALL = ActionRule("schedule.resume_all", "resume/resumed all schedules", (Permission.SCHEDULES_WRITE,))
 
-INCIDENT_ACKNOWLEDGE = ActionRule("incident.acknowledge", (Permission.INCIDENTS_WRITE,), QueueFrom.INCIDENT)
-INCIDENT_MUTE = ActionRule("incident.mute", (Permission.INCIDENTS_WRITE,), QueueFrom.INCIDENT)
-INCIDENT_UNMUTE = ActionRule("incident.unmute", (Permission.INCIDENTS_WRITE,), QueueFrom.INCIDENT)
-INCIDENT_ASSIGN = ActionRule("incident.assign", (Permission.INCIDENTS_WRITE,), QueueFrom.INCIDENT)
+INCIDENT_ACKNOWLEDGE = ActionRule(
+    "incident.acknowledge", "acknowledge/acknowledged incident {}", (Permission.INCIDENTS_WRITE,)
+)
+INCIDENT_MUTE = ActionRule("incident.mute", "mute/muted incident {}", (Permission.INCIDENTS_WRITE,))
+INCIDENT_UNMUTE = ActionRule("incident.unmute", "unmute/unmuted incident {}", (Permission.INCIDENTS_WRITE,))
+INCIDENT_ASSIGN = ActionRule("incident.assign", "assign/assigned incident {}", (Permission.INCIDENTS_WRITE,))
 
-WORKER_QUIET = ActionRule("worker.quiet", (Permission.WORKERS_WRITE,), QueueFrom.NONE)
-WORKER_RESUME = ActionRule("worker.resume", (Permission.WORKERS_WRITE,), QueueFrom.NONE)
-WORKER_STOP = ActionRule("worker.stop", (Permission.WORKERS_WRITE,), QueueFrom.NONE)
-WORKER_DISMISS = ActionRule("worker.dismiss", (Permission.WORKERS_WRITE,), QueueFrom.NONE)
+WORKER_QUIET = ActionRule("worker.quiet", "quiet/quieted worker {}", (Permission.WORKERS_WRITE,), Scope.GLOBAL)
+WORKER_RESUME = ActionRule("worker.resume", "resume/resumed worker {}", (Permission.WORKERS_WRITE,), Scope.GLOBAL)
+WORKER_STOP = ActionRule("worker.stop", "stop/stopped worker {}", (Permission.WORKERS_WRITE,), Scope.GLOBAL)
+WORKER_DISMISS = ActionRule(
+    "worker.dismiss", "dismiss/dismissed the crash of {}", (Permission.WORKERS_WRITE,), Scope.GLOBAL
+)
 
-ALERT_SAVE = ActionRule("alert.save", (Permission.ALERTS_WRITE,), QueueFrom.NONE)
-ALERT_TEST = ActionRule("alert.test", (Permission.ALERTS_WRITE,), QueueFrom.NONE)
-ALERT_DELETE = ActionRule("alert.delete", (Permission.ALERTS_WRITE,), QueueFrom.NONE)
+ALERT_SAVE = ActionRule("alert.save", "save/saved alert rule {}", (Permission.ALERTS_WRITE,), Scope.GLOBAL)
+ALERT_TEST = ActionRule("alert.test", "test/tested alert rule {}", (Permission.ALERTS_WRITE,), Scope.GLOBAL)
+ALERT_DELETE = ActionRule("alert.delete", "delete/deleted alert rule {}", (Permission.ALERTS_WRITE,), Scope.GLOBAL)
 
-VIEW_SAVE = ActionRule("view.save", (Permission.JOBS_READ,), QueueFrom.CALLER)
-VIEW_RENAME = ActionRule("view.rename", (Permission.JOBS_READ,), QueueFrom.CALLER)
-VIEW_DELETE = ActionRule("view.delete", (Permission.JOBS_READ,), QueueFrom.CALLER)
+VIEW_SAVE = ActionRule("view.save", "save/saved view {}", (Permission.JOBS_READ,), Scope.CALLER)
+VIEW_RENAME = ActionRule("view.rename", "rename/renamed view {}", (Permission.JOBS_READ,), Scope.CALLER)
+VIEW_DELETE = ActionRule("view.delete", "delete/deleted view {}", (Permission.JOBS_READ,), Scope.CALLER)
 
-USER_CREATE = ActionRule("user.create", (Permission.USERS_WRITE,), QueueFrom.NONE)
-USER_CHANGE = ActionRule("user.change", (Permission.USERS_WRITE,), QueueFrom.NONE)
-USER_DELETE = ActionRule("user.delete", (Permission.USERS_WRITE,), QueueFrom.NONE)
-USER_LOGOUT = ActionRule("user.logout", (Permission.USERS_WRITE,), QueueFrom.NONE)
-SESSION_REVOKE = ActionRule("session.revoke", (Permission.USERS_WRITE,), QueueFrom.NONE)
-OWN_USER_LOGOUT = ActionRule("user.logout", (), QueueFrom.CALLER)
-OWN_SESSION_REVOKE = ActionRule("session.revoke", (), QueueFrom.CALLER)
+USER_CREATE = ActionRule("user.create", "create/created user {}", (Permission.USERS_WRITE,), Scope.GLOBAL)
+USER_CHANGE = ActionRule("user.change", "change/changed user {}", (Permission.USERS_WRITE,), Scope.GLOBAL)
+USER_DELETE = ActionRule("user.delete", "delete/deleted user {}", (Permission.USERS_WRITE,), Scope.GLOBAL)
+USER_LOGOUT = ActionRule("user.logout", "sign/signed out {} everywhere", (Permission.USERS_WRITE,), Scope.GLOBAL)
+SESSION_REVOKE = ActionRule("session.revoke", "end/ended session {}", (Permission.USERS_WRITE,), Scope.GLOBAL)
+OWN_USER_LOGOUT = ActionRule("user.logout", "sign/signed out {} everywhere", (), Scope.CALLER)
+OWN_SESSION_REVOKE = ActionRule("session.revoke", "end/ended session {}", (), Scope.CALLER)
 
-TOKEN_CREATE = ActionRule("token.create", (), QueueFrom.CALLER)
-TOKEN_REVOKE = ActionRule("token.revoke", (), QueueFrom.CALLER)
-ANY_TOKEN_REVOKE = ActionRule("token.revoke", (Permission.TOKENS_WRITE,), QueueFrom.NONE)
+TOKEN_CREATE = ActionRule("token.create", "create/created API token {}", (), Scope.CALLER)
+TOKEN_REVOKE = ActionRule("token.revoke", "revoke/revoked API token {}", (), Scope.CALLER)
+ANY_TOKEN_REVOKE = ActionRule("token.revoke", "revoke/revoked API token {}", (Permission.TOKENS_WRITE,), Scope.GLOBAL)
+
+PHRASES = {rule.audit: rule.phrase for rule in list(vars().values()) if isinstance(rule, ActionRule)} | {
+    # Audited without a rule.
+    "login": "sign/signed in",
+    "login.sso": "sign/signed in with single sign-on",
+    "logout": "sign/signed out",
+    "logout.sso": "sign/signed out at the single sign-on provider",
+    "password.change": "change/changed their password",
+    "token.refresh": "refresh/refreshed their access token",
+    "payload.read": "read/read payloads",
+    # Written by earlier releases.
+    "delayed.export": "export/exported delayed jobs",
+    "dlq.export": "export/exported failed jobs",
+}
+"""The phrase for each name in the audit trail."""

@@ -10,7 +10,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.audit.action import Action
 from leaseforge_auth.errors import NotPermitted
-from leaseforge_control.actions.catalog import ActionRule, QueueFrom
+from leaseforge_control.actions.catalog import ActionRule, Scope
 
 log = structlog.get_logger()
 
@@ -51,7 +51,7 @@ class ActionContext:
 
     def finish(self, event: str, **fields: Any) -> None:
         """Logs a finished action with its user and reason, and refreshes open pages."""
-        if self.rule.queue not in (QueueFrom.NONE, QueueFrom.CALLER) and not self._queues:
+        if self.rule.scope is Scope.QUEUES and not self._queues:
             raise RuntimeError(f"{self.rule.audit} must call authorize() with its queue")
         log.info(event, **fields, user=self.identity.username, reason=self.reason or None)
         if self.refresh_pages is not None:

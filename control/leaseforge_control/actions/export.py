@@ -6,7 +6,7 @@ from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.jobs.query_limits import limit_query, limit_search, queues_of
+from leaseforge_control.reads.queries import limit_query, limit_search, queues_of
 
 
 async def prepare_export(context: ActionContext, query: JobQuery, *, format: str, with_content: bool) -> JobQuery:

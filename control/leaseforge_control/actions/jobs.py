@@ -8,7 +8,7 @@ All functions raise JobNotFound, and InvalidTransition if the job's state does n
 from collections.abc import Sequence
 from datetime import datetime
 
-from leaseforge.core.queries.jobs import get_job_summary
+from leaseforge.core.queries.jobs import get_job, get_job_summary
 from leaseforge.core.transitions import job_actions, waiting
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
@@ -19,7 +19,7 @@ from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.jobs.reader import JobReader
+from leaseforge_control.reads.reader import Reader, load_job
 
 
 async def retry_job(
@@ -38,6 +38,9 @@ async def retry_job(
     job = await authorize_job(context, job_id, queue)
     if from_step is not None:
         context.note(from_step=check_step(from_step, "from_step"))
+    if payload is not None:
+        before = (await context.store.run(get_job(job_id, queue=job.queue, with_deleted=True))).payload or b""
+        context.note(payload_changed=payload != before, bytes_before=len(before))
     plan = job_actions.retry_job(job_id, queue=job.queue, action_id=action_id, payload=payload, from_step=from_step)
     return await _run(context, log_events.JOB_REPLAYED, job_id, plan)
 
@@ -96,7 +99,8 @@ async def cancel_job(
 ) -> ResultCode:
     """Cancels a waiting job at once and asks a running one to stop. Empty `allowed_states` means all states."""
     job = await authorize_job(context, job_id, queue)
-    states = context.rule.states or allowed_states
+    context.note(asked_to_stop=job.state is JobState.RUNNING)
+    states = context.rule.states if context.rule.is_narrow else allowed_states
     plan = job_actions.cancel_job(job_id, queue=job.queue, action_id=action_id, allowed_states=states)
     return await _run(context, log_events.JOB_CANCEL_ASKED, job_id, plan)
 
@@ -128,15 +132,16 @@ async def delete_job(
     if erase:
         context.note(erase=True)
     job = await authorize_job(context, job_id, queue)
+    context.note(state=job.state)
     options = job_actions.DeleteOptions(user=context.identity.username, erase=erase)
-    states = context.rule.states or allowed_states
+    states = context.rule.states if context.rule.is_narrow else allowed_states
     plan = job_actions.delete_job(job_id, queue=job.queue, allowed_states=states, options=options)
     return await _run(context, log_events.JOB_DELETED, job_id, plan)
 
 
 async def delete_kept_job(
     context: ActionContext,
-    reader: JobReader,
+    reader: Reader,
     job_id: str,
     *,
     queue: str | None = None,
@@ -149,22 +154,28 @@ async def delete_kept_job(
     except JobNotFound:
         if reader.history is None:
             raise
-    context.authorize((await reader.history.get_job(job_id)).queue)
+    job = authorize_found(context, await reader.history.get_job(job_id))
+    context.note(state=job.state)
     await reader.history.delete_job(job_id)
     context.finish(log_events.JOB_DELETED, job_id=job_id)
     return ResultCode.OK
 
 
-async def reveal_job(context: ActionContext, reader: JobReader, job_id: str, *, with_deleted: bool = False) -> Job:
-    """Returns a job whose payload and result the caller may see without masking."""
-    job = await reader.get_job(job_id, with_deleted=with_deleted)
-    context.authorize(job.queue)
-    return job
+async def reveal_job(
+    context: ActionContext, reader: Reader, job_id: str, *, shown: str, with_deleted: bool = False
+) -> Job:
+    """Returns a job whose payload and result the caller may see without masking. `shown` says in which form."""
+    context.note(shown=shown)
+    return authorize_found(context, await load_job(context.store, reader.history, job_id, with_deleted=with_deleted))
 
 
 async def authorize_job(context: ActionContext, job_id: str, queue: str | None = None) -> Job:
-    """Finds the job, also a deleted one, notes it in the audit entry and authorizes the action in its queue."""
-    job = await context.store.run(get_job_summary(job_id, queue=queue, with_deleted=True))
+    """Finds the job, also a deleted one, and authorizes the action on it."""
+    return authorize_found(context, await context.store.run(get_job_summary(job_id, queue=queue, with_deleted=True)))
+
+
+def authorize_found(context: ActionContext, job: Job) -> Job:
+    """Notes the job in the audit entry and authorizes the action in its queue."""
     context.note(type=job.type, queue=job.queue)
     context.authorize(job.queue)
     return job

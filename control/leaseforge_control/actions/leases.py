@@ -1,24 +1,23 @@
 """Actions on a running job: show its stack, restart it."""
 
-from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.transitions import restart
 from leaseforge.features.workers.stacks import JobStack, fetch_stack
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import Job, ResultCode
 from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
+from leaseforge_control.actions.jobs import authorize_job
 
 
-async def inspect_job(context: ActionContext, job_id: str) -> tuple[Job, JobStack]:
+async def read_stack(context: ActionContext, job_id: str) -> tuple[Job, JobStack]:
     """Asks the job's last worker for the stack. That works for an ended job too, while its code runs on.
 
     Raises JobNotFound, and InvalidTransition for a job that never ran.
     """
-    job = await context.store.run(get_job_summary(job_id))
-    context.authorize(job.queue)
+    job = await authorize_job(context, job_id)
     if not job.worker:
         raise InvalidTransition(job_id, job.state, "inspect")
-    context.note(queue=job.queue, type=job.type, worker=job.worker)
+    context.note(worker=job.worker)
     return job, await fetch_stack(context.store, job.worker, job_id)
 
 
@@ -26,9 +25,8 @@ async def restart_job(
     context: ActionContext, job_id: str, *, action_id: str, queue: str | None = None, attempt: int | None = None
 ) -> ResultCode:
     """Ends the lease of a running job and queues it again. Raises JobNotFound, InvalidTransition."""
-    job = await context.store.run(get_job_summary(job_id, queue=queue))
-    context.authorize(job.queue)
-    context.note(queue=job.queue, type=job.type, worker=job.worker)
+    job = await authorize_job(context, job_id, queue)
+    context.note(worker=job.worker)
     result = await context.store.run(restart.restart_job(job_id, queue=job.queue, action_id=action_id, attempt=attempt))
     context.finish(log_events.JOB_RESTARTED, job_id=job_id)
     return result

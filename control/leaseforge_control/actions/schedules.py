@@ -5,7 +5,7 @@ from datetime import datetime
 
 from leaseforge.features.schedules import actions
 from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
-from leaseforge.model.errors import ScheduleNotFound
+from leaseforge.model.errors import ScheduleNotFound, ScriptFault
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.json_depth import check_json_depth
 from leaseforge.model.limits import MAX_PAGE
@@ -24,7 +24,11 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
     """Creates or replaces a schedule. It can enqueue any job, so the caller also needs `jobs:enqueue`."""
     if not context.identity.can(Permission.JOBS_ENQUEUE):
         raise NotPermitted(Permission.JOBS_ENQUEUE)
+    context.note(name=name)
     context.authorize(job.queue)
+    with suppress(ScheduleNotFound, ScriptFault):  # saving repairs an unreadable schedule
+        stored = await context.store.run(actions.get_schedule(name, queue=job.queue))
+        context.note(payload_changed=stored.job.payload != job.payload)
     if is_json(job.content_type):
         check_json_depth(job.payload, "payload")
     info = await context.store.run(actions.save_schedule(name, job, when))
@@ -102,14 +106,15 @@ async def skip_next_run(context: ActionContext, name: str, queue: str | None, ac
 
 async def delete_schedule(context: ActionContext, name: str, queue: str | None) -> None:
     """Deletes a schedule, also an unreadable one. Its jobs stay."""
-    await context.store.run(actions.delete_schedule(name, queue=await _authorize(context, name, queue)))
-    context.note(queue=queue)
+    queue = await _authorize(context, name, queue)
+    await context.store.run(actions.delete_schedule(name, queue=queue))
     context.finish(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
 
 
 async def _authorize(context: ActionContext, name: str, queue: str | None) -> str:
-    """Finds the queue of a schedule and authorizes the action there."""
+    """Finds the queue of a schedule, notes it and authorizes the action there."""
     found = await context.store.run(actions.find_schedule_queue(name, queue=queue))
+    context.note(queue=found)
     context.authorize(found)
     return found
 

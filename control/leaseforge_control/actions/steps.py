@@ -4,6 +4,7 @@ A repeated action changes nothing and returns `ResultCode.ALREADY_DONE`. The aud
 All functions raise JobNotFound; those that take a step's number also raise StepNotFound.
 """
 
+from leaseforge.core.queries.jobs import get_job_summary
 from leaseforge.core.queries.steps import get_step
 from leaseforge.core.transitions import steps
 from leaseforge.model.errors import JobNotFound
@@ -15,7 +16,8 @@ from leaseforge_auth.access.jobs import can_view
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.actions.jobs import authorize_job
+from leaseforge_control.actions.jobs import authorize_found, authorize_job
+from leaseforge_control.reads.reader import step_value
 
 
 async def signal_job(context: ActionContext, job_id: str, name: str, value: bytes) -> ResultCode:
@@ -23,9 +25,10 @@ async def signal_job(context: ActionContext, job_id: str, name: str, value: byte
 
     Raises BadInput, SignalConflict, SignalTooLate, TooManySignals.
     """
-    job, identity = await authorize_job(context, job_id), context.identity
+    job, identity = await context.store.run(get_job_summary(job_id, with_deleted=True)), context.identity
     if not identity.can(Permission.JOBS_WRITE) and job.created_by != identity.username:
         raise NotPermitted(Permission.JOBS_WRITE) if can_view(identity, job) else JobNotFound(job_id)
+    authorize_found(context, job)
     name = check_step_name(name)
     context.note(step=name)
     check_json_depth(value, "value")
@@ -53,9 +56,11 @@ async def skip_step(context: ActionContext, job_id: str, number: int) -> ResultC
     return result
 
 
-async def reveal_step(context: ActionContext, job_id: str, number: int) -> Step:
-    """Returns a step whose value the caller may see without masking."""
-    return (await _authorize_step(context, job_id, number))[1]
+async def reveal_step(context: ActionContext, job_id: str, number: int) -> bytes | None:
+    """Returns the value of a step, which the caller may see without masking. It needs the queues of its children."""
+    _, step = await _authorize_step(context, job_id, number)
+    context.authorize(*(child.queue for child in step.children))
+    return step_value(step)
 
 
 async def _authorize_step(context: ActionContext, job_id: str, number: int) -> tuple[str, Step]:

@@ -32,7 +32,7 @@ async def create_user(
         username,
         roles=roles,
         password=password,
-        origin="api",
+        origin="cli" if context.identity.kind == "cli" else "api",
         ends_at_ms=end_date_ms(ends_at),
         queues=queues,
         by=context.identity,
@@ -55,16 +55,7 @@ async def change_user(
     if roles is None and queues is UNSET and disabled is None and password is None and ends_at is UNSET:
         raise BadInput([FieldProblem("", "needs at least one of roles, queues, disabled, password and ends_at")])
     account = await users.show(username)
-    await users.change(
-        username,
-        roles=roles,
-        queues=queues,
-        disabled=disabled,
-        password=password,
-        ends_at_ms=None if ends_at is UNSET else end_date_ms(ends_at),
-        expected_epoch=expected_epoch,
-        by=context.identity,
-    )
+    # Noted first, so that a refusal shows what was tried.
     before = {"roles": [*account.roles], "disabled": account.is_disabled, "queues": account.queues or "all"}
     given = {"roles": None if roles is None else [*roles], "disabled": disabled}
     after: dict[str, object] = {name: value for name, value in given.items() if value is not None}
@@ -76,6 +67,16 @@ async def change_user(
         context.note(ends_at=instant_or_none(ends_at))
     if password is not None:
         context.note(new_password=True)
+    await users.change(
+        username,
+        roles=roles,
+        queues=queues,
+        disabled=disabled,
+        password=password,
+        ends_at_ms=None if ends_at is UNSET else end_date_ms(ends_at),
+        expected_epoch=expected_epoch,
+        by=context.identity,
+    )
 
 
 async def delete_user(context: ActionContext, users: Users, username: str) -> None:

@@ -8,6 +8,7 @@ import pytest
 from litestar import Litestar, Request, Response, get
 
 from leaseforge.store.async_store import Store
+from leaseforge_api.server.bodies import read_json
 from leaseforge_auth.access.middleware import Authenticate
 from leaseforge_auth.access.permissions import Permission, Role
 from leaseforge_auth.access.route_access import AUTH, permission
@@ -60,7 +61,9 @@ async def sessions(store: Store) -> Sessions:
 @pytest.fixture
 async def protection(store: Store, tokens: AccessTokens, sessions: Sessions) -> Authenticate:
     trail = AuditTrail(store, Chain(["0123456789abcdef0123456789abcdef"]), keep=1_000)
-    return Authenticate(tokens=tokens, api_tokens=ApiTokens(store), sessions=sessions, trail=trail, web_url="")
+    return Authenticate(
+        tokens=tokens, api_tokens=ApiTokens(store), sessions=sessions, trail=trail, read_json=read_json, web_url=""
+    )
 
 
 @pytest.fixture

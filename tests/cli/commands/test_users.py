@@ -40,6 +40,7 @@ def test_an_account_from_its_making_to_its_end(run: Run) -> None:
     assert trail.count('"result":"ok"') == 8
     assert trail.count('"result":"refused"') == 1
     assert '"credential":"cli"' in trail
+    assert '"before":{"disabled":false},"after":{"disabled":true}' in trail
     assert password not in trail
 
 

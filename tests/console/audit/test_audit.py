@@ -195,7 +195,14 @@ RUN = {"action": "delete", "total": 300, "done": 0, "run": 1, "q": "state:dead t
             "deleted 7 of 300 jobs matching -type:a",
             "/operations/5f",
         ),
-        ({"action": "gadget.archive"}, "archived gadget mail", ""),
+        ({"action": "gadget.archive"}, "performed gadget.archive on mail", ""),
+        ({"action": "logout.sso", "target": ""}, "signed out at the single sign-on provider", ""),
+        ({"action": "dlq.export", "target": "", "detail": {"queue": "mail"}}, "exported failed jobs", ""),
+        (
+            {"action": "job.retry", "target": "5f", "detail": {"queue": "mail", "payload_changed": True}},
+            "retried job 5f in mail with a new payload",
+            "/jobs/5f",
+        ),
     ],
 )
 def test_entries_read_as_sentences(fields: dict[str, Any], text: str, path: str) -> None:

@@ -19,7 +19,7 @@ from leaseforge_auth.access.route_access import AUDIT, PERMISSION
 from leaseforge_auth.accounts.store import read_account
 from leaseforge_auth.audit.entries import Result
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.catalog import ActionRule, QueueFrom
+from leaseforge_control.actions.catalog import ActionRule, Scope
 from leaseforge_control.incidents.store import get_incident
 from tests.api.alerts.conftest import hosts  # noqa: F401 (blocks name resolution and outside connections)
 from tests.api.test_routes import ROUTES
@@ -77,8 +77,7 @@ TABLE = [
     Row("job.restart", "jobs:write", f"{JOB}/restart", "POST /api/leases/*/restart"),
     Row("job.decide", "jobs:approve", f"{STEP}/decision", "POST /api/jobs/*/steps/*/decision", {"approved": True}),
     Row("job.skip", "jobs:write", f"{STEP}/skip", "POST /api/jobs/*/steps/*/skip"),
-    Row("job.signal", "jobs:write", f"{STEP}/signal"),
-    Row("job.signal", "jobs:write jobs:enqueue", "", "POST /api/jobs/*/signals", {"name": ...}, f"{STEP}/signal"),
+    Row("job.signal", "jobs:write jobs:enqueue", f"{STEP}/signal", "POST /api/jobs/*/signals", {"name": ...}),
     Row("dlq.retry", "dlq:write", "", "POST /api/dlq/*/retry,POST /dlq/*/retry", like=f"{JOB}/retry"),
     Row("dlq.delete", "dlq:write", "", "DELETE /api/dlq/*", like=f"{JOB}/retry"),
     Row("dlq.purge", "dlq:write", "", "POST /api/dlq/purge", like="/resume-schedules", queue="*"),
@@ -161,6 +160,11 @@ def test_the_table_has_every_entrance_and_every_rule():
     }
 
 
+def test_every_audited_route_has_a_phrase_with_both_forms_of_its_verb():
+    for name in {route.opt[AUDIT] for route in ROUTES if AUDIT in route.opt}:
+        assert re.match(r"\w+/\w+ ", catalog.PHRASES[name]), name
+
+
 async def queue_of(store, subject, form):
     if "job_id" in subject:
         return (await store.run(get_job_summary(subject["job_id"], with_deleted=True))).queue
@@ -187,7 +191,7 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
     bearer = {"Authorization": f"Bearer {tokens.issue(await store.run(read_account('root'))).token}"}
     body = row.body and {name: form.fields[name] if value is ... else value for name, value in row.body.items()}
     monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 1_000_000)  # all cases share one account
-    queue = "*" if opt[RULE].queue is QueueFrom.NONE else row.queue
+    queue = "*" if opt[RULE].scope is Scope.GLOBAL else row.queue
     limited_token = await create_token(store, ["other", "dead.*"])
 
     async def send(headers):
@@ -198,7 +202,7 @@ async def test_an_action_is_audited_and_refuses_callers_who_are_limited_to_other
         return await visitor.client.request(method, url, json=body, headers=headers)
 
     async with browser(app, installation.cookies) as visitor:
-        if opt[RULE].queue is QueueFrom.CALLER:
+        if opt[RULE].scope is Scope.CALLER:
             limit_root(redis_url, ["other"], Role.OPERATOR)
         else:
             limit_root(redis_url, ["other", "dead.*"])

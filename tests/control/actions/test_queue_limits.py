@@ -10,6 +10,8 @@ import pytest
 
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import create_operation, get_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest, BulkState
@@ -22,6 +24,7 @@ from leaseforge_api.grpc import queue_pb2 as messages
 from leaseforge_api.grpc.queue_pb2_grpc import QueueServiceStub
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.access.route_access import ANY_IDENTITY, CHECKS_QUEUES, PUBLIC
+from leaseforge_auth.accounts.saved_views import save_view
 from leaseforge_auth.accounts.store import change_account, create_account, read_account
 from leaseforge_control.incidents.store import list_open
 from tests.api.grpc.conftest import as_metadata, gateway
@@ -35,6 +38,8 @@ from tests.console.test_twice import Installation, browser
 from tests.control.actions.limited import check_refusal, create_token, limit_root
 from tests.support import eventually
 from tests.support.invalid_data import store_unchecked_job
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import save, start, start_children
 
 SECRET = "zq4711"
 """In payloads, results and search fields of all furnished queues. Callers here are limited to `mail` and `shop.*`."""
@@ -46,9 +51,10 @@ SHOW_CONTENT = """
     /console /console/delayed /console/jobs /console/jobs/{job_id} /console/jobs/{job_id}/panel
     /console/jobs/{job_id}/payload /console/jobs/{job_id}/result /console/jobs/{job_id}/steps/{number} /console/leases
     /console/queues/{queue} /console/schedules/{schedule} /console/search /console/search/options
+    /api/bulk /api/bulk/{operation_id} /console/operations /console/operations/{operation_id}
 """
 SHOW_NO_CONTENT = """
-    /api/alerts /api/approvals /api/audit /api/audit/export /api/auth/me /api/bulk /api/bulk/{operation_id}
+    /api/alerts /api/approvals /api/audit /api/audit/export /api/auth/me
     /api/dlq/groups /api/events /api/incidents /api/jobs/search-fields /api/jobs/{job_id}/log /api/jobs/{job_id}/steps
     /api/leases /api/metrics/history /api/metrics/releases /api/metrics/throughput /api/metrics/trends
     /api/metrics/types /api/openapi.json /api/queues /api/queues/{name} /api/queues/{name}/held-keys
@@ -60,7 +66,7 @@ SHOW_NO_CONTENT = """
     /console/dead/{job_id}/delete /console/delayed/{job_id}/cancel /console/dlq /console/export/dead.csv
     /console/export/dead.jsonl /console/export/delayed.csv /console/export/delayed.jsonl /console/failed /console/find
     /console/incidents /console/jobs/suggestions /console/live /console/metrics /console/metrics/types.csv
-    /console/operations /console/operations/{operation_id} /console/palette /console/queues /console/schedule-preview
+    /console/palette /console/queues /console/schedule-preview
     /console/schedules /console/system /console/time-zone /console/tokens /console/users /console/users/{username}
     /console/views /console/views/new /console/workers /console/workers/{worker_id}
 """
@@ -91,7 +97,9 @@ async def subjects(store, app, redis_url):
         await store.run(store_unchecked_job(queue="held", search=texts.search))
     await store.run(enqueue_job(new_job("echo", queue="mail")))
     [job] = (await store.run(list_jobs("completed", JobState.COMPLETED))).items
-    await store.run(create_operation("op", BulkRequest(BulkAction.CANCEL, parse_query("queue:ready"), "root")))
+    query = parse_query(f"queue:ready order:{SECRET}")
+    await store.run(create_operation("op", BulkRequest(BulkAction.CANCEL, query, "dora")))
+    await save_view(store, "dora", list_name="jobs", name="An order", query=f"q=order:{SECRET}")
     [incident] = [record for record in await store.run(list_open()) if record.incident.queue == "a"]
     made = Installation()
     async with browser(app) as visitor:
@@ -148,6 +156,45 @@ async def test_no_route_shows_content_of_other_queues(root, subjects, store, red
             assert (SECRET in unlimited.text) is (route.template in SHOW_CONTENT.split())
             if not route.template.endswith(("/payload", "/result")) and route.is_console:
                 assert answer.status_code == unlimited.status_code
+
+
+@pytest.mark.parametrize(("parent_queue", "child_queue"), [("shop.eu", "billing"), ("billing", "shop.eu")])
+async def test_no_route_shows_content_of_a_parent_or_child_in_another_queue(
+    parent_queue, child_queue, root, store, redis_url
+):
+    def content(queue):
+        return b"1" if queue == "shop.eu" else f'"{SECRET}"'.encode()
+
+    with LiveQueue(redis_url, parent_queue) as parents, LiveQueue(redis_url, child_queue) as children:
+        parent = start(parents)
+        save(parents, parent, "charge", content(parent_queue))
+        [child_id] = start_children(parents, parent, [child_queue])
+        parents.run(forward_follow_ups(parent_queue))
+        children.settle(children.claim_one(), Outcome.COMPLETE, result=content(child_queue))
+        children.run(forward_follow_ups(child_queue))
+    routes = [route for route in READS if "{job_id}" in route.template]
+    names = [{"job_id": job_id, "number": number} for job_id in (parent.id, child_id) for number in "12"]
+    paths = {address(route, each) for route in routes for each in names}
+    paths |= {f"/console/jobs/{parent.id}/result?step={number}" for number in "12"}
+
+    for path in paths:
+        assert SECRET not in (await root.client.get(path, headers=root.bearers[1])).text, path
+    body = {"reason": "a ticket", "step": 2}
+    revealed = await root.client.post(f"/api/jobs/{parent.id}/reveal", json=body, headers=root.bearers[1])
+    await check_refusal(store, revealed, "billing")
+    assert "You may not read the results" in await root.text(f"/console/jobs/{parent.id}/steps/2")
+    limit_root(redis_url, None)
+    marked = f"/api/jobs/{parent.id}/steps/{1 if parent_queue == 'billing' else 2}"
+    assert SECRET in (await root.client.get(marked, headers=root.bearers[0])).text
+
+
+async def test_a_producer_cannot_learn_the_queue_of_a_job_by_signalling_it(root, subjects, redis_url):
+    limit_root(redis_url, OWN, Role.PRODUCER)
+
+    path = f"/api/jobs/{subjects[1]['job_id']}/signals"
+    answer = await root.client.post(path, json={"name": "go"}, headers=root.bearers[0])
+
+    assert (answer.status_code, "completed" in answer.text) == (404, False)
 
 
 async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjects, store, subtests):

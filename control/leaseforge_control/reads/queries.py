@@ -1,10 +1,7 @@
-"""Keeps searches and their results within the queues of a limited caller."""
-
-from dataclasses import replace
+"""Keeps searches within the queues of a limited caller."""
 
 from leaseforge.core.queries.queues import list_queue_names
-from leaseforge.features.search.composition import Composition
-from leaseforge.model.query import RESERVED_NAMES, JobQuery
+from leaseforge.model.query import RESERVED_NAMES, JobQuery, Term
 from leaseforge.store.async_store import Store
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.queues import ALL_QUEUES
@@ -23,17 +20,17 @@ async def limit_query(store: Store, identity: Identity, query: JobQuery) -> JobQ
 
 async def limit_search(store: Store, identity: Identity, query: JobQuery) -> JobQuery:
     """Does the same if the query can match search fields, because their values come from payloads."""
-    has_fields = any(
-        ":" in term.value if term.name == "tag" else term.name not in RESERVED_NAMES for term in query.terms
-    )
-    return await limit_query(store, identity, query) if has_fields else query
+    return await limit_query(store, identity, query) if is_limited_search(identity, query) else query
 
 
-def limit_composition(identity: Identity, composition: Composition) -> Composition:
-    """Outside the caller's queues, removes the tags that look like search fields."""
-    if identity.has_queue(composition.queue):
-        return composition
-    return replace(composition, tags=tuple(tag for tag in composition.tags if ":" not in tag.value))
+def is_limited_search(identity: Identity, query: JobQuery) -> bool:
+    """True if the query covers only the caller's queues, because it can match search fields."""
+    return identity.queues is not None and any(map(is_field_term, query.terms))
+
+
+def is_field_term(term: Term) -> bool:
+    """True if the term can match a search field."""
+    return ":" in term.value if term.name == "tag" else term.name not in RESERVED_NAMES
 
 
 def queues_of(query: JobQuery) -> tuple[str, ...]:

@@ -1,0 +1,1 @@
+"""Reads for one caller. They return only what this caller may see."""

@@ -1,0 +1,83 @@
+"""What a caller may see of each kind of data."""
+
+from dataclasses import dataclass, fields, is_dataclass, replace
+from typing import Any, Generic, TypeVar, cast
+
+from msgspec import structs
+
+from leaseforge.features.bulk.model import BulkRequest
+from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.features.search.composition import Composition
+from leaseforge.features.workers.model import WorkerInfo
+from leaseforge.model.jobs import Job
+from leaseforge.model.query import JobQuery
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.jobs import limit_job
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_control.reads.queries import is_field_term, queues_of
+
+T = TypeVar("T")
+
+HIDDEN_VALUE = "hidden"
+"""Replaces the value of a search field in a query."""
+
+
+@dataclass(frozen=True, slots=True)
+class FromPayload(Generic[T]):
+    """A value that was made from payloads or results in `queue`. It is None for callers who may not read those."""
+
+    queue: str
+    value: T | None
+
+
+def limit(identity: Identity, data: T) -> T:
+    """Returns the data without what the caller may not see. Looks inside dataclasses, lists, tuples and dicts."""
+    if identity.queues is None and identity.can(Permission.PAYLOADS_READ):
+        return data
+    return cast("T", _limit(identity, data))
+
+
+def _limit(identity: Identity, data: object) -> object:
+    match data:
+        case Job():
+            return limit_job(identity, data)
+        case FromPayload():
+            return data if identity.can(Permission.PAYLOADS_READ, data.queue) else replace(data, value=None)
+        case ScheduleInfo():
+            if identity.can(Permission.PAYLOADS_READ, data.queue):
+                return data
+            return replace(data, job=replace(data.job, payload=b""))
+        case WorkerInfo():  # the log of a crash may quote any of its jobs
+            can_read = all(identity.can(Permission.PAYLOADS_READ, queue) for queue in data.queues)
+            return data if can_read else structs.replace(data, last_log="")
+        case Composition():
+            if identity.has_queue(data.queue):
+                return data
+            return replace(data, tags=tuple(tag for tag in data.tags if ":" not in tag.value))
+        case BulkRequest():
+            if all(map(identity.has_queue, queues_of(data.query))):
+                return data
+            return replace(data, query=_hide_fields(data.query))
+    return _limit_parts(identity, data)
+
+
+def _hide_fields(query: JobQuery) -> JobQuery:
+    return JobQuery(tuple(replace(term, value=HIDDEN_VALUE) if is_field_term(term) else term for term in query.terms))
+
+
+def _limit_parts(identity: Identity, data: Any) -> object:
+    """Limits the parts of a container. Copies it only if a part changes, because live pages share their data."""
+    if type(data) in (list, tuple):
+        return type(data)(limited.values()) if (limited := _limit_values(identity, dict(enumerate(data)))) else data
+    if type(data) is dict:
+        return _limit_values(identity, data) or data
+    if is_dataclass(data) and not isinstance(data, type):
+        limited = _limit_values(identity, {field.name: getattr(data, field.name) for field in fields(data)})
+        return replace(data, **limited) if limited else data
+    return data
+
+
+def _limit_values(identity: Identity, values: dict[Any, object]) -> dict[Any, object] | None:
+    """Returns the limited values, or None if none has changed."""
+    limited = {key: _limit(identity, value) for key, value in values.items()}
+    return limited if any(limited[key] is not value for key, value in values.items()) else None

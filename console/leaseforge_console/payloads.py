@@ -5,14 +5,15 @@ The content is untrusted. Numbers keep their digits. Only the displayed part is 
 
 import json
 import re
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 import msgspec
 
 from leaseforge.model import redaction
 from leaseforge.model.redaction import is_secret, redacted_text
+from leaseforge_console.json_tokens import Token, print_lines, tokens
 from leaseforge_control.masking import is_json
 
 MASK = "••••••"
@@ -23,6 +24,8 @@ _MAX_STRING = 2_000
 _MAX_SCALAR = 200
 _MAX_INLINE_CHARS = 72
 _MAX_INLINE_MEMBERS = 6
+_MASKED_MEMBER = f': "{MASK}"'
+_DEPTH_CHANGE = {"open": 1, "close": -1}
 _TRUNCATED = "truncated"
 _UNSAFE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"
@@ -42,10 +45,6 @@ class Shown:
     note: str | None
 
 
-class _OutputFull(Exception):
-    """The output has reached its size limit."""
-
-
 # A live page shows the same job every two seconds.
 @lru_cache(maxsize=16)
 def show(content: bytes, content_type: str) -> Shown:
@@ -60,12 +59,11 @@ def reveal(content: bytes, content_type: str) -> Shown:
 
 def _format(content: bytes, content_type: str, *, reveal: bool) -> Shown:
     if is_json(content_type):
-        printer = _Printer(reveal=reveal)
         try:
-            complete = printer.print(msgspec.json.decode(content, type=msgspec.Raw))
+            msgspec.json.decode(content, type=msgspec.Raw)
+            return _show_json(content, reveal=reveal)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
             return _show_text(content, "not valid JSON, or nested too deeply: shown as text", reveal=reveal)
-        return Shown("\n".join(printer.lines), len(content), printer.masked, None if complete else _TRUNCATED)
     return _show_text(content, None, reveal=reveal)
 
 
@@ -111,56 +109,57 @@ def _show_bytes(content: bytes) -> Shown:
     return Shown("\n".join(rows), len(content), 0, note)
 
 
-class _Printer:
-    """Writes a JSON value line by line until it is complete or the text is full."""
+def _show_json(content: bytes, *, reveal: bool) -> Shown:
+    lines: list[str] = []
+    chars, note = 0, None
+    for line in _join_short_containers(print_lines(_shown_tokens(content.decode(), reveal=reveal))):
+        chars += len(line) + 1
+        if len(lines) >= MAX_LINES or chars > MAX_CHARS:
+            lines.append("…")
+            note = _TRUNCATED
+            break
+        lines.append(line)
+    masked = sum(line.removesuffix(",").endswith(_MASKED_MEMBER) for line in lines)
+    return Shown("\n".join(lines), len(content), 0 if reveal else masked, note)
 
-    def __init__(self, *, reveal: bool) -> None:
-        self._reveal = reveal
-        self.lines: list[str] = []
-        self.masked = 0
-        self._chars = 0
 
-    def print(self, value: msgspec.Raw) -> bool:
-        """Writes valid JSON. Returns False if it was truncated."""
-        try:
-            self._write(value, "", "", 0)
-        except _OutputFull:
-            self.lines.append("…")
-            return False
-        return True
-
-    def _line(self, text: str) -> None:
-        if len(self.lines) >= MAX_LINES or self._chars + len(text) > MAX_CHARS:
-            raise _OutputFull
-        self.lines.append(text)
-        self._chars += len(text) + 1
-
-    def _write(self, value: msgspec.Raw, lead: str, end: str, depth: int) -> None:
-        pad = "  " * depth
-        members = _members(value)
-        if not members:
-            self._line(f"{pad}{lead}{_scalar(value)}{end}")
-            return
-        opening, closing = ("{", "}") if _starts_with(value, b"{") else ("[", "]")
-        inline = _inline(members, opening, closing, self._hides) if depth else None
-        if inline is not None and len(pad) + len(lead) + len(inline) <= _MAX_INLINE_CHARS:
-            self._line(f"{pad}{lead}{inline}{end}")
-        elif depth >= MAX_DEPTH:
-            self._line(f"{pad}{lead}{opening}…{closing}{end}")
+def _shown_tokens(text: str, *, reveal: bool) -> Iterator[Token]:
+    """Masks secrets, and shortens long scalars and deep containers."""
+    stream, depth = tokens(text), 0
+    for token in stream:
+        if token.kind in ("open", "value") and not reveal and is_hidden(token.name, token.text[:2]):
+            _skip_value(token, stream)
+            yield replace(token, kind="value", text=f'"{MASK}"')
+        elif token.kind == "open" and depth >= MAX_DEPTH:
+            _skip_value(token, stream)
+            yield replace(token, kind="value", text="{…}" if token.text == "{" else "[…]")
         else:
-            self._line(f"{pad}{lead}{opening}")
-            last = len(members) - 1
-            for index, (key, inner) in enumerate(_named(members)):
-                name, comma = "" if key is None else f"{_text(key)}: ", "," if index < last else ""
-                if key is not None and self._hides(key, inner):
-                    self.masked += 1
-                    self._line(f'{pad}  {name}"{MASK}"{comma}')
-                else:
-                    self._write(inner, name, comma, depth + 1)
-            self._line(f"{pad}{closing}{end}")
+            depth += _DEPTH_CHANGE.get(token.kind, 0)
+            yield replace(token, text=_scalar(token.text))
 
-    def _hides(self, key: str, value: msgspec.Raw) -> bool:
-        return not self._reveal and is_hidden(key, bytes(memoryview(value)[:2]).decode(errors="replace"))
+
+def _skip_value(first: Token, stream: Iterator[Token]) -> None:
+    depth = int(first.kind == "open")
+    while depth:
+        depth += _DEPTH_CHANGE.get(next(stream).kind, 0)
+
+
+def _join_short_containers(lines: Iterable[str]) -> Iterator[str]:
+    """Puts an inner container on one line if it is short, not nested and has no secrets."""
+    held: list[str] = []
+    for line in lines:
+        is_start = line.startswith(" ") and line.endswith(("{", "["))
+        if is_start or _MASKED_MEMBER in line or len(held) > _MAX_INLINE_MEMBERS + 1:
+            yield from held
+            held = []
+        if not held and not is_start:
+            yield line
+        elif not line.lstrip().startswith(("}", "]")):
+            held.append(line)
+        else:
+            joined = held[0] + " ".join(member.lstrip() for member in held[1:]) + line.lstrip()
+            yield from [joined] if len(joined.removesuffix(",")) <= _MAX_INLINE_CHARS else [*held, line]
+            held = []
 
 
 def is_hidden(name: str, head: str) -> bool:
@@ -172,48 +171,9 @@ def is_hidden(name: str, head: str) -> bool:
     return is_secret(name, {"t": True, "f": False, "n": None}.get(head[:1], 0))
 
 
-_Members = dict[str, msgspec.Raw] | list[msgspec.Raw]
-
-
-def _starts_with(value: msgspec.Raw, start: bytes) -> bool:
-    return bytes(memoryview(value)[:1]) == start
-
-
-def _members(value: msgspec.Raw) -> _Members | None:
-    """Returns the undecoded members of an object or array, or None for a scalar."""
-    if _starts_with(value, b"{"):
-        return msgspec.json.decode(value, type=dict[str, msgspec.Raw])
-    if _starts_with(value, b"["):
-        return msgspec.json.decode(value, type=list[msgspec.Raw])
-    return None
-
-
-def _named(members: _Members) -> Iterator[tuple[str | None, msgspec.Raw]]:
-    """Yields the name and value of each member. In arrays the name is None."""
-    if isinstance(members, dict):
-        yield from members.items()
-    else:
-        for inner in members:
-            yield None, inner
-
-
-def _inline(members: _Members, opening: str, closing: str, hides: Callable[[str, msgspec.Raw], bool]) -> str | None:
-    """Formats a container on one line. Returns None if it is long, nested or has secrets."""
-    if len(members) > _MAX_INLINE_MEMBERS:
-        return None
-    parts = []
-    for key, inner in _named(members):
-        if len(memoryview(inner)) > _MAX_INLINE_CHARS or _members(inner) or (key is not None and hides(key, inner)):
-            return None
-        parts.append(_scalar(inner) if key is None else f"{_text(key)}: {_scalar(inner)}")
-    return f"{opening}{', '.join(parts)}{closing}"
-
-
-def _scalar(value: msgspec.Raw) -> str:
-    """Formats a scalar or an empty container."""
-    if _starts_with(value, b'"'):
-        return _text(msgspec.json.decode(value, type=str))
-    text = bytes(memoryview(value)).decode()
+def _scalar(text: str) -> str:
+    if text.startswith('"'):
+        return _text(msgspec.json.decode(text, type=str))
     return text if len(text) <= _MAX_SCALAR else f"{text[:_MAX_SCALAR]}…"
 
 

@@ -6,17 +6,16 @@ Check the text with `find_json_error` first: the other functions need valid JSON
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Literal
 
 import msgspec
 
 from leaseforge.model.json_depth import MAX_JSON_DEPTH, is_too_deep
+from leaseforge_console.json_tokens import print_lines, tokens
 from leaseforge_console.payloads import MASK, is_hidden, visible
 
 NEW_MASK = f'"{MASK} new"'
 """Replaces a newly entered secret in the diff."""
 
-_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _BYTE = re.compile(r"^(?:JSON is malformed: )?(?P<why>.*?) \(byte (?P<byte>\d+)\)$")
 _MARKER = re.compile(rf'"{MASK} (\d{{1,6}})"')
 _SURROGATES = (r"u[dD][89abAB][0-9a-fA-F]{2}", r"u[dD][c-fC-F][0-9a-fA-F]{2}")
@@ -42,17 +41,6 @@ class Fault:
         if not self.line:
             return f"{self.why.removesuffix('.')}."
         return f"{self.why}: line {self.line:,}, column {self.column:,}."
-
-
-@dataclass(frozen=True, slots=True)
-class Token:
-    """A JSON token. `name` is the key of its object member, or empty."""
-
-    kind: Literal["open", "close", "name", "value", "mark"]
-    text: str
-    start: int
-    end: int
-    name: str = ""
 
 
 def find_json_error(text: str) -> Fault | None:
@@ -93,32 +81,6 @@ def _error_at(text: str, offset: int, why: str) -> Fault:
     return Fault(why, text.count("\n", 0, offset) + 1, column + 1, excerpt)
 
 
-def tokens(text: str) -> Iterator[Token]:
-    """Yields the tokens in order. Commas and colons have the kind `mark`."""
-    in_object: list[bool] = []
-    name = ""
-    wants_name = False
-    for found in _TOKEN.finditer(text):
-        word, start, end = found[0], found.start(), found.end()
-        if word in ("{", "["):
-            yield Token("open", word, start, end, name)
-            in_object.append(word == "{")
-            name, wants_name = "", word == "{"
-        elif word in ("}", "]"):
-            in_object.pop()
-            yield Token("close", word, start, end)
-            wants_name = False
-        elif word in (",", ":"):
-            yield Token("mark", word, start, end)
-            wants_name = word == "," and in_object[-1]
-            name = name if word == ":" else ""
-        elif wants_name:
-            name = msgspec.json.decode(word, type=str)
-            yield Token("name", word, start, end, name)
-        else:
-            yield Token("value", word, start, end, name)
-
-
 def compact(text: str) -> str:
     """Removes the whitespace between tokens."""
     return "".join(token.text for token in tokens(text))
@@ -126,20 +88,7 @@ def compact(text: str) -> str:
 
 def pretty(text: str) -> str:
     """Formats JSON with one member a line, and escapes invisible characters."""
-    parts: list[str] = []
-    depth = 0
-    before: Token | None = None
-    for token in tokens(text):
-        if token.kind == "close":
-            depth -= 1
-            if before is not None and before.kind != "open":
-                parts.append("\n" + "  " * depth)
-        elif before is not None and (before.kind == "open" or before.text == ","):
-            parts.append("\n" + "  " * depth)
-        parts.append(": " if token.text == ":" else visible(token.text))
-        depth += token.kind == "open"
-        before = token
-    return "".join(parts)
+    return visible("\n".join(print_lines(tokens(text))))
 
 
 def without_secrets(text: str, mask: Callable[[int, str], str]) -> str:

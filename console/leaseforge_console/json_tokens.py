@@ -1,0 +1,63 @@
+"""Splits valid JSON text into tokens and prints them with one member a line. Numbers keep their digits."""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+import msgspec
+
+_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\[\],:]|[^\s{}\[\],:"]+')
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A JSON token. `name` is the key of its object member, or empty."""
+
+    kind: Literal["open", "close", "name", "value", "mark"]
+    text: str
+    start: int
+    end: int
+    name: str = ""
+
+
+def tokens(text: str) -> Iterator[Token]:
+    """Yields the tokens in order. Commas and colons have the kind `mark`."""
+    in_object: list[bool] = []
+    name = ""
+    wants_name = False
+    for found in _TOKEN.finditer(text):
+        word, start, end = found[0], found.start(), found.end()
+        if word in ("{", "["):
+            yield Token("open", word, start, end, name)
+            in_object.append(word == "{")
+            name, wants_name = "", word == "{"
+        elif word in ("}", "]"):
+            in_object.pop()
+            yield Token("close", word, start, end)
+            wants_name = False
+        elif word in (",", ":"):
+            yield Token("mark", word, start, end)
+            wants_name = word == "," and in_object[-1]
+            name = name if word == ":" else ""
+        elif wants_name:
+            name = msgspec.json.decode(word, type=str)
+            yield Token("name", word, start, end, name)
+        else:
+            yield Token("value", word, start, end, name)
+
+
+def print_lines(stream: Iterable[Token]) -> Iterator[str]:
+    """Yields indented lines. It reads only as many tokens as the lines need."""
+    line, depth = "", 0
+    before: Token | None = None
+    for token in stream:
+        depth -= token.kind == "close"
+        # An empty container stays on one line.
+        if before is not None and (before.text == "," or (before.kind == "open") != (token.kind == "close")):
+            yield line
+            line = "  " * depth
+        line += ": " if token.text == ":" else token.text
+        depth += token.kind == "open"
+        before = token
+    yield line

@@ -37,12 +37,11 @@ plugins:
             docstring_style: null
             filters: ["!^_"]
             inherited_members: true
-            line_length: 100
+            line_length: 72
             members_order: source
             preload_modules: [leaseforge_worker]
             separate_signature: true
             show_if_no_docstring: true
-            show_labels: false
             show_root_full_path: true
             show_root_heading: true
             show_signature_annotations: true

@@ -70,11 +70,13 @@ def test_a_token_that_may_only_write_sees_what_it_set_and_no_hidden_value(run, a
     limited = run("queues", "limit", "mail", "--rate", "5", "--burst", "off")
     as_json = run("queues", "limit", "mail", "--rate", "5", "--json").json()
     paused = run("queues", "pause", "mail", "--key", "acme")
+    key_as_json = run("queues", "pause", "mail", "--key", "other", "--json").json()
     saved = run("schedules", "save", "daily", "digest", "--cron", "0 8 * * *")
     resumed = run("schedules", "resume", "daily")
 
-    assert "rate_per_second  off" not in limited.out
-    assert "counts" not in as_json
+    assert limited.out.split() == ["queue", "mail", "burst", "off", "rate_per_second", "5.0"]
+    assert (as_json["limits"], "counts" in as_json) == ({"rate_per_second": 5}, False)
+    assert key_as_json["paused_keys"] == [{"key": "other", "until": None}]
     assert (paused.out, paused.err) == ("the key acme of mail is paused\n", "")
     assert "At 08:00 every day (UTC)" in saved.out
     assert resumed.out.split() == ["schedule", "daily", "status", "not", "paused"]

@@ -1,10 +1,11 @@
 """Routes that show, configure, pause, resume and purge queues."""
 
+from collections.abc import Iterable
 from typing import Annotated
 
 from litestar import Router, get, patch, post
 from litestar.params import FromPath, JSONBody, QueryParameter
-from msgspec import UNSET
+from msgspec import UNSET, structs
 
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.jobs import list_jobs
@@ -28,7 +29,7 @@ from leaseforge_api.queues.schemas import (
     QueuePurgeCutoff,
     queue,
 )
-from leaseforge_api.redaction import redact
+from leaseforge_api.redaction import hide_fields, sent_fields
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
@@ -86,21 +87,21 @@ async def held_keys(name: FromPath[str], store: StoreDep, page: PageDep) -> Page
 async def configure(name: FromPath[str], data: JSONBody[ConfigureRequest], context: ActionCtx) -> Queue:
     """Changes the queue's concurrency limit, rate limit and retention. Changes apply at once."""
     await configure_queue(context, name, data.changes())
-    return await _changed(context, name)
+    return await _changed(context, name, limits=sent_fields(data))
 
 
 @post("/{name:str}/pause", summary="Pause a queue", **performs(catalog.QUEUE_PAUSE))
 async def pause(name: FromPath[str], context: ActionCtx, data: JSONBody[QueuePauseRequest | None] = None) -> Queue:
     """Stops claims from the queue, or of one key. Running jobs continue. A second pause only replaces the end."""
     await pause_queue(context, name, data.until if data else None, _key_of(data))
-    return await _changed(context, name)
+    return await _changed(context, name, key=_key_of(data))
 
 
 @post("/{name:str}/resume", summary="Resume a queue", **performs(catalog.QUEUE_RESUME))
 async def resume(name: FromPath[str], context: ActionCtx, data: JSONBody[QueueAction | None] = None) -> Queue:
     """Lets workers claim jobs of the queue, or of one key, again. Resuming the queue leaves its keys paused."""
     await resume_queue(context, name, _key_of(data))
-    return await _changed(context, name)
+    return await _changed(context, name, key=_key_of(data))
 
 
 @post("/{name:str}/purge", summary="Purge a queue", **performs(catalog.QUEUE_PURGE))
@@ -119,9 +120,16 @@ def _key_of(data: QueueAction | None) -> str | None:
     return None if data is None or data.key is UNSET else data.key
 
 
-async def _changed(context: ActionContext, name: str) -> Queue:
+async def _changed(context: ActionContext, name: str, *, limits: Iterable[str] = (), key: str | None = None) -> Queue:
+    """Shows a caller who may not read queues only the pause, and the `limits` or the `key` of the request."""
     response = await _shown(context.store, name)
-    return redact(response, context.identity, Permission.QUEUES_READ, keep=("name", "paused", "paused_until"))
+    if context.identity.can(Permission.QUEUES_READ):
+        return response
+    keep = ["name", "paused", "paused_until", *(f"limits.{limit}" for limit in limits)]
+    if paused_keys := [each for each in response.paused_keys if each.key == key]:
+        response = structs.replace(response, paused_keys=paused_keys)
+        keep += "paused_keys.key", "paused_keys.until"
+    return hide_fields(response, keep)
 
 
 async def _shown(store: Store, name: str) -> Queue:

@@ -7,6 +7,7 @@ from leaseforge.features.bulk.actions import get_operation
 from leaseforge.features.schedules.actions import find_schedule_queue
 from leaseforge.model.errors import JobNotFound
 from leaseforge.store.async_store import Store
+from leaseforge_auth.access.jobs import check_readable
 from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_auth.access.route_access import CHECKS_QUEUES
 from leaseforge_console.console import ConsoleRequest
@@ -17,7 +18,7 @@ from leaseforge_control.incidents.store import get_incident
 async def check_dialog(request: ConsoleRequest, store: Store) -> None:
     """Raises QueueNotPermitted if the subject in the path of a dialog is outside the user's queues."""
     if request.user.queues is not None and request.method == "GET" and request.route_handler.opt.get(CHECKS_QUEUES):
-        with suppress(JobNotFound):  # the journal may have the job
+        with suppress(JobNotFound):  # the route answers that, unless the journal has the job
             request.user.require_queues(*await _find_queues(request, store))
 
 
@@ -26,7 +27,8 @@ async def _find_queues(request: ConsoleRequest, store: Store) -> tuple[str, ...]
         case {"queue": queue}:
             return (queue,)
         case {"job_id": job_id}:
-            return ((await store.run(get_job_summary(job_id, with_deleted=True))).queue,)
+            job = await store.run(get_job_summary(job_id, with_deleted=True))
+            return (check_readable(request.user, job).queue,)
         case {"schedule": name}:
             return (await store.run(find_schedule_queue(name, queue=request.query_params.get("queue"))),)
         case {"incident_id": incident_id}:

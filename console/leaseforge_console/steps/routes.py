@@ -8,7 +8,7 @@ from litestar import Response, get, post
 from litestar.params import FromPath, FromQuery, QueryParameter
 from msgspec import Struct
 
-from leaseforge.core.queries.jobs import Page, get_job, get_job_summary
+from leaseforge.core.queries.jobs import Page, get_job
 from leaseforge.core.queries.steps import MAX_APPROVALS, list_approvals, list_steps
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ENDED, Job, ResultCode
@@ -145,7 +145,7 @@ async def show_approvals(
 
 
 async def _read_step(ctx: RequestContext, job_id: str, number: int) -> tuple[Job, VisibleStep]:
-    job = await ctx.reader.run(get_job_summary(job_id, with_deleted=True))
+    job = await ctx.reader.get_job(job_id, with_deleted=True)
     return job, await ctx.reader.get_step(job, number)
 
 

@@ -15,7 +15,7 @@ DELAYED = (JobState.SCHEDULED, JobState.RETRYING)
 
 
 class Scope(Enum):
-    """What an action changes. This decides about callers who are limited to some queues."""
+    """The reach of an action. It decides whether callers who are limited to some queues may act."""
 
     QUEUES = auto()
     """Something in queues. The action passes them to `ActionContext.authorize`."""

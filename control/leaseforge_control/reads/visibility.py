@@ -1,4 +1,4 @@
-"""What a caller may see of each kind of data."""
+"""Removes the data that a caller may not see, with one rule for each kind of data."""
 
 from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Any, Generic, TypeVar, cast
@@ -14,6 +14,7 @@ from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import limit_job
 from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.queues import ALL_QUEUES
 from leaseforge_control.reads.queries import is_field_term, queues_of
 
 T = TypeVar("T")
@@ -48,7 +49,7 @@ def _limit(identity: Identity, data: object) -> object:
                 return data
             return replace(data, job=replace(data.job, payload=b""))
         case WorkerInfo():  # the log of a crash may quote any of its jobs
-            can_read = all(identity.can(Permission.PAYLOADS_READ, queue) for queue in data.queues)
+            can_read = all(identity.can(Permission.PAYLOADS_READ, queue) for queue in data.queues or [ALL_QUEUES])
             return data if can_read else structs.replace(data, last_log="")
         case Composition():
             if identity.has_queue(data.queue):

@@ -17,6 +17,7 @@ from leaseforge.features.bulk.actions import create_operation, get_operation
 from leaseforge.features.bulk.model import BulkAction, BulkRequest, BulkState
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
+from leaseforge.model.steps import StepKind
 from leaseforge.model.validation import new_job
 from leaseforge_api.action_access import RULE
 from leaseforge_api.grpc import calls
@@ -39,7 +40,7 @@ from tests.control.actions.limited import check_refusal, create_token, limit_roo
 from tests.support import eventually
 from tests.support.invalid_data import store_unchecked_job
 from tests.support.live_queue import LiveQueue
-from tests.support.steps import save, start, start_children
+from tests.support.steps import save, start, start_children, suspend
 
 SECRET = "zq4711"
 """In payloads, results and search fields of all furnished queues. Callers here are limited to `mail` and `shop.*`."""
@@ -188,13 +189,21 @@ async def test_no_route_shows_content_of_a_parent_or_child_in_another_queue(
     assert SECRET in (await root.client.get(marked, headers=root.bearers[0])).text
 
 
-async def test_a_producer_cannot_learn_the_queue_of_a_job_by_signalling_it(root, subjects, redis_url):
-    limit_root(redis_url, OWN, Role.PRODUCER)
+@pytest.mark.parametrize("queues", [OWN, None])
+async def test_a_producer_learns_nothing_about_a_job_by_signalling_it(queues, root, redis_url):
+    with LiveQueue(redis_url, "billing") as billing:
+        job = start(billing)
+        suspend(billing, job, StepKind.SIGNAL)
+    limit_root(redis_url, queues, Role.PRODUCER)
 
-    path = f"/api/jobs/{subjects[1]['job_id']}/signals"
-    answer = await root.client.post(path, json={"name": "go"}, headers=root.bearers[0])
+    answers = [
+        await root.client.post(f"/api/jobs/{job.id}/signals", json={"name": "wait"}, headers=root.bearers[0]),
+        await root.get(f"/console/jobs/{job.id}/steps/1/signal"),
+        await root.post(f"/console/jobs/{job.id}/steps/1/signal", name="wait", value="1"),
+        await root.post(f"/console/jobs/{job.id}/steps/1/signal", name="wait", value="{"),
+    ]
 
-    assert (answer.status_code, "completed" in answer.text) == (404, False)
+    assert [(answer.status_code, "billing" in answer.text) for answer in answers] == [(404, False)] * 4
 
 
 async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjects, store, subtests):

@@ -184,6 +184,7 @@ def is_ready(client: httpx.Client) -> bool:
     return client.get("/ready").status_code == 200
 
 
+@pytest.mark.slow
 def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_outage_of_redis(
     scripts: Path, authors_folder: Path, tmp_path: Path, processes: Callable[..., Process]
 ) -> None:

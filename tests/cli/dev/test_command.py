@@ -191,6 +191,7 @@ def test_a_killed_worker_and_a_killed_redis_are_replaced_and_every_job_ends(deve
         assert {store.run(get_job(one)).failures for one in ids} == {0}
 
 
+@pytest.mark.slow
 def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     development: Development, redis_url: str, sync_store: SyncStore
 ) -> None:
@@ -221,6 +222,7 @@ def test_a_given_redis_and_password_are_used_and_a_second_signal_stops_at_once(
     assert "stopping at once" in running.output()
 
 
+@pytest.mark.slow
 def test_reload_survives_a_syntax_error_and_runs_an_interrupted_job_with_the_new_code(development: Development) -> None:
     shop = development.folder / "shop.py"
     header = "import asyncio\nfrom leaseforge import task\n\n@task\nasync def charge(ctx):\n    "
@@ -247,6 +249,7 @@ def test_reload_survives_a_syntax_error_and_runs_an_interrupted_job_with_the_new
     assert set(re.findall(r"leaseforge: (.*); restarting", running.output())) == {"shop.py changed"}
 
 
+@pytest.mark.slow
 def test_tasks_that_cannot_be_loaded_end_everything_with_one_clear_line(development: Development) -> None:
     failed = development.start("nowhere", wait_for="")
 
@@ -293,6 +296,7 @@ def test_a_port_in_use_is_told_before_anything_is_started(
     assert not (tmp_path / "data").exists()
 
 
+@pytest.mark.slow
 def test_data_of_an_earlier_release_is_copied_aside_and_migrated(development: Development) -> None:
     release = Release("c396510e")
     with development.redis as old:

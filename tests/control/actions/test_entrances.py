@@ -28,6 +28,8 @@ from tests.console.conftest import PASSWORD
 from tests.console.test_twice import browser, changes, settled, stored
 from tests.control.actions.limited import audit_entry, check_refusal, create_token, limit_root
 
+pytestmark = pytest.mark.slow
+
 BULK = "jobs:write dlq:write delayed:write"
 JOB, QUEUE, SCHEDULE = "/jobs/{job_id}", "/queues/{queue}", "/schedules/{schedule}"
 OPERATION, INCIDENT, WORKER = "/operations/{operation_id}", "/incidents/{incident_id}", "/workers/{worker_id}"

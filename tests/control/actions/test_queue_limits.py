@@ -219,6 +219,7 @@ async def test_a_dialog_for_another_queue_says_why_it_does_not_open(root, subjec
             await check_refusal(store, answer, named[0] if named else "ready" if "queue:ready" in path else "*")
 
 
+@pytest.mark.slow
 async def test_pages_offer_only_links_and_forms_that_the_user_may_use(root, redis_url):
     limit_root(redis_url, ["other"], Role.OPERATOR)
     offered = set()

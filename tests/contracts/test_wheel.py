@@ -223,5 +223,6 @@ def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_
         run_job()
 
 
+@pytest.mark.slow
 def test_the_installed_command_names_its_version(scripts: Path, wheel: Path) -> None:
     assert run(scripts / "leaseforge", "version").startswith(f"leaseforge {wheel.name.split('-')[1]}\n")

@@ -66,6 +66,7 @@ def explore(machine: type[EngineMachine], examples: int, default_seed: int) -> N
 
 @pytest.mark.timeout(600)
 @pytest.mark.one_server
+@pytest.mark.slow
 def test_whatever_is_called_the_engine_does_what_the_model_does(machine: type[EngineMachine]) -> None:
     explore(machine, 15, default_seed=853686099)
 

@@ -140,6 +140,7 @@ def test_every_route_is_classified():
     assert [str(route) for route in changes if not route.opt.get(ANY_IDENTITY)] == [], "add a rule to the catalog"
 
 
+@pytest.mark.slow
 async def test_no_route_shows_content_of_other_queues(root, subjects, store, redis_url, subtests):
     for route in READS:
         if route.template == "/console/live":

@@ -68,7 +68,7 @@ def test_tutorial_works_as_printed(tmp_path, processes, monkeypatch):
         assert output_of(show_mail) == first_mail
 
         edit(schedule + workflow)
-        eventually_sync(lambda: list(client.schedules()))
+        eventually_sync(lambda: any(info.name == "report" for info in client.schedules()))
         client.run_schedule("report")
         dev.wait_for_output(report.strip())
 

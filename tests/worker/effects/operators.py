@@ -4,7 +4,7 @@ import random
 from collections import Counter
 from contextlib import suppress
 
-from leaseforge import AsyncClient, Job, JobNotFound, JobState, SignalTooLate, StepNotFound, UniqueKeyTaken
+from leaseforge import AsyncClient, Job, JobNotFound, JobState, SignalTooLate, StepNotFound, StepState, UniqueKeyTaken
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.model.keys import queue_key
 from tests.worker.effects.effect_ledger import EffectLedger
@@ -13,6 +13,8 @@ from tests.worker.effects.programs import QUEUES, SIGNAL
 OPEN = (JobState.READY, JobState.RUNNING, JobState.SCHEDULED, JobState.RETRYING)
 FAILED = (JobState.DEAD, JobState.CANCELLED)
 ENDED = (*FAILED, JobState.COMPLETED)
+MAX_REPLAYS = 4
+"""Or a job whose failure stands would get most retries."""
 ACTIONS = {
     "retry": (4, FAILED),
     "retry_family": (3, (JobState.DEAD,)),
@@ -45,7 +47,7 @@ class Operator:
 
     async def act(self) -> None:
         [action] = self._draw.choices(list(ACTIONS), [weight for weight, _ in ACTIONS.values()])
-        jobs = await self.jobs(*ACTIONS[action][1], limit=10)
+        jobs = [job for job in await self.jobs(*ACTIONS[action][1], limit=10) if job.replays < MAX_REPLAYS]
         # The job may have changed since it was listed.
         with suppress(JobNotFound, StepNotFound, SignalTooLate, UniqueKeyTaken):
             if jobs and await getattr(self, action)(self._draw.choice(jobs)):
@@ -76,8 +78,11 @@ class Operator:
         if not steps:
             return False
         first = self._draw.choice(steps).number
+        kept = [step for step in steps if step.number < first]
+        while kept and kept[-1].state is not StepState.DONE:  # with no step after it, a retry may remove a failure
+            kept.pop()
         if is_requeued := await self._client.requeue(job.id, from_step=first):
-            self._rewinds[job.id].append(frozenset(step.name for step in steps if step.number < first))
+            self._rewinds[job.id].append(frozenset(step.name for step in kept))
         return is_requeued
 
     async def requeue(self, job: Job) -> bool:

@@ -4,9 +4,10 @@ import random
 from collections import Counter
 from contextlib import suppress
 
-from leaseforge import AsyncClient, Job, JobNotFound, JobState, SignalTooLate, StepNotFound, StepState, UniqueKeyTaken
+from leaseforge import AsyncClient, Job, JobNotFound, JobState, SignalTooLate, StepNotFound, UniqueKeyTaken
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.model.keys import queue_key
+from leaseforge.model.steps import StepState
 from tests.worker.effects.effect_ledger import EffectLedger
 from tests.worker.effects.programs import QUEUES, SIGNAL
 

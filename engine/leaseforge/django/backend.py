@@ -34,7 +34,7 @@ class TaskWithJobs(DjangoTask):
 class Backend(BaseTaskBackend):
     """Stores each call of a Django task as a job. The job's type is the task's import path."""
 
-    task_class = TaskWithJobs
+    task_class: Any = TaskWithJobs
     supports_defer = True
     supports_async_task = True
     supports_get_result = True

@@ -1,6 +1,7 @@
 """Formats payloads and results for display: indented, truncated and with secrets masked.
 
-The content is untrusted. Numbers keep their digits. Only the displayed part is decoded, so large payloads are cheap.
+The content is untrusted. Numbers keep their digits. Printing stops at the size limit, so large payloads are cheap.
+Only a masked or very deep container is read to its end.
 """
 
 import json

@@ -98,3 +98,13 @@ def resolve_annotation(function: Callable[..., Any], annotation: Any) -> Any:
     holder = SimpleNamespace(__annotations__={"value": annotation})
     resolved = typing.get_type_hints(holder, scope, type_parameters, include_extras=True)["value"]
     return Any if resolved in (inspect.Parameter.empty, object) else resolved
+
+
+def resolve_return_annotation(function: Callable[..., Any]) -> Any:
+    """Returns the function's return type, or Any. The annotations of its parameters may be unknown."""
+    try:
+        annotation = getattr(function, "__annotations__", {}).get("return", Any)  # much faster than a signature
+    except Exception:  # Python 3.14 evaluates all annotations here
+        annotation = lenient_signature(function).return_annotation
+    is_class = isinstance(annotation, type) and annotation is not inspect.Signature.empty
+    return annotation if is_class else resolve_annotation(function, annotation)

@@ -16,7 +16,7 @@ from leaseforge.model.steps import MAX_VALUE_BYTES
 from leaseforge.model.text import truncate
 from leaseforge.tasks.definition import Task
 from leaseforge.tasks.enqueuer import JobHandle
-from leaseforge.tasks.signatures import resolve_annotation
+from leaseforge.tasks.signatures import resolve_return_annotation
 from leaseforge.tasks.step_values import BadStep, StepExit
 
 Decode = Callable[[bytes], Any]
@@ -37,9 +37,7 @@ def result_decoder(function: Callable[..., Any]) -> Decode:
     if not inspect.isroutine(function):
         function = type(function).__call__
     try:
-        annotation = getattr(function, "__annotations__", {}).get("return", Any)
-        if not isinstance(annotation, type):
-            annotation = resolve_annotation(function, annotation)
+        annotation = resolve_return_annotation(function)
     except Exception as error:
         raise BadStep(f"has an unknown return annotation ({error}): import it at the top of the module") from None
     return decoder(get_args(annotation)[-1] if get_origin(annotation) in (Awaitable, Coroutine) else annotation)

@@ -6,6 +6,7 @@ import sys
 import uuid
 from pathlib import Path
 
+import django
 import psycopg
 import pytest
 
@@ -148,3 +149,22 @@ def test_sixteen_slots_share_a_pool_of_four(manage, client, database):
         client.wait(job, timeout=60)
 
     assert run_all(client, *in_worker * 20) == [1] * 100
+
+
+@pytest.mark.skipif(django.VERSION >= (6, 0), reason="Django has its own tasks framework")
+def test_own_tasks_load_beside_an_old_django_tasks(processes, tmp_path):
+    files = {
+        "django_tasks/__init__.py": "",
+        "django_tasks-0.7.0.dist-info/METADATA": "Name: django-tasks\nVersion: 0.7.0\n",
+        "site_settings.py": "INSTALLED_APPS = ['leaseforge.django', 'shop']",
+        "shop/__init__.py": "",
+        "shop/tasks.py": "from leaseforge import task\nclass Mail:\n @staticmethod\n @task\n def send(): ...",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    code = "from leaseforge_worker.loader import load_tasks; print(load_tasks(['leaseforge.django.project']).names())"
+
+    process = processes([sys.executable, "-c", code], cwd=tmp_path, env={"DJANGO_SETTINGS_MODULE": "site_settings"})
+
+    eventually_sync(lambda: "('send',)" in process.output(), within_s=60)

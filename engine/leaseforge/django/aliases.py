@@ -1,7 +1,9 @@
 """Reads the aliases of the TASKS setting that use Leaseforge. Works without Django's tasks framework."""
 
 import atexit
+import re
 from functools import cache
+from importlib.metadata import PackageNotFoundError, version
 from importlib.util import find_spec
 from typing import Any
 
@@ -12,7 +14,17 @@ from django.utils.module_loading import import_string
 
 from leaseforge.client import Client, default, url
 
-HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or find_spec("django_tasks") is not None
+
+def _has_usable_django_tasks() -> bool:
+    """Other packages, such as Wagtail, can install a version of django-tasks with another interface."""
+    try:
+        major, minor = map(int, re.findall(r"\d+", version("django-tasks"))[:2])
+    except PackageNotFoundError:
+        return False
+    return (major, minor) >= (0, 12) and find_spec("django_tasks") is not None
+
+
+HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or _has_usable_django_tasks()
 JOB_OPTIONS = ("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
 _OPTIONS = ("url", *JOB_OPTIONS, "on_commit")
 _BACKEND = "leaseforge.django.Backend"

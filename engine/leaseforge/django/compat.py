@@ -4,6 +4,11 @@ from typing import TYPE_CHECKING
 
 import django
 
+from leaseforge.django.aliases import HAS_TASKS_FRAMEWORK
+
+if not HAS_TASKS_FRAMEWORK:
+    raise ImportError("leaseforge.django.Backend needs Django 6.0 or newer, or: pip install 'django-tasks>=0.12'")
+
 if TYPE_CHECKING or django.VERSION < (6, 0):
     from django_tasks import signals, task_backends
     from django_tasks.backends.base import BaseTaskBackend

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol, TypeVar
+from weakref import WeakKeyDictionary, WeakSet
 
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
@@ -20,27 +21,31 @@ from leaseforge.tasks.current import running_attempt
 
 Result = TypeVar("Result")
 _Loop = asyncio.AbstractEventLoop
+_LOOP_ATTRIBUTE = "_leaseforge_clients"
 
 
-@dataclass(slots=True)
+@dataclass(eq=False)
 class _Clients:
     """The clients for one URL. Clients connect at their first call, so one that loses a race needs no closing."""
 
     url: str
     timeout: Seconds
     sync: Client
-    by_loop: dict[_Loop, tuple[AsyncClient, AsyncGenerator[None, None]]] = field(default_factory=dict)
+    loops: WeakSet[_Loop] = field(default_factory=WeakSet)
 
     async def of_running_loop(self) -> AsyncClient:
+        """The loop holds its client. A reference from here would keep a loop alive that the program has dropped."""
         loop = asyncio.get_running_loop()
-        if (known := self.by_loop.get(loop)) is not None:
+        owned: WeakKeyDictionary[_Clients, tuple[AsyncClient, AsyncGenerator[None, None]]] | None
+        if (owned := getattr(loop, _LOOP_ATTRIBUTE, None)) is None:
+            owned = WeakKeyDictionary()
+            setattr(loop, _LOOP_ATTRIBUTE, owned)
+        if (known := owned.get(self)) is not None:
             return known[0]
-        for other in list(self.by_loop):
-            if other.is_closed():
-                self.by_loop.pop(other, None)
         client = AsyncClient(self.url, timeout=self.timeout)
         closer = _close_with_loop(client)
-        self.by_loop[loop] = client, closer
+        owned[self] = client, closer
+        self.loops.add(loop)
         await anext(closer)
         return client
 
@@ -69,7 +74,7 @@ deferral: Deferral | None = None
 _timeout: Seconds = 5
 _clients: dict[str | None, _Clients] = {}
 """By the URL that the program chose, or inside a job that of its worker. The key is None if the environment decides."""
-_inherited: list[_Clients] = []
+_inherited: list[object] = []
 
 
 def _chosen_url() -> str | None:
@@ -127,7 +132,7 @@ def _close_clients() -> None:
 
 def _forget_clients() -> None:
     """The child of a fork must neither use the parent's connections nor close them, so it keeps them referenced."""
-    _inherited.extend(_clients.values())
+    _inherited.extend((clients, *clients.loops) for clients in _clients.values())
     _clients.clear()
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date
@@ -81,6 +82,19 @@ def test_event_loops_work_at_once_and_leave_no_connection_open(redis_url: str) -
     assert default_client().count_jobs("type:note").total == 24
     configure()
     gc.collect()  # an open connection would warn, which fails the test
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_loop_that_the_program_drops_without_closing_it_is_freed(redis_url: str) -> None:
+    configure(url=redis_url)
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(note.aenqueue("hello"))
+    reference = weakref.ref(loop)
+
+    del loop
+    gc.collect()
+
+    assert reference() is None
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

@@ -76,6 +76,8 @@ def open_client(classes: ClientClasses, address: RedisUrl, *, timeout_s: float |
         sentinel = classes.sentinel(list(address.hosts), sentinel_kwargs=sentinel_options, **options)
         return _pack_in_c(classes, sentinel.master_for(address.service))
     if address.path is not None:
+        if (7, 0) <= redis.VERSION[:2] < (8, 1):
+            options["protocol"] = 2  # with RESP3 these versions ask for maintenance notifications, which need a host
         return _pack_in_c(classes, classes.single(unix_socket_path=address.path, **options))
     host, port = address.hosts[0]
     return _pack_in_c(classes, classes.single(host=host, port=port, **options))

@@ -1,8 +1,12 @@
 """The stores with a redis-py before 8.2. `make test-oldest` runs a real one."""
 
+from dataclasses import replace
+
 import pytest
+import redis
 
 from leaseforge import AsyncClient, Client, StoreUnsuitable
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store import base_store, connections
 from leaseforge.store.kept_connection import KeptConnections, SyncKeptConnection
 
@@ -27,3 +31,12 @@ async def test_a_single_server_is_reached_through_the_pool(own_queue):
     async with AsyncClient(own_queue.url) as client:
         assert (await client.job(job)).type == "work"
         assert await client.store.wait([own_queue.name], timeout_s=1) == own_queue.name
+
+
+def test_redis_py_7_speaks_protocol_2_on_a_unix_socket(monkeypatch):
+    monkeypatch.setattr(redis, "VERSION", (7, 0, 1))
+    classes = replace(connections.BLOCKING, single=dict)
+
+    options = connections.open_client(classes, parse_redis_url("unix:///a.sock?protocol=3"), timeout_s=1, connections=1)
+
+    assert (options["unix_socket_path"], options["protocol"]) == ("/a.sock", 2)

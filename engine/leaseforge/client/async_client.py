@@ -50,6 +50,9 @@ from leaseforge.tasks.definition import Task, build_job
 In = TypeVar("In")
 Out = TypeVar("Out")
 
+_MAX_CONNECTIONS = 16
+"""Small hosted plans allow 30 connections. Further calls wait for a free one."""
+
 
 @accept_enums
 @accept_old_calls
@@ -66,7 +69,8 @@ class AsyncClient:
         While Redis is unavailable, a call is retried for `timeout` seconds and then raises StoreUnavailable. If you
         set more than 5, give jobs an `idempotency_key`: a late retry could store a job again that has finished.
         """
-        self.store = connect(find_redis_url() if url is None else url, **plans.store_timeouts(timeout))
+        url = find_redis_url() if url is None else url
+        self.store = connect(url, connections=_MAX_CONNECTIONS, **plans.store_timeouts(timeout))
         self._batching: tuple[asyncio.AbstractEventLoop, EnqueueBatcher] | None = None
 
     def _batcher(self) -> EnqueueBatcher:

@@ -197,8 +197,9 @@ class Store(BaseStore):
         self._open()
         subscription = self._subscription
         with subscription.listen(step.topic) as waiter:
-            call = step.call_for(subscription.subscriber)
-            reply = await self._call(call)
+            async with subscription.take_turn(self.timeout_s):
+                call = step.call_for(subscription.subscriber)
+                reply = await self._call(call)
             if step.seconds > 0 and not step.is_done(reply):
                 await subscription.wait(waiter, step.seconds, partial(self._open_subscriber, call))
         return reply

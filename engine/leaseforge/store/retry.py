@@ -60,6 +60,7 @@ _TEXTS_WITHOUT_CODE = (
 )
 
 
+CONNECTION_LIMIT_ADVICE = "raise maxclients, choose a plan with more connections, or run fewer processes"
 _CERTIFICATE_ADVICE = {
     "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
     "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
@@ -88,6 +89,11 @@ def advise_on_certificate(error: Exception) -> str | None:
     return next((advice for cause, advice in _CERTIFICATE_ADVICE.items() if cause in text), None)
 
 
+def is_connection_limit(error: Exception) -> bool:
+    """Returns whether Redis refused a connection because it has too many."""
+    return "max number of clients" in str(error)
+
+
 def to_store_error(error: Exception) -> LeaseforgeError:
     """Converts an error of redis-py to one of ours. The text never contains keys, arguments or credentials."""
     if isinstance(error, faults.AuthenticationError | faults.NoPermissionError):
@@ -101,6 +107,8 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         )
     if str(error).startswith("NOREPLICAS"):
         return ReplicasUnavailable(f"Redis rejects writes: {error}")
+    if is_connection_limit(error):
+        return StoreUnavailable(f"Redis has no connection left ({error}): {CONNECTION_LIMIT_ADVICE}")
     if advice := advise_on_certificate(error):
         return StoreUnavailable(f"Redis is not available: {error}. {advice}")
     if is_retryable(error):

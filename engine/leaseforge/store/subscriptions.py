@@ -9,8 +9,8 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
@@ -85,6 +85,20 @@ class Subscription(_Subscription[asyncio.Event]):
         super().__init__(asyncio.Event)
         self._timeout_s = timeout_s
         self._reader: asyncio.Task[None] | None = None
+        self._turns = asyncio.Semaphore(_CALLS_AT_ONCE)
+
+    @asynccontextmanager
+    async def take_turn(self, timeout_s: float) -> AsyncIterator[None]:
+        """See `SyncSubscription.take_turn`."""
+        has_turn = False
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    has_turn = await self._turns.acquire()
+            yield
+        finally:
+            if has_turn:
+                self._turns.release()
 
     async def wait(self, waiter: Waiter[asyncio.Event], seconds: float, connect: Callable[[], Client]) -> None:
         """Waits for a notification, at most `seconds`. `connect` creates a client for one server."""

@@ -121,6 +121,25 @@ def test_more_waiting_threads_than_connections_need_no_retry(live_queue: LiveQue
 
 @pytest.mark.one_server
 @pytest.mark.usefixtures("no_polling")
+async def test_many_tasks_open_few_connections(live_queue: LiveQueue) -> None:
+    ids = live_queue.add_many(100)
+    database, last_id = live_queue.raw.client_info()["db"], live_queue.raw.client_id()
+
+    def count_connections() -> int:
+        return sum(int(each["db"]) == database and int(each["id"]) > last_id for each in live_queue.raw.client_list())
+
+    async with AsyncClient(live_queue.url, timeout=WITHIN_S) as client, asyncio.timeout(WITHIN_S):
+        ended = asyncio.gather(*(client.wait(job_id) for job_id in ids))
+        await asyncio.to_thread(complete_when_all_wait, live_queue, ids)
+        await ended
+        assert count_connections() <= 12
+
+        await asyncio.gather(*(client.job(job_id) for job_id in ids))
+        assert count_connections() <= 20
+
+
+@pytest.mark.one_server
+@pytest.mark.usefixtures("no_polling")
 async def test_tasks_share_one_subscription_which_closes_with_the_client(live_queue: LiveQueue) -> None:
     ids = live_queue.add_many(200)
 

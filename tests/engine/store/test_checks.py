@@ -9,7 +9,10 @@ from structlog.testing import capture_logs
 
 from leaseforge.model.errors import StoreUnavailable, StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION
+from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.observability import log_events
+from leaseforge.store.async_store import connect
+from leaseforge.store.checks.topology import check_password
 from leaseforge.store.server_check import check_info, check_report, check_timing
 from tests.engine.store.any_store import open_store
 from tests.support import free_port
@@ -165,3 +168,14 @@ async def test_a_wrong_password_is_told_as_such_and_not_tried_again(kind: str, o
         assert "wrong-word" not in str(told.value)
         own_queue.raw.execute_command("AUTH", "right")
         await door.aclose()
+
+
+async def test_a_server_without_a_free_connection_does_not_blame_the_password(own_queue: LiveQueue) -> None:
+    url = own_queue.url.replace("redis://", "redis://:right@")
+    with configured(own_queue, "requirepass", "right"), configured(own_queue, "maxclients", "1"):
+        finding = await check_password(parse_redis_url(url))
+        async with connect(url, retry_s=0) as store:
+            with pytest.raises(StoreUnavailable, match=r"no connection left.*raise maxclients"):
+                await store.ping()
+
+    assert (finding.check, finding.detail) == ("connections", "Redis has no connection left")

@@ -9,7 +9,7 @@ import redis.exceptions as faults
 
 from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
-from leaseforge.store.retry import CLIENT_ERRORS
+from leaseforge.store.retry import CLIENT_ERRORS, CONNECTION_LIMIT_ADVICE, is_connection_limit
 from leaseforge.store.server_check import Finding
 
 CLUSTER_SLOTS = 16_384
@@ -21,6 +21,8 @@ async def check_password(address: RedisUrl) -> Finding:
     """Checks that a server that answers at `address` refuses clients without credentials."""
     if address.username or address.password:
         reply = await _ask_once(replace(address, username=None, password=None), "PING")
+        if isinstance(reply, Exception) and is_connection_limit(reply):
+            return Finding("connections", "warning", "Redis has no connection left", CONNECTION_LIMIT_ADVICE)
         if isinstance(reply, faults.AuthenticationError | faults.ResponseError):
             return Finding("password", "ok", "Redis refuses clients without a password")
         if isinstance(reply, Exception):

@@ -45,6 +45,8 @@ _MORTAL = ("stats:", "idem:", "unique:", "claim:", "lost:", "crashed")
 _OF_SYSTEM = (
     "schema",
     "forms",
+    "signatures",
+    "signatures-published",
     "task-defaults",
     "search-fields",
     "releases",

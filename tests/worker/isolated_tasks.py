@@ -338,3 +338,7 @@ def raises_unlisted(ctx: Context) -> None:
 @task(isolate=True)
 def parses(ctx: Context, text: str) -> None:
     json.loads(text)
+
+
+@task(name="welcome", isolate=True)
+def old_welcome(address: str) -> None: ...

@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING
 import structlog
 
 from leaseforge.core.transitions.worker import Outcome, Settlement, sweep_call
-from leaseforge.features.workers.task_info import task_defaults_call
-from leaseforge.model.errors import StoreError
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.registry import Registry
@@ -23,6 +21,7 @@ from leaseforge_worker.loops.progress_reporter import ProgressReporter
 from leaseforge_worker.loops.step_sender import StepSender
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
+from leaseforge_worker.running.other_workers import OtherWorkers
 from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
@@ -91,7 +90,7 @@ class JobRunner:
             monitor=monitor,
             stop_timeout_s=settings.stop_timeout_s,
             submit_step=self._steps.submit,
-            is_published=self._is_published,
+            other_workers=OtherWorkers(store, monitor.clock),
             verbose=verbose,
             traces=traces,
         )
@@ -191,12 +190,6 @@ class JobRunner:
         self.attempts.close()
         self._steps.close()
         self.slots.close()
-
-    async def _is_published(self, job_type: str) -> bool:
-        try:
-            return await self._store.run(task_defaults_call(job_type)) is not None
-        except StoreError:
-            return True  # in doubt, the job keeps its attempts
 
     def _settle_unstarted(self, job: ClaimedJob, settlement: Settlement) -> None:
         job.ended = True

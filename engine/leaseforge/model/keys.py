@@ -36,6 +36,8 @@ PAYLOAD_SCHEMAS = "forms"
 PAYLOAD_SCHEMAS_PUBLISHED = "forms-published"
 TASK_DEFAULTS = "task-defaults"
 TASK_DEFAULTS_PUBLISHED = "task-defaults-published"
+SIGNATURES = "signatures"
+SIGNATURES_PUBLISHED = "signatures-published"
 
 LAYOUT_VERSION = 6
 """Version of the stored data. Raise it when programs of the old and the new version cannot share a store."""

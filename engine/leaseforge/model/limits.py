@@ -94,6 +94,8 @@ MAX_OPERATION_JOBS = 1_000_000
 """Jobs in one bulk operation."""
 MAX_FORM_BYTES = 8 * 1024
 MAX_FORMS = 500
+MAX_SIGNATURE_SETS = 100
+"""Versions of task code whose argument names are kept."""
 MAX_OPERATION_IDS = 1000
 """Job ids in the filter of one bulk operation."""
 MAX_OPERATION_GROUPS = 100

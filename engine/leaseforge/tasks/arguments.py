@@ -12,7 +12,7 @@ from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
 from leaseforge.model.redaction import is_secret, redacted_text
-from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec, UnusableAnnotation
+from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec, UnusableAnnotation, split_object
 from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.middleware import Handler
 from leaseforge.tasks.round_trip import SIMPLE_TYPES, turns_bytes_into_text
@@ -22,7 +22,6 @@ Arguments = dict[str, Any]
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _OPTIONS = (*JobOptions.__annotations__, "countdown", "eta")
 """With the two of Celery that callers pass most often."""
-_split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class ArgumentsCodec(Codec):
@@ -222,7 +221,7 @@ class ArgumentsCodec(Codec):
 
         def decode_all(payload: bytes) -> Arguments:
             arguments = decode(payload)
-            fields = {} if payload in EMPTY_PAYLOADS else _split_object(payload)
+            fields = {} if payload in EMPTY_PAYLOADS else split_object(payload)
             if unsupported := fields.keys() & self._unsupported:
                 raise ValueError(f"Object contains unknown field `{min(unsupported)}`")
             others = {name: value for name, value in fields.items() if name not in self._named}

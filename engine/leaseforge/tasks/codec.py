@@ -7,6 +7,8 @@ from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import Any
 
+import msgspec
+
 from leaseforge import compat
 from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
@@ -19,6 +21,7 @@ from leaseforge.tasks.signatures import is_decorated, payload_parameter, read_si
 
 EMPTY_PAYLOADS = (b"null", b"")
 """The payload to store if a producer gives none."""
+split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class UnusableAnnotation(Exception):
@@ -39,6 +42,8 @@ class Codec(ABC):
     def __init__(self, name: str, function: Callable[..., Any], search: Sequence[str]) -> None:
         self.signature = read_signature(function)
         self.schema = b""
+        self.field_names: list[str] = []
+        """The names of the arguments or payload fields, if the annotations fix them. Set by `prepare`."""
         self.has_models = False
         self.has_decorator = is_decorated(function)
         self._can_lose_data = False
@@ -90,6 +95,13 @@ class Codec(ABC):
             raise
         except Exception as error:  # validators of the payload's class can raise anything
             raise BadPayload(f"{type(error).__name__}: {error}") from error
+
+    def unknown_fields(self, payload: bytes) -> set[str]:
+        """Returns the arguments or fields of a stored payload that this task does not name."""
+        try:
+            return split_object(payload).keys() - self.field_names
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+            return set()
 
     def without_unset_fields(self, payload: object, whole: bytes) -> bytes:
         """Leaves the unset fields of models out of `whole`, the encoded payload, if the task gets the same values."""
@@ -158,11 +170,13 @@ class Codec(ABC):
             raise BadInput([FieldProblem(name, reason)])
 
     def _describe(self, annotation: Any, *, has_other_fields: bool = False) -> None:
-        """Sets `schema` and `has_models`, and checks the search fields."""
+        """Sets `schema`, `field_names` and `has_models`, and checks the search fields."""
         self.schema = payloads.json_schema(annotation)
         self.has_models = annotation is not bytes and payloads.has_models(annotation)
-        known = payloads.field_names(annotation) if self._search and not has_other_fields else None
-        if known is not None and (unknown := [field for field in self._search if field not in known]):
+        known = payloads.field_names(annotation)
+        self.field_names = known or []
+        unknown = [field for field in self._search if field not in self.field_names]
+        if unknown and known is not None and not has_other_fields:
             raise TaskError(
                 f"task '{self._name}': search field '{unknown[0]}' is not in its payload, which has {', '.join(known)}"
             )

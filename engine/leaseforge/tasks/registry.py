@@ -101,6 +101,10 @@ class Registry:
         """Returns the JSON Schema of the payload by job type, b"" for a task without one."""
         return {name: self._tasks[name].payload_schema for name in self.names()}
 
+    def signatures(self) -> dict[str, list[str]]:
+        """Returns the names of the arguments or payload fields by job type."""
+        return {name: task.codec.field_names for name, task in self._tasks.items()}
+
     def search_fields(self) -> dict[str, tuple[str, ...]]:
         """Returns the names of the search fields by job type."""
         return {name: task.search for name, task in self._tasks.items()}

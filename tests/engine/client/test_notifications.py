@@ -129,7 +129,7 @@ async def test_many_tasks_open_few_connections(live_queue: LiveQueue) -> None:
         return sum(int(each["db"]) == database and int(each["id"]) > last_id for each in live_queue.raw.client_list())
 
     async with AsyncClient(live_queue.url, timeout=WITHIN_S) as client, asyncio.timeout(WITHIN_S):
-        ended = asyncio.gather(*(client.wait(job_id) for job_id in ids))
+        ended = asyncio.gather(*(client.wait(JobRef(job_id, live_queue.name, created=True)) for job_id in ids))
         await asyncio.to_thread(complete_when_all_wait, live_queue, ids)
         await ended
         assert count_connections() <= 12

@@ -7,15 +7,20 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 
 import structlog
 
 from leaseforge.core.queries.search_fields import FieldsByType, publish_search_fields
 from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import deregister_worker, register_worker
-from leaseforge.features.workers.task_info import publish_payload_schemas, publish_task_defaults
-from leaseforge.model.errors import StoreError
+from leaseforge.features.workers.task_info import (
+    Signatures,
+    digest_signatures,
+    publish_payload_schemas,
+    publish_signatures,
+    publish_task_defaults,
+)
+from leaseforge.model.errors import StoreError, StoreUnavailable
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
 from leaseforge_worker.jobs.job import ClaimedJob
@@ -39,8 +44,8 @@ class WorkerRegistration:
     """The entry of one worker in the registry.
 
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
-    counts as alive. `payloads`, `defaults` and `search_fields` are published after the first report, and again
-    after Redis has lost its data.
+    counts as alive. `payloads`, `defaults`, `signatures` and `search_fields` are published after the first report, and
+    again after Redis has lost its data. `published` is called once, when other workers can see all this.
     `command` is called with quiet, resume or stop when an operator sends this command, `answer_stacks` with the
     ids of the jobs whose stacks an operator wants.
     """
@@ -61,6 +66,8 @@ class WorkerRegistration:
         monitor: Monitor,
         payloads: Mapping[str, bytes],
         defaults: Mapping[str, RetryPolicy] | None = None,
+        signatures: Signatures | None = None,
+        published: Callable[[], None] = lambda: None,
         release: str = "",
         search_fields: FieldsByType,
         abandoned: Callable[[], Iterable[ClaimedJob]] = tuple,
@@ -89,7 +96,11 @@ class WorkerRegistration:
             self._publications.append(publish_payload_schemas(payloads))
         if defaults:
             self._publications.append(publish_task_defaults(defaults))
+        if signatures:
+            self._publications.append(publish_signatures(signatures))
+        self._signatures_digest = digest_signatures(signatures) if signatures else ""
         self._unpublished = list(self._publications)
+        self._published: Callable[[], None] | None = published
         self._last_command_id = ""
         self._started_ms = int(time.time() * 1000)
         self._host = socket.gethostname()
@@ -100,6 +111,8 @@ class WorkerRegistration:
             registered = self._store.run(register_worker(self.report(), confirmed_command_id=self._last_command_id))
         except StoreError as error:
             self._redis_status.failed("registry", error)
+            if not isinstance(error, StoreUnavailable):
+                self._announce()
             return
         self._redis_status.worked("registry")
         self.consumers = dict(registered.consumers)
@@ -114,10 +127,22 @@ class WorkerRegistration:
         self._publish()
 
     def _publish(self) -> None:
-        with suppress(StoreError):  # tries again after the next report
-            while self._unpublished:
-                self._store.run(self._unpublished[0])
-                del self._unpublished[0]
+        """Tries again after the next report if a call fails."""
+        for call in list(self._unpublished):
+            try:
+                self._store.run(call)
+            except StoreUnavailable:
+                return
+            except StoreError:
+                continue
+            self._unpublished.remove(call)
+        self._announce()
+
+    def _announce(self) -> None:
+        """Also called after an error that may last, such as a damaged key, so that the worker still runs jobs."""
+        if self._published is not None:
+            self._published()
+            self._published = None
 
     def leave(self) -> None:
         """Removes this worker from the registry. If Redis does not answer, its entry expires."""
@@ -150,6 +175,7 @@ class WorkerRegistration:
             abandoned=self._describe(abandoned),
             abandoned_count=len(abandoned),
             can_inspect=True,
+            signatures=self._signatures_digest,
         )
 
     def _describe(self, jobs: Sequence[ClaimedJob]) -> tuple[ReportedJob, ...]:

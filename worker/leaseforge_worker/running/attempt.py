@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
@@ -28,6 +28,7 @@ from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import end_with_steps
 from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.running.other_workers import OtherWorkers
 from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.running.steps import StepRequests, Submit
@@ -48,7 +49,7 @@ class Attempts:
     """Runs the jobs that `slots` has admitted, and adds each ended attempt to `settlements` exactly once.
 
     `stopper` ends attempts early, and gets `slots_exhausted` and `stop_timeout_s`.
-    `is_published` tells whether another worker has the task for a job type. `submit_step` loads and saves steps.
+    `other_workers` may know a type or an argument that this worker lacks. `submit_step` loads and saves steps.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class Attempts:
         monitor: Monitor,
         stop_timeout_s: float,
         submit_step: Submit,
-        is_published: Callable[[str], Awaitable[bool]] | None = None,
+        other_workers: OtherWorkers | None = None,
         state: object = NO_STATE,
         recycler: Recycler | None = None,
         release: str = "",
@@ -80,7 +81,7 @@ class Attempts:
         self._recycler = recycler
         self._is_starting = False
         self._metrics = monitor.metrics
-        self._is_published = is_published
+        self._other_workers = other_workers
         self._clock = monitor.clock
         self._release = release
         self._verbose = verbose
@@ -172,7 +173,7 @@ class Attempts:
                 else:
                     self._threads.submit(job, job.variables, partial(self._tasks.handler(task.name), context, payload))
         except BadPayload as error:
-            job.end = outcomes.bad_payload(error)
+            self._reject_payload(job, outcomes.bad_payload(error))
         except BaseException as error:  # a payload's class may raise anything, and the system may refuse a thread
             job.error, job.end = error, outcomes.failure_from(error)
 
@@ -230,8 +231,22 @@ class Attempts:
     # How each kind of handler reports its end
 
     async def _fail_unknown_type(self, job: ClaimedJob) -> None:
-        is_published = self._is_published is not None and await self._is_published(job.claim.type)
+        is_published = self._other_workers is not None and await self._other_workers.know_type(job.claim.type)
         self.stopper.end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
+
+    def _reject_payload(self, job: ClaimedJob, failure: outcomes.Failure) -> None:
+        """Ends the attempt with this failure, unless another worker takes the arguments that this one does not."""
+        task, others = self._tasks.get(job.claim.type), self._other_workers
+        if task is None or others is None or not (names := task.codec.unknown_fields(job.claim.payload)):
+            job.resume(failure)
+            return
+
+        async def ask_others() -> None:
+            is_known = await others.know_arguments(task.name, names)
+            self.stopper.end(job, outcomes.unknown_arguments(names) if is_known else failure)
+
+        job.isolated = False  # a child process is done with it
+        job.task = self._loop.create_task(ask_others(), context=self._worker_variables.copy())
 
     async def _call_coroutine(self, job: ClaimedJob, task: AnyTask, context: Context, payload: Any) -> None:
         """Awaits a coroutine handler and reports its end."""
@@ -281,7 +296,10 @@ class Attempts:
         job.has_crashed = isinstance(end, Crashed)
         if job.has_crashed and job.stop is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)
-        job.resume(end.failure)
+        if end.failure.permanent == outcomes.BAD_PAYLOAD and job.stop is None:
+            self._reject_payload(job, end.failure)
+        else:
+            job.resume(end.failure)
 
     def format_stack(self, job: ClaimedJob) -> str:
         """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""

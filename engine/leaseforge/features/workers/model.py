@@ -61,7 +61,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
     `running` names the first 100 jobs, `running_count` counts all. Without another report within `ttl_ms` the worker is
     lost. After a crash, the parent process adds `exit_status` (128 + the number for a signal) and `last_log`.
     `abandoned` names the first 100 attempts that were settled although their code still runs. Only workers with
-    `can_inspect` report them and answer requests for stacks.
+    `can_inspect` report them and answer requests for stacks. `signatures` is the digest under which the worker
+    publishes the argument names of its tasks.
     """
 
     id: str
@@ -85,6 +86,7 @@ class WorkerReport(msgspec.Struct, frozen=True):
     abandoned: tuple[ReportedJob, ...] = ()
     abandoned_count: int = 0
     can_inspect: bool = False
+    signatures: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,5 +1,6 @@
 -- publish_task_info: stores one value for each of a worker's tasks: its payload schema or its defaults
 --
+-- The argument names of all its tasks are one value, with their digest in place of a type.
 -- An empty value removes that of the type. If there are too many types, those published longest ago are removed.
 --
 -- keys values, published

@@ -1,24 +1,35 @@
-"""Stores the payload schema and the default options of each job type. Workers publish them when they start.
+"""Stores the payload schema, default options and argument names of each job type. Workers publish them at start.
 
 The console builds forms from the schemas. They do not restrict payloads: only the worker validates those. A type
 has no schema if its task has no annotation, if the schema is too large, or if no worker for it has started.
 """
 
-from collections.abc import Mapping
+import hashlib
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 
+import msgspec
+
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model import limits
 from leaseforge.model.jobs import Options
 from leaseforge.model.keys import (
     PAYLOAD_SCHEMAS,
     PAYLOAD_SCHEMAS_PUBLISHED,
+    SIGNATURES,
+    SIGNATURES_PUBLISHED,
     SYSTEM,
     TASK_DEFAULTS,
     TASK_DEFAULTS_PUBLISHED,
     system_key,
 )
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge.store.call import Call, read_key_call, script_call
+from leaseforge.store.call import Call, Plan, read_key_call, script_call
+
+Signatures = Mapping[str, Sequence[str]]
+"""The argument names of a worker's tasks, by job type."""
 
 
 def publish_payload_schemas(forms: Mapping[str, bytes]) -> Call[int]:
@@ -64,3 +75,32 @@ def task_defaults_call(job_type: str) -> Call[RetryPolicy | None]:
         job_type,
         read=lambda raw: RetryPolicy().with_options(Options.decode(raw)) if raw else None,
     )
+
+
+def digest_signatures(signatures: Signatures) -> str:
+    """Returns a short name for these signatures. Workers report only this name, which keeps their reports small."""
+    return hashlib.sha256(msgspec.json.encode(signatures, order="sorted")).hexdigest()[:16]
+
+
+def publish_signatures(signatures: Signatures) -> Call[int]:
+    """Stores the signatures of a worker under their digest."""
+    return script_call(
+        "publish_task_info",
+        SYSTEM,
+        (("limit", limits.MAX_SIGNATURE_SETS),),
+        int,
+        (digest_signatures(signatures), msgspec.json.encode(signatures)),
+        values=system_key(SIGNATURES),
+        published=system_key(SIGNATURES_PUBLISHED),
+    )
+
+
+def list_live_signatures() -> Plan[list[Signatures]]:
+    """Returns the different signatures of all workers that are not lost."""
+    workers = yield from list_all_workers()
+    found: list[Signatures] = []
+    for digest in {worker.signatures for worker in workers if worker.state is not WorkerState.LOST} - {""}:
+        stored = yield from read_key_call("HGET", system_key(SIGNATURES), digest, read=bytes)
+        with suppress(msgspec.MsgspecError, UnicodeDecodeError):  # missing or damaged
+            found.append(msgspec.json.decode(stored, type=dict[str, list[str]]))
+    return found

@@ -1,0 +1,146 @@
+"""Rolling deploys: workers with old and new task code share a queue."""
+
+import threading
+from contextlib import AsyncExitStack
+
+import pytest
+
+from leaseforge import AsyncClient, Context, current_context, named_job, task
+from leaseforge.features.workers.task_info import task_defaults_call
+from leaseforge.model.jobs import JobState
+from leaseforge.model.keys import SIGNATURES, system_key
+from leaseforge_worker.loops.registration import WorkerRegistration
+from tests.support import eventually
+from tests.worker import isolated_tasks
+from tests.worker.workers import a_worker, all_ended, counts, ended, enqueue, many, the_job, until
+
+
+@task(name="welcome", max_attempts=1)
+async def old_welcome(address: str):
+    return "old"
+
+
+@task(name="sign_up", max_attempts=1)
+async def old_sign_up(number: int):
+    current_context().enqueue(old_welcome.job("ada"))
+
+
+@task(name="welcome", max_attempts=1)
+async def new_welcome(address: str, language: str = "en"):
+    return language
+
+
+@task(max_attempts=1)
+async def audit(number: int): ...
+
+
+@task(name="sign_up", max_attempts=1)
+async def new_sign_up(number: int):
+    current_context().enqueue(new_welcome.job("ada", language="de"))
+    current_context().enqueue(audit.job(number))
+
+
+@task(name="welcome")
+async def payload_welcome(ctx: Context, address: str): ...
+
+
+async def ready(worker):
+    await eventually(lambda: worker.health().accepts_work)
+
+
+async def first_attempt(store, job_id):
+    async def look():
+        job = await the_job(store, job_id)
+        return job.history and job
+
+    return await until(look)
+
+
+@pytest.mark.slow
+async def test_no_job_dies_in_a_deploy_with_a_new_type_and_a_new_argument(redis_url, store):
+    ids = []
+
+    async def send_and_count(query):
+        if not (await counts(store)).get("ready"):
+            ids.extend(await enqueue(store, *many("sign_up", 100, {"number": 1})))
+        return (await client.count_jobs(query)).total
+
+    async with AsyncClient(redis_url) as client, AsyncExitStack() as old:
+        await old.enter_async_context(a_worker(redis_url, old_sign_up, old_welcome, concurrency=2))
+        ids += await enqueue(store, *many("sign_up", 20, {"number": 1}))
+        async with a_worker(redis_url, new_sign_up, new_welcome, audit, concurrency=2):
+            await until(lambda: send_and_count("type:welcome state:retrying"))
+            await until(lambda: send_and_count("type:audit state:retrying"))
+            await old.aclose()
+
+            total = sum([1 + (await ended(store, job_id)).follow_ups for job_id in ids])
+            assert await all_ended(store, total) == {"completed": total}
+
+        results = [(await client.job(job.id)).result async for job in client.jobs("type:welcome")]
+        assert results.count(b'"de"') == (await client.count_jobs("type:audit")).total > 0
+
+
+@pytest.mark.parametrize("old", [old_welcome, payload_welcome, isolated_tasks.old_welcome])
+async def test_job_with_an_argument_of_another_worker_waits_and_keeps_its_attempts(redis_url, store, old):
+    async with a_worker(redis_url, new_welcome, queues="other") as new, a_worker(redis_url, old):
+        await ready(new)
+        [job_id] = await enqueue(store, new_welcome.job("ada", language="de"))
+
+        job = await first_attempt(store, job_id)
+
+    assert (job.history[0].outcome, job.failures) == ("snoozed", 0)
+    assert "`language`, but another worker's does" in job.history[0].error.message
+
+
+@pytest.mark.parametrize(
+    "payload", [{"address": "ada", "langauge": "de"}, {"address": "ada", "language": "de", "x": 1}, {}, "ada"]
+)
+async def test_payload_that_fits_no_worker_is_dead_at_its_first_attempt(redis_url, store, payload):
+    async with a_worker(redis_url, new_welcome, queues="other") as new, a_worker(redis_url, old_welcome):
+        await ready(new)
+
+        job = await ended(store, *await enqueue(store, named_job("welcome", payload)))
+
+    assert (job.state, job.reason, job.attempts) == (JobState.DEAD, "bad_payload", 1)
+    assert "signature has changed" in job.error.message
+
+
+async def test_argument_of_a_worker_that_has_left_is_unknown(redis_url, store):
+    async with a_worker(redis_url, new_welcome) as new:
+        await ready(new)
+
+    async with a_worker(redis_url, old_welcome):
+        job = await ended(store, *await enqueue(store, new_welcome.job("ada", language="de")))
+
+    assert (job.reason, job.attempts) == ("bad_payload", 1)
+
+
+async def test_worker_publishes_its_types_before_it_claims_or_turns_ready(redis_url, store, monkeypatch):
+    is_reporting, may_report = threading.Event(), threading.Event()
+    report = WorkerRegistration.run_once
+
+    def slow_report(registration):
+        is_reporting.set()
+        may_report.wait(30)
+        report(registration)
+
+    monkeypatch.setattr(WorkerRegistration, "run_once", slow_report)
+    [job_id] = await enqueue(store, audit.job(1))
+
+    async with a_worker(redis_url, audit) as worker:
+        await eventually(is_reporting.is_set)
+        async with a_worker(redis_url, old_welcome, queues="other") as later:
+            await eventually(lambda: later.state == "running")
+            seen = worker.health().accepts_work, worker.is_claiming, (await the_job(store, job_id)).attempts
+            may_report.set()
+        await ready(worker)
+
+        assert seen == (False, False, 0)
+        assert await store.run(task_defaults_call("audit")) is not None
+
+
+async def test_worker_runs_jobs_although_it_cannot_publish(redis_url, store):
+    await store.sender()("SET", system_key(SIGNATURES), "damaged")
+
+    async with a_worker(redis_url, audit):
+        assert (await ended(store, *await enqueue(store, audit.job(1)))).state is JobState.COMPLETED

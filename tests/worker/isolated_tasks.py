@@ -16,7 +16,18 @@ from typing import Any
 
 import msgspec
 
-from leaseforge import AttemptEnded, BadInput, Context, Middleware, PermanentFailure, Retry, TooManyFollowUps, task
+from leaseforge import (
+    AttemptEnded,
+    BadInput,
+    Context,
+    Middleware,
+    PermanentFailure,
+    Retry,
+    Steps,
+    TooManyFollowUps,
+    current_context,
+    task,
+)
 
 runs = 0
 """How many handlers have run in this process."""
@@ -342,3 +353,14 @@ def parses(ctx: Context, text: str) -> None:
 
 @task(name="welcome", isolate=True)
 def old_welcome(address: str) -> None: ...
+
+
+@task(isolate=True, max_attempts=2, retry_delay=0.001)
+def last_attempts() -> list[bool]:
+    """Fails once. Returns `is_last_attempt` before and after a step of the second attempt."""
+    ctx = current_context()
+    was_last = ctx.is_last_attempt
+    if not was_last:
+        raise ValueError("first attempt")
+    Steps().run("one", int)
+    return [was_last, ctx.is_last_attempt]

@@ -162,6 +162,13 @@ def can_lose_data(annotation: Any) -> bool:
     return any(isinstance(node, _LOSSY_TYPES) for node in _type_nodes(annotation)) or has_models(annotation)
 
 
+def is_flat_record(annotation: Any) -> bool:
+    """Returns whether this is a dataclass or Struct whose own instances cannot lose data."""
+    root, *inner = _type_nodes(annotation)
+    is_record = isinstance(root, msgspec.inspect.DataclassType | msgspec.inspect.StructType)
+    return is_record and not any(isinstance(node, (*_LOSSY_TYPES, msgspec.inspect.CustomType)) for node in inner)
+
+
 def _is_path(cls: object) -> bool:
     return isinstance(cls, type) and issubclass(cls, PurePath)
 

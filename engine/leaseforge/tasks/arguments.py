@@ -1,6 +1,7 @@
 """Stores the arguments of an ordinary function as one JSON object, by name."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from inspect import Parameter
 from types import GenericAlias
 from typing import Any, Optional
@@ -137,7 +138,7 @@ class ArgumentsCodec(Codec):
             return
         for name, value in sent.items():
             after = received.get(name)
-            if type(value) is type(after) and type(value) in SIMPLE_TYPES:
+            if type(value) is type(after) in self._intact_types:
                 continue
             if self._unchecked or self._can_lose_data:
                 parameter = name if name in self._named or self._var_kwargs is None else self._var_kwargs.name
@@ -202,7 +203,8 @@ class ArgumentsCodec(Codec):
             self._unsupported[name] = problem
             return None
         if default is None and annotation is not Any:
-            annotation = Optional[annotation]  # noqa: UP045 - `|` does not work on every annotation
+            with suppress(TypeError):  # raised for Final[...]
+                annotation = Optional[annotation]  # noqa: UP045 - `|` does not work on every annotation
         return name, annotation, default if _is_shown_in_forms(name, default) else UNSET  # Python fills in the others
 
     def _warn_unchecked(self, parameter: Parameter, problem: UnusableAnnotation) -> None:

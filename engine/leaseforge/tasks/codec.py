@@ -16,7 +16,7 @@ from leaseforge.model.job_request import JobOptions
 from leaseforge.model.validation import ENCODED_TYPES, encode_payload
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.middleware import Handler
-from leaseforge.tasks.round_trip import describe_loss, find_non_json_type
+from leaseforge.tasks.round_trip import SIMPLE_TYPES, describe_loss, find_non_json_type
 from leaseforge.tasks.signatures import is_decorated, payload_parameter, read_signature, resolve_annotation
 
 EMPTY_PAYLOADS = (b"null", b"")
@@ -47,6 +47,8 @@ class Codec(ABC):
         self.has_models = False
         self.has_decorator = is_decorated(function)
         self._can_lose_data = False
+        self._intact_types: set[type] = set(SIMPLE_TYPES)
+        """A value that is sent and received as one of these types needs no comparison."""
         self._unchecked: dict[str, UnusableAnnotation] = {}
         """The parameters that take plain JSON values only, because of their annotations."""
         self._name = name
@@ -143,6 +145,8 @@ class Codec(ABC):
     def _resolve_parameter(self, parameter: inspect.Parameter) -> Any:
         annotation = self._resolve(parameter.annotation, f"`{parameter.name}`")
         self._can_lose_data |= payloads.can_lose_data(annotation)
+        if isinstance(annotation, type) and payloads.is_flat_record(annotation):
+            self._intact_types.add(annotation)
         return annotation
 
     def _resolve_or_any(self, parameter: inspect.Parameter) -> Any:
@@ -208,7 +212,9 @@ class PayloadCodec(Codec):
 
     def check_received(self, sent: object, received: Any) -> None:
         """See Codec."""
-        if (self._can_lose_data or self._unchecked) and self._parameter and not isinstance(sent, ENCODED_TYPES):
+        if not (self._can_lose_data or self._unchecked) or type(sent) is type(received) in self._intact_types:
+            return
+        if self._parameter is not None and not isinstance(sent, ENCODED_TYPES):
             self._check_value(self._parameter.name, sent, received)
 
     def default_payload(self) -> object:

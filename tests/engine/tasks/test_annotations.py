@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import Path
-from typing import TypedDict
+from typing import Final, TypedDict
 from uuid import UUID
 
 import msgspec
@@ -134,6 +134,10 @@ def test_optional_parameter_with_an_unknown_type_is_refused_without_a_warning():
     assert run_task(run.job()).state == "completed"
     with pytest.raises(BadInput, match=r"cannot include `value`.*TYPE_CHECKING"):
         run.job("a")
+
+
+def test_final_parameter_may_default_to_none():
+    assert run_task(echo("value: Annotation = None", Final[int]).job(7)).result == 7
 
 
 def test_context_after_other_parameters_gets_a_warning_with_the_fix():

@@ -144,3 +144,16 @@ async def test_worker_runs_jobs_although_it_cannot_publish(redis_url, store):
 
     async with a_worker(redis_url, audit):
         assert (await ended(store, *await enqueue(store, audit.job(1)))).state is JobState.COMPLETED
+
+
+@pytest.mark.slow
+async def test_misspelled_argument_over_http_is_dead_at_its_first_attempt(api_server):
+    url, request = api_server.redis_url, {"type": "welcome", "payload": {"address": "ada", "langauge": "de"}}
+
+    async with a_worker(url, old_welcome), a_worker(url, new_welcome), AsyncClient(url) as client:
+        with api_server.process.client(api_server.admin) as http:
+            job_id = http.post("/api/jobs", json=request | {"max_attempts": 5}).raise_for_status().json()["id"]
+        job = await client.wait(job_id, timeout=30)
+
+    assert (job.state, job.reason, job.attempts) == (JobState.DEAD, "bad_payload", 1)
+    assert "unknown field `langauge`" in job.error.message

@@ -8,7 +8,7 @@ import msgspec
 
 from leaseforge.model.payloads import is_model
 
-SIMPLE_TYPES = frozenset({str, int, float, bool, type(None)})
+SIMPLE_TYPES: frozenset[type] = frozenset({str, int, float, bool, type(None)})
 
 
 def find_non_json_type(value: object) -> str | None:

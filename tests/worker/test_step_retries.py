@@ -192,7 +192,8 @@ async def test_retry_removes_all_parallel_failures(store, redis_url, client):
     assert calls == {0: 1, 1: 2, 2: 2, 3: 2}
 
 
-async def test_retry_that_changes_nothing_says_why_and_names_from_step(store, redis_url, client):
+@pytest.mark.parametrize("is_converted", [False, True])
+async def test_retry_that_changes_nothing_says_why_and_names_from_step(store, redis_url, client, is_converted):
     errors = [PermanentFailure("x" * 2000)]
 
     def ship():
@@ -205,6 +206,8 @@ async def test_retry_that_changes_nothing_says_why_and_names_from_step(store, re
         try:
             steps.run("ship", ship)
         except StepFailed:
+            if is_converted:
+                raise PermanentFailure("no courier") from None
             steps.run("alert", int)
             raise
 
@@ -212,7 +215,7 @@ async def test_retry_that_changes_nothing_says_why_and_names_from_step(store, re
         job = await client.enqueue(order.job())
         assert "from_step" not in (await ended(store, job.id)).error.message
         await client.retry(job)
-        with pytest.raises(JobFailed, match="later steps have run: pass from_step='ship'"):
+        with pytest.raises(JobFailed, match=r"went on after it.* order job with from_step='ship'"):
             await client.result(job, timeout=30)
 
         await client.retry(job, from_step="ship")

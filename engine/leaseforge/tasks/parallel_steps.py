@@ -9,7 +9,7 @@ from typing import Any
 class ParallelSteps:
     """Counts the running steps, and lets one failed step at a time decide how the attempt goes on.
 
-    The generators are parts of plans: see `step_runner`.
+    The generators are parts of plans: see `step_attempt`.
     """
 
     def __init__(self) -> None:
@@ -22,6 +22,11 @@ class ParallelSteps:
     def is_deciding(self) -> bool:
         """True while a failed step waits for the others, or stores the failures."""
         return self._decided is not None
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a step runs or decides."""
+        return self.running > 0 or self.is_deciding
 
     @property
     def has_sibling_failed(self) -> bool:

@@ -96,7 +96,7 @@ class MemorySteps:
 
 def warn_of_changed_types(runner: StepRunner | None) -> None:
     """Warns of each step of an attempt whose result has a string in place of another type."""
-    for name, value_type in runner.changed_types.items() if runner else ():
+    for name, value_type in runner.functions.changed_types.items() if runner else ():
         warnings.warn(
             f"step {name!r} returns a string in place of {value_type}: give its function a return annotation",
             stacklevel=1,

@@ -12,7 +12,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from leaseforge import JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
-from leaseforge.tasks import step_runner
+from leaseforge.tasks import step_requests
 from leaseforge.testing.memory_steps import MemorySteps
 from tests.engine.tasks.test_step_rules import double, gather, names, pay, run, slowly, task_group
 
@@ -117,7 +117,7 @@ def deadlines(monkeypatch):
     return deadlines
 
 
-@pytest.mark.parametrize("request_class", [step_runner.LoadSteps, step_runner.SaveStep])
+@pytest.mark.parametrize("request_class", [step_requests.LoadSteps, step_requests.SaveStep])
 @pytest.mark.parametrize("is_failure", [False, True])
 def test_stored_outcome_reaches_the_task_although_its_timeout_passes_meanwhile(deadlines, request_class, is_failure):
     function = Mock(return_value="booked", side_effect=PermanentFailure("full") if is_failure else None)
@@ -126,7 +126,7 @@ def test_stored_outcome_reaches_the_task_although_its_timeout_passes_meanwhile(d
     async def body(steps):
         try:
             async with asyncio.timeout(60) as deadline:
-                if current_context().attempt == (1 if request_class is step_runner.SaveStep else 2):
+                if current_context().attempt == (1 if request_class is step_requests.SaveStep else 2):
                     deadlines[request_class] = deadline
                 seen.append(await steps.run("book", function))
         except StepFailed as failure:
@@ -138,11 +138,22 @@ def test_stored_outcome_reaches_the_task_although_its_timeout_passes_meanwhile(d
     assert (set(seen), function.call_count, deadlines) == ({"full" if is_failure else "booked"}, 1, {})
 
 
+def test_wait_that_is_over_returns_although_a_timeout_passes_while_the_steps_are_loaded(deadlines):
+    async def body(steps):
+        async with asyncio.timeout(60) as deadline:
+            if current_context().attempt == 3:
+                deadlines[step_requests.LoadSteps] = deadline
+            await steps.run("ask", slowly)
+            return await steps.wait_for("answer")
+
+    assert (run(body, steps={"answer": 42}).result, deadlines) == (42, {})
+
+
 def test_timeout_that_passes_while_a_result_is_stored_stops_the_next_step(deadlines):
     second = Mock()
 
     async def body(steps):
-        async with asyncio.timeout(60) as deadlines[step_runner.SaveStep]:
+        async with asyncio.timeout(60) as deadlines[step_requests.SaveStep]:
             await steps.run("first", slowly)
             await steps.run("second", second)
 

@@ -224,7 +224,7 @@ class Child:
         unused_steps = None
         if run.steps is not None:
             log_fields = {"job_id": run.job.id, "type": run.job.type, "queue": run.job.queue}
-            body = end_with_steps(run.steps, body, task, log_fields)
+            body = end_with_steps(run.steps, body, error, task, log_fields)
             error, unused_steps = run.steps.error or error, run.steps.unused_steps
         if isinstance(body, Suspension):
             return Suspended(body, must_replace, unused_steps)

@@ -185,7 +185,7 @@ class Attempts:
         # Decide what happens to the job.
         try:
             if job.steps is not None:
-                job.end = end_with_steps(job.steps, job.end, task, job.log_fields)
+                job.end = end_with_steps(job.steps, job.end, job.error, task, job.log_fields)
                 job.error, job.unused_steps = job.steps.error or job.error, job.steps.unused_steps
             job.settlement = outcomes.settlement_for(
                 job,

@@ -1,0 +1,205 @@
+"""What all steps of one attempt share: the stored steps, and the reason why the attempt ends.
+
+The logic is written as plans: generators that yield what must be done, and get the reply.
+
+    StepRequest     send it to Redis                      StepReply
+    partial         call the step's function              (result, error)
+    asyncio.Event   wait for it (only parallel steps)
+    float           pause (only a cancelled step)
+    None            let other branches run
+"""
+
+import asyncio
+import sys
+from collections.abc import Callable, Generator
+from functools import partial
+from itertools import repeat
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from leaseforge.model.claim import Claim
+from leaseforge.model.errors import StoreError
+from leaseforge.model.jobs import ResultCode
+from leaseforge.model.steps import (
+    MAX_STEPS,
+    Step,
+    StepKind,
+    StoredSteps,
+)
+from leaseforge.tasks import step_values as values
+from leaseforge.tasks.django_connections import StepTransactions
+from leaseforge.tasks.parallel_steps import ParallelSteps, is_branch_cancelled
+from leaseforge.tasks.replay_log import ReplayLog
+from leaseforge.tasks.step_requests import (
+    Deliver,
+    LoadSteps,
+    SaveStep,
+    StepReply,
+    StepRequest,
+)
+from leaseforge.tasks.step_values import BadStep, StepExit, Suspension
+
+if TYPE_CHECKING:
+    from leaseforge.tasks.context import RunState
+
+T = TypeVar("T")
+StepPlan = Generator[StepRequest | partial[Any] | asyncio.Event | float | None, Any, T]
+
+_UNWIND_TURNS = 20
+"""Turns of the event loop in which an error passes through nested `gather` calls and ends the task."""
+_OTHER_KIND = {StepKind.RUN: StepKind.CHILDREN, StepKind.CHILDREN: StepKind.RUN}
+
+
+class StepsLoaded(asyncio.Event):
+    """Set when another branch has the reply to LoadSteps."""
+
+
+class StepAttempt:
+    """Loads and saves the steps of one attempt, and records its end. `send` may deliver its reply in any thread."""
+
+    def __init__(self, claim: Claim, run: "RunState", send: Callable[[StepRequest, Deliver], None]) -> None:
+        self.send = send
+        self.end: Suspension | Exception | None = None
+        """The reason why the attempt ends: a wait, the error of a step, or BadStep."""
+        self.is_stopped = False
+        """True if a step was left out because the worker stops the attempt."""
+        self.is_postponed = False
+        """True if a step was left out because a parallel one failed. The job goes on at once, unless that kills it."""
+        self.is_exit_caught = False
+        self.has_task_ended = False
+        self.claim = claim
+        self.failures = claim.failures
+        self.stored: StoredSteps | None = None
+        self.newest = ""
+        """The name of the step that was stored last."""
+        self.cancelled_steps: list[str] = []
+        """The steps that the task has cancelled, and that have no stored outcome."""
+        self.log = ReplayLog(run.add_log_line, is_replaying=claim.has_steps)
+        self.parallel = ParallelSteps()
+        self.transactions = StepTransactions()
+        self._run = run
+        self._new_steps = 0
+        self._loaded: StepsLoaded | None = None
+
+    # Stored and new steps
+
+    def find_stored(self, name: str, kind: StepKind) -> StepPlan[Step | None]:
+        """Returns the step that the task has reached, or None if it is new."""
+        step = (yield from self.load()).steps.get((kind, name))
+        if step is None:
+            self.log.end_replay()
+        else:
+            self.log.pass_stored_step(is_newest=name == self.newest)
+        return step
+
+    def begin_step(self, name: str, kind: StepKind) -> StepPlan[None]:
+        """Checks a step that is not stored yet."""
+        stored = (yield from self.load()).steps
+        other = stored.get((_OTHER_KIND.get(kind, kind), name))
+        if other is not None and other.number > 0:  # `run_task` supplies every outcome as `run`, numbered below 0
+            method = "`run`" if other.kind is StepKind.RUN else "`call` or `map`"
+            raise BadStep(f"has already run with {method}: keep that code for this job, or use a new name")
+        self._new_steps += 1
+        if len(stored) + self._new_steps > MAX_STEPS:
+            raise BadStep(f"passes the limit of {MAX_STEPS:,} steps: return, and continue in a job from ctx.enqueue")
+        if self.parallel.running > 1 or is_branch_cancelled():
+            yield None  # a cancellation may be on its way
+        if self.cancelled_steps:
+            yield from self._save_cancelled_steps()
+
+    def _save_cancelled_steps(self) -> StepPlan[None]:
+        """The task goes on without the steps that it has cancelled, so they must not run in a later attempt."""
+        yield from repeat(None, _UNWIND_TURNS)
+        if self.has_task_ended:  # with the timeout of another branch, so the next attempt runs that step again
+            raise self.stop()
+        while self.cancelled_steps:
+            # It stays listed until it is stored, so that a parallel step does not start before.
+            name = self.cancelled_steps[0]
+            yield from self.save(SaveStep(name, error=values.CANCELLED))
+            self.cancelled_steps = [other for other in self.cancelled_steps if other != name]
+
+    # Calls to Redis
+
+    def load(self) -> StepPlan[StoredSteps]:
+        """Returns the steps of earlier attempts. Parallel steps share one request."""
+        while self.stored is None:
+            if self._loaded is not None:
+                yield self._loaded
+                self.check_end()
+                continue
+            loaded = self._loaded = StepsLoaded()
+            try:
+                self.stored = (yield from self.request(LoadSteps())).steps or StoredSteps()
+                _, self.newest = next(reversed(self.stored.steps), (None, ""))
+            finally:
+                self._loaded = None
+                loaded.set()
+        return self.stored
+
+    def save(self, request: SaveStep) -> StepPlan[bool]:
+        """Returns False if the job has no room for the result."""
+        if (yield from self.request(request)).code is ResultCode.REFUSED:
+            return False
+        self.failures, self.newest = 0, request.name
+        return True
+
+    def request(self, request: StepRequest) -> StepPlan[StepReply]:
+        """Sends a request. Ends the attempt if the call fails, or if another worker has the job."""
+        reply: StepReply = yield request
+        if reply.fault:
+            raise self.exit(StoreError(reply.fault))
+        if reply.code is ResultCode.FENCED:
+            raise self.stop()
+        return reply
+
+    # The end of the attempt
+
+    def exit(self, end: Suspension | Exception) -> StepExit:
+        """Records why the attempt ends, and returns the exception to raise. The first reason stands."""
+        if self.end is None and not self.has_task_ended:
+            self.end = end
+        return StepExit(f"the job waits at step {end.wait.name!r}" if isinstance(end, Suspension) else "")
+
+    def postpone(self) -> StepExit:
+        """Like `exit`, for a step that waits for the next attempt."""
+        self.is_postponed = True
+        return StepExit()
+
+    def stop(self) -> StepExit:
+        """Like `exit`, for a step that may not run or be stored."""
+        self.is_stopped |= not self.has_task_ended
+        return StepExit()
+
+    async def finish(self) -> None:
+        """Lets steps finish that still run after their `async def` task has ended. No other step may start."""
+        self.has_task_ended = True
+        for idle in self.parallel.wait_until_idle():
+            if self.is_cancelled:
+                return
+            await idle.wait()
+
+    def check_end(self) -> None:
+        """Raises StepExit again if the task has caught it."""
+        if self.end is not None or self.is_stopped or self.is_postponed:
+            self.is_exit_caught |= not isinstance(sys.exception(), StepExit)  # `finally` does not catch it
+            raise StepExit
+
+    def error_for_hooks(self, error: BaseException) -> BaseException:
+        """Returns what the `error` hook of middleware gets when the task raised `error`."""
+        if self.error is not None:
+            return self.error
+        return asyncio.CancelledError() if self.end is not None or isinstance(error, StepExit) else error
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True if the worker stops the attempt."""
+        return self._run.cancelled
+
+    @property
+    def is_parallel(self) -> bool:
+        """True while several steps are under way."""
+        return self.parallel.running > 1 or self.parallel.is_deciding
+
+    @property
+    def error(self) -> Exception | None:
+        """The error that ends the attempt at a step, if any."""
+        return self.end if isinstance(self.end, Exception) else None

@@ -1,0 +1,168 @@
+"""Runs the functions of steps, and stores their results and final failures."""
+
+import time
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from leaseforge.model.steps import (
+    MAX_TOTAL_BYTES,
+    Step,
+    StepError,
+    StepFailed,
+    StepKind,
+    StoredSteps,
+)
+from leaseforge.observability import tracing
+from leaseforge.tasks import step_results as results
+from leaseforge.tasks import step_values as values
+from leaseforge.tasks.step_attempt import StepAttempt, StepPlan
+from leaseforge.tasks.step_requests import (
+    SaveStep,
+)
+from leaseforge.tasks.step_values import BadStep, StepExit
+
+if TYPE_CHECKING:
+    pass
+
+
+_CANCELLED_PAUSE_S = 0.05
+"""On replay, a step that lost a race fails only after this pause, so that it loses again."""
+
+_current_step: ContextVar[tuple["StepFunctions", str] | None] = ContextVar("current_step", default=None)
+
+
+class StepFunctions:
+    """The calls of `run` in one attempt.
+
+    `final_error` gets an error and the job's earlier failures, and returns what to store if no retry is left.
+    """
+
+    def __init__(self, attempt: StepAttempt, final_error: Callable[[Exception, int], StepError | None]) -> None:
+        self.changed_types: dict[str, str] = {}
+        """For each step, a type in its result that has become a string."""
+        self._attempt = attempt
+        self._parallel = attempt.parallel
+        self._final_error = final_error
+        self._refused: set[str] = set()
+        self._raised: dict[str, tuple[Exception, int]] = {}
+        """The error and the duration of each function that has raised, until one of them decides."""
+        self._failed: dict[str, StepError] = {}
+
+    def run(self, name: str, call: partial[Any]) -> StepPlan[Any]:
+        """Returns the stored result, or calls the function and stores its outcome."""
+        decode = results.result_decoder(call)
+        self._attempt.transactions.note_step(name)
+        try:
+            yield from self._stop_if_sibling_failed()
+            with self._parallel.count_as_running():
+                step = yield from self._attempt.find_stored(name, StepKind.RUN)
+                if step is not None:
+                    return (yield from self._replay(step, decode))
+                yield from self._attempt.begin_step(name, StepKind.RUN)
+                if self._attempt.is_cancelled:  # while the steps were loaded
+                    raise self._attempt.stop()
+                started = time.monotonic()
+                result, error = yield from self._call(name, call)
+                duration_ms = round((time.monotonic() - started) * 1000)
+                if isinstance(error, StepExit) or name in self._refused:
+                    raise self._attempt.stop()
+                if error is None:
+                    return (yield from self._save_result(name, result, decode, duration_ms))
+                self._raised[name] = error, duration_ms
+            raise (yield from self._fail(name, error)) from error
+        except GeneratorExit:  # the step is cancelled
+            self._raised.pop(name, None)
+            stored = self._attempt.stored or StoredSteps()
+            if name not in self._failed and (StepKind.RUN, name) not in stored.steps:
+                self._attempt.cancelled_steps.append(name)
+            raise
+
+    def _replay(self, step: Step, decode: results.Decode) -> StepPlan[Any]:
+        if step.error is None:
+            return self._decode_result(step.name, step.value, decode)
+        if step.error == values.CANCELLED:
+            yield _CANCELLED_PAUSE_S
+        raise values.step_failed(step.name, step.error)
+
+    def _call(self, name: str, call: partial[Any]) -> StepPlan[tuple[Any, Exception | StepExit | None]]:
+        with tracing.trace_step(self._attempt.claim.id, name) as record_error:
+            _current_step.set((self, name))
+            try:
+                result, error = yield call
+            finally:
+                _current_step.set(None)
+            if error is not None:
+                record_error(error)
+        return result, error
+
+    def _save_result(self, name: str, result: object, decode: results.Decode, duration_ms: int) -> StepPlan[Any]:
+        """Returns the result as later attempts will get it."""
+        encoded = results.encode_result(result)
+        try:
+            decoded = self._decode_result(name, encoded, decode)
+            if changed_type := results.find_changed_type(result, decoded):
+                self.changed_types[name] = changed_type
+        finally:  # the function has done its work, even if its result does not fit its type
+            if not (yield from self._attempt.save(SaveStep(name, encoded, duration_ms=duration_ms))):
+                limit = MAX_TOTAL_BYTES >> 20
+                encoded = results.placeholder(f"passes the limit of {limit} MiB for all results: return ids instead")
+                yield from self._attempt.save(SaveStep(name, encoded, duration_ms=duration_ms))
+                decoded = self._decode_result(name, encoded, decode)
+        return decoded
+
+    def _decode_result(self, name: str, value: bytes | None, decode: results.Decode) -> Any:
+        def refuse() -> NoReturn:
+            advice = "Its function has run: to run it again, retry the job with `from_step`"
+            raise self._attempt.exit(values.bad_step(name, BadStep(f"{problem}. {advice}")))
+
+        problem = results.read_placeholder(value)
+        return results.UnstoredResult(refuse) if problem else results.decode_stored(decode, value)
+
+    def _fail(self, name: str, error: Exception) -> StepPlan[StepFailed]:
+        """Returns the failure if it is final. The first step that has raised decides for all parallel ones."""
+        yield from self._parallel.wait_for_decision()
+        if name not in self._failed:
+            self._attempt.check_end()
+            yield from self._stop_if_sibling_failed()
+            with self._parallel.decide():
+                yield from self._parallel.wait_for_others()
+                yield from self._save_final_failures(error)
+        if name not in self._failed:
+            yield None  # the stored failures reach the task first
+            raise self._attempt.postpone()
+        self._parallel.mark_branch_failed()
+        return values.step_failed(name, self._failed[name])
+
+    def _save_final_failures(self, first: Exception) -> StepPlan[None]:
+        """Stores them as the newest steps, the first one last. If there is none, the attempt fails with `first`."""
+        raised, self._raised = self._raised, {}
+        finals = {
+            name: final for name in raised if (final := self._final_error(raised[name][0], self._attempt.failures))
+        }
+        if not finals or self._attempt.end is not None or self._attempt.is_cancelled:
+            raise self._attempt.exit(first) from first
+        for number, name in enumerate(reversed(finals)):
+            yield from self._attempt.save(
+                SaveStep(name, error=finals[name], duration_ms=raised[name][1], is_joint=number > 0)
+            )
+            self._failed[name] = finals[name]
+
+    def _stop_if_sibling_failed(self) -> StepPlan[None]:
+        """After a failure, steps in other branches wait for the next attempt.
+
+        So the failure stays the newest step if it kills the job, and an operator's retry removes it.
+        """
+        if self._parallel.is_deciding:
+            yield from self._parallel.wait_for_decision()
+            self._attempt.check_end()
+        if self._parallel.has_sibling_failed:
+            raise self._attempt.postpone()
+
+    def refuse_inside_step(self, problem: str) -> None:
+        """Ends the attempt if the caller is the function of a step."""
+        owner, name = _current_step.get() or (None, "")
+        if owner is self:
+            self._refused.add(name)
+            raise self._attempt.exit(values.bad_step(name, BadStep(problem)))

@@ -56,6 +56,17 @@ def test_reminders_approval_and_children_of_the_guide(guide, redis_url):
         assert collect.result(timeout=30) == "paid with pay-7"
 
 
+def test_trial_of_the_guide_sends_one_welcome_before_it_ends(guide, redis_url, capsys):
+    with redirect_to(redis_url), Client() as client, Worker([guide.start_trial, guide.send_welcome]) as worker:
+        trial = guide.start_trial.enqueue("ada")
+        worker.run_until_idle()
+        assert (client.job(trial).waits_for, capsys.readouterr().out.count("Welcome, ada")) == ("sleep", 1)
+
+        worker.run_until_idle(skip_delays=True)
+
+        assert (trial.result(timeout=30).tzinfo is not None, "Welcome" in capsys.readouterr().out) == (True, False)
+
+
 def test_tests_of_the_guide_pass(guide):
     guide.test_order_is_shipped()
     guide.test_invoice_is_paid_after_one_reminder()

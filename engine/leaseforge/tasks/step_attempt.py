@@ -1,4 +1,4 @@
-"""What all steps of one attempt share: the stored steps, and the reason why the attempt ends.
+"""The state that all steps of one attempt share: the stored steps, and the reason why the attempt ends.
 
 The logic is written as plans: generators that yield what must be done, and get the reply.
 

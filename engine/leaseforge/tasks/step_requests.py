@@ -1,4 +1,4 @@
-"""What the steps of an attempt ask of Redis, and the reply. An isolated task sends these to its worker as data."""
+"""The requests of steps to Redis, and their reply. An isolated task sends them to its worker as data."""
 
 from collections.abc import Callable
 

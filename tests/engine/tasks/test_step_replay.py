@@ -1,4 +1,4 @@
-"""What a task has acted on is the same in later attempts: cancelled steps, results and children. Without Redis."""
+"""Later attempts get the same outcomes of cancelled steps, results and children. Without Redis."""
 
 import asyncio
 import uuid

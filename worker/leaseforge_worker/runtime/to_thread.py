@@ -4,7 +4,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextvars import Context, ContextVar
+from contextvars import ContextVar, copy_context
 from typing import Any, TypeVar
 
 from leaseforge.tasks.django_connections import with_connections
@@ -28,17 +28,17 @@ class ToThreadPool(ThreadPoolExecutor):
         super().__init__(slots + spare_threads(slots), thread_name_prefix="to_thread")
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
-        """Runs the function in a thread, with new context variables: the thread's own would reach the next job."""
+        """Runs the function in a copy of the caller's context variables. The thread's own would reach the next job."""
         job, fn = running_job.get(), with_connections(fn)
         if job is None:
-            return super().submit(Context().run, fn, *args, **kwargs)
+            return super().submit(copy_context().run, fn, *args, **kwargs)
         thread_ids: list[int] = []
 
         def _call_function() -> T:
             thread_ids.append(threading.get_ident())
             return fn(*args, **kwargs)
 
-        future = super().submit(Context().run, _call_function)
+        future = super().submit(copy_context().run, _call_function)
         calls = job.thread_calls = {} if job.thread_calls is None else job.thread_calls
         calls[future] = thread_ids
         future.add_done_callback(calls.pop)

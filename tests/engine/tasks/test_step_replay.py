@@ -6,13 +6,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum, StrEnum
+from typing import Any, Literal
 from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
 
 from leaseforge import JobRef, JobState, PermanentFailure, StepFailed, StepTimeout, current_context
-from leaseforge.tasks import step_requests
+from leaseforge.tasks import step_requests, step_values
 from leaseforge.testing.memory_steps import MemorySteps
 from tests.engine.tasks.test_step_rules import double, gather, names, pay, run, slowly, task_group
 
@@ -318,6 +319,14 @@ def test_step_that_a_deploy_turns_into_a_child_does_not_run_again():
 
 
 # Signals
+
+
+@pytest.mark.parametrize(
+    ("annotation", "name"),
+    [(Any, ""), (dict[str, Order | None], "dict[str, Order | None]"), (Literal["order.paid"], "Literal['order.paid']")],
+)
+def test_wait_names_its_type_without_modules(annotation, name):
+    assert step_values.signal("paid", annotation, 1, None).wait.value_type == name
 
 
 @pytest.mark.parametrize(

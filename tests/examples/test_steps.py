@@ -56,6 +56,14 @@ def test_reminders_approval_and_children_of_the_guide(guide, redis_url):
         assert collect.result(timeout=30) == "paid with pay-7"
 
 
+def test_webhook_of_the_guide_finds_the_job_by_its_invoice(guide, redis_url):
+    with redirect_to(redis_url), Client() as client, Worker([guide.collect]):
+        guide.send_invoice(7)
+        guide.invoice_paid(7, "pay-7")
+
+        assert client.result(guide.collection_id(7), timeout=30) == "paid with pay-7"
+
+
 def test_trial_of_the_guide_sends_one_welcome_before_it_ends(guide, redis_url, capsys):
     with redirect_to(redis_url), Client() as client, Worker([guide.start_trial, guide.send_welcome]) as worker:
         trial = guide.start_trial.enqueue("ada")

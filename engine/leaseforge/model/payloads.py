@@ -5,6 +5,7 @@ msgspec does the work. Pydantic models are recognised by their methods, so Pydan
 
 import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
@@ -102,7 +103,19 @@ def _has_json_types_only(value: Any) -> bool:
     return True
 
 
-def drop_unset_fields(value: Any, body: bytes) -> bytes:
+def without_unset_fields(value: Any, whole: bytes, decode: Callable[[bytes], Any]) -> bytes:
+    """Leaves the unset fields of models out of `whole`, the JSON of `value`, if `decode` gives the same values."""
+    shorter = whole if _has_json_types_only(value) else _drop_unset_fields(value, whole)
+    if shorter != whole:
+        # The values differ where the annotation is not the model: Any, a dict or a base class.
+        with suppress(Exception):  # validators of the class can raise anything
+            received = encode_json(decode(shorter))
+            if received == whole or received == encode_json(decode(whole)):
+                return shorter
+    return whole
+
+
+def _drop_unset_fields(value: Any, body: bytes) -> bytes:
     """Returns `body`, the JSON of `value`, without the unset fields that its models fill in again when decoded."""
     data = _decode_exactly(body)
     has_dropped = False

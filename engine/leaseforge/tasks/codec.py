@@ -110,14 +110,7 @@ class Codec(ABC):
         self.prepare()
         if not self.has_models or isinstance(payload, ENCODED_TYPES):
             return whole
-        shorter = payloads.drop_unset_fields(payload, whole)
-        if shorter != whole:
-            # The values differ where the annotation is not the model: Any, a dict or a base class.
-            with suppress(BadPayload, TypeError, ValueError):
-                received = payloads.encode_json(self.decode(shorter))
-                if received == whole or received == payloads.encode_json(self.decode(whole)):
-                    return shorter
-        return whole
+        return payloads.without_unset_fields(payload, whole, self.decode)
 
     def result_decoder(self) -> Callable[[bytes], Any]:
         """Returns the decoder for the return annotation. If that is unusable, it warns and decodes plain JSON."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge.model.payloads import is_model
+from leaseforge.model.payloads import dump_model, is_model
 
 SIMPLE_TYPES: frozenset[type] = frozenset({str, int, float, bool, type(None)})
 
@@ -50,6 +50,8 @@ def describe_loss(sent: object, received: object) -> str | None:
             continue
         if isinstance(before, str) and isinstance(after, bytes | bytearray):
             return "text arrives as different bytes. Pass bytes, or annotate it as str"
+        if type(before) is type(after) and is_model(type(before)) and dump_model(before) != dump_model(after):
+            return f"{type(before).__name__} changes when it is validated again. Make its validators safe to run twice"
         if isinstance(before, list | tuple) and isinstance(after, list | tuple):
             pending += zip(before, after, strict=False)
         elif (old := _fields(before)) is not None and (new := _fields(after)) is not None:

@@ -101,7 +101,9 @@ class StepFunctions:
         """Returns the result as later attempts will get it."""
         encoded = results.encode_result(result)
         try:
+            encoded = results.without_unset_fields(result, encoded, decode)
             decoded = self._decode_result(name, encoded, decode)
+            results.warn_of_loss(name, result, decoded)
             if changed_type := results.find_changed_type(result, decoded):
                 self.changed_types[name] = changed_type
         finally:  # the function has done its work, even if its result does not fit its type

@@ -1,6 +1,7 @@
 """Converts the results of steps and the values of signals to and from JSON."""
 
 import inspect
+import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Mapping
 from dataclasses import replace
 from datetime import timedelta
@@ -16,6 +17,7 @@ from leaseforge.model.steps import MAX_VALUE_BYTES
 from leaseforge.model.text import truncate
 from leaseforge.tasks.definition import Task
 from leaseforge.tasks.enqueuer import JobHandle
+from leaseforge.tasks.round_trip import describe_loss
 from leaseforge.tasks.signatures import resolve_return_annotation
 from leaseforge.tasks.step_values import BadStep, StepExit
 
@@ -93,6 +95,17 @@ def _without_tasks(result: object) -> object:
     if type(result) is list and result and isinstance(result[0], JobRef):
         return [_without_tasks(item) for item in result]
     return replace(result, task=None) if isinstance(result, JobRef) else result
+
+
+def without_unset_fields(result: object, encoded: bytes, decode: Decode) -> bytes:
+    """Keeps the unset fields of Pydantic models unset, as in payloads."""
+    return encoded if read_placeholder(encoded) else payloads.without_unset_fields(result, encoded, decode)
+
+
+def warn_of_loss(name: str, result: object, decoded: object) -> None:
+    """Warns if the return annotation takes something from the result, as `enqueue` does for arguments."""
+    if not isinstance(decoded, UnstoredResult) and (loss := describe_loss(result, decoded)):
+        warnings.warn(f"in the result of step {name!r}, {loss}", stacklevel=1)
 
 
 def decode_stored(decode: Decode, value: bytes | None, *, empty: bytes = b"null") -> Any:

@@ -1,11 +1,11 @@
 """The result of a step follows the rules of payloads, and a refused type names its cure."""
 
 from dataclasses import dataclass
-from typing import Self
+from typing import Any, Self
 
 import msgspec
 import pytest
-from pydantic import BaseModel, RootModel
+from pydantic import BaseModel, RootModel, field_validator
 
 from leaseforge import Steps, task
 from leaseforge.testing import run_task
@@ -18,6 +18,19 @@ class ToolCall(BaseModel):
 
 class Answer(BaseModel):
     text: str
+
+
+class LongAnswer(Answer):
+    sources: list[str]
+
+
+class Price(BaseModel):
+    cents: int
+
+    @field_validator("cents")
+    @classmethod
+    def from_euros(cls, value):
+        return value * 100
 
 
 @dataclass
@@ -51,6 +64,38 @@ def run_step(value, annotation):
 
     function.__annotations__["return"] = annotation
     return run_task(workflow), seen
+
+
+def test_unset_fields_stay_unset_in_every_attempt():
+    _, seen = run_step([ToolCall(tool="a"), ToolCall(tool="b", limit=None)], list[ToolCall])
+
+    expected = [{"tool": "a"}, {"tool": "b", "limit": None}]
+    assert [[call.model_dump(exclude_unset=True) for call in calls] for calls in seen] == [expected] * 2
+
+
+def test_result_without_an_annotation_has_all_fields():
+    _, seen = run_step(ToolCall(tool="a"), Any)
+
+    assert seen == [{"tool": "a", "limit": None}] * 2
+
+
+@pytest.mark.parametrize(
+    ("value", "annotation", "warning"),
+    [
+        (Price(cents=5), Price, "Price changes when it is validated again"),
+        (LongAnswer(text="yes", sources=[]), Answer, "LongAnswer arrives as Answer"),
+    ],
+)
+def test_result_that_changes_causes_the_warning_of_a_payload(value, annotation, warning):
+    def work(argument): ...
+
+    work.__annotations__["argument"] = annotation
+
+    with pytest.warns(UserWarning, match=f"in `argument`, {warning}"):
+        task(work).job(value)
+    with pytest.warns(UserWarning, match=f"step 'make', {warning}"):
+        outcome, _ = run_step(value, annotation)
+    assert outcome.state == "completed"
 
 
 @pytest.mark.parametrize(

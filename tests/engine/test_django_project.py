@@ -15,6 +15,8 @@ from tests.support import eventually_sync
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.sentry import SENTRY_SETUP, sentry_events
 
+pytestmark = pytest.mark.slow
+
 DJANGO_TASKS = [f"shop.tasks.django_{kind}" for kind in ("def", "async", "isolated")]
 OWN_TASKS = [f"own_{kind}" for kind in ("def", "async", "to_thread", "isolated", "isolated_async")]
 ROOT_HANDLER = {

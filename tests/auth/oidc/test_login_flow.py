@@ -326,10 +326,11 @@ async def test_a_provider_that_is_down_is_told(serve: Serve, fake: FakeProvider)
     nobody = f"http://127.0.0.1:{free_port()}"
     fake.metadata["token_endpoint"] = f"{nobody}/token"
     login = await begin(await serve(fake, ADMIN_EMAILS="ada@example.com"), fake)
-    stranger = await (await serve(nobody, CLIENT_ID=CLIENT_ID)).browser()
 
     callback = {"state": login.asked["state"], "code": "x"}
     back = await login.browser.client.get("/api/auth/oidc/callback", params=callback, headers=HTML)
+    # Building a server blocks the event loop, so calls of the first one may time out from here on.
+    stranger = await (await serve(nobody, CLIENT_ID=CLIENT_ID)).browser()
     fresh = await stranger.client.get("/api/auth/oidc/login", headers=HTML)
 
     for page in (back, fresh):

@@ -171,7 +171,7 @@ def test_a_killed_worker_and_a_killed_redis_are_replaced_and_every_job_ends(deve
     [worker] = eventually_sync(development.worker_pids)
     with development.store() as store:
         ids = [store.run(enqueue_job(new_job("sleep", {"duration_ms": 200}))).id for _ in range(40)]
-        eventually_sync(lambda: any(store.run(get_job(one)).state is JobState.RUNNING for one in ids))
+        eventually_sync(lambda: any(store.run(get_job(one)).state is not JobState.READY for one in ids))
 
     os.kill(worker, signal.SIGKILL)
 

@@ -1,6 +1,6 @@
 """Stores the arguments of an ordinary function as one JSON object, by name."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from inspect import Parameter
 from types import GenericAlias
@@ -13,7 +13,7 @@ from leaseforge.model import payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
 from leaseforge.model.redaction import is_secret, redacted_text
-from leaseforge.tasks.codec import EMPTY_PAYLOADS, Codec, UnusableAnnotation, split_object
+from leaseforge.tasks.codec import EMPTY_PAYLOADS, UNCHECKED_ADVICE, Codec, UnusableAnnotation, split_object
 from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.middleware import Handler
 from leaseforge.tasks.round_trip import SIMPLE_TYPES, turns_bytes_into_text
@@ -53,7 +53,9 @@ class ArgumentsCodec(Codec):
 
     def bind(self, args: tuple[Any, ...], kwargs: Arguments) -> Arguments:
         """Returns the arguments of a call by name. Raises BadInput; `decode` finds missing and unknown ones."""
-        positional = self._without_supplied(len(args), kwargs) if self._suppliable else self._positional
+        positional = self._positional
+        if self._suppliable and (self._unchecked or 0 < len(args) < len(positional)):
+            positional = self._without_supplied(len(args), kwargs)
         arguments = dict(zip(positional, args, strict=False))
         count = len(positional)
         if len(args) > count:
@@ -92,24 +94,33 @@ class ArgumentsCodec(Codec):
         """Passes required arguments by position and the others by keyword, as most callers of a decorator do."""
         function, defaults, var_args, positional = self._function, self._defaults, self._var_args, self._positional
         usual = [name for name in positional if name not in defaults or name in self._no_keywords]
+        no_keywords = self._no_keywords | self._keywords_that_wrapper_lacks()
 
         def call(_ctx: object, arguments: Arguments) -> Any:
             kwargs = arguments.copy()
             more = kwargs.pop(var_args, ()) if var_args else ()
             names = positional if more else usual
-            if self._suppliable:
-                names = self._passed_by_position(names, kwargs, has_var_args=bool(more))
+            if self._suppliable and not kwargs.keys() >= set(names):
+                names = self._passed_by_position(names, kwargs, names if more else no_keywords)
             args = [kwargs.pop(name) if name in kwargs else defaults[name] for name in names]
             return function(*args, *more, **kwargs)
 
         return call
 
-    def _passed_by_position(self, names: list[str], arguments: Arguments, *, has_var_args: bool) -> list[str]:
+    def _passed_by_position(self, names: list[str], arguments: Arguments, no_keywords: Container[str]) -> list[str]:
         """After an argument that a decorator supplies, only keywords are sure to reach their parameters."""
         present = [name for name in names if name in arguments or name in self._defaults]
-        if has_var_args:
-            return present
-        return [name for index, name in enumerate(present) if name == names[index] or name in self._no_keywords]
+        return [name for index, name in enumerate(present) if name == names[index] or name in no_keywords]
+
+    def _keywords_that_wrapper_lacks(self) -> set[str]:
+        """A wrapper can take `*args` alone, or use other names than the function."""
+        try:
+            own = lenient_signature(self._function, follow_wrapped=False).parameters.values()
+        except (TypeError, ValueError):
+            return set()
+        if any(p.kind is p.VAR_KEYWORD for p in own):
+            return set()
+        return set(self._positional) - {p.name for p in own if p.kind in _BY_KEYWORD}
 
     def key_function(self, key: Callable[..., Any]) -> Callable[[Any], Any]:
         """The parameters of `key` name the arguments that it gets."""
@@ -207,13 +218,12 @@ class ArgumentsCodec(Codec):
                 annotation = Optional[annotation]  # noqa: UP045 - `|` does not work on every annotation
         return name, annotation, default if _is_shown_in_forms(name, default) else UNSET  # Python fills in the others
 
-    def _warn_unchecked(self, parameter: Parameter, problem: UnusableAnnotation) -> None:
+    def _advise_on_unchecked(self, parameter: Parameter) -> str | None:
         if self._is_resource(parameter.name):
-            return
+            return None
         if has_context_annotation(parameter):
-            self._warn(f"{problem}. For the job's context, remove `{parameter.name}` and call current_context()")
-        else:
-            super()._warn_unchecked(parameter, problem)
+            return f"For the job's context, remove `{parameter.name}` and call current_context()"
+        return UNCHECKED_ADVICE.format(parameter.name)
 
     def _with_other_fields(
         self, decode: Callable[[bytes], Arguments], parameter: Parameter

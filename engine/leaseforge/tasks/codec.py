@@ -21,6 +21,7 @@ from leaseforge.tasks.signatures import is_decorated, payload_parameter, read_si
 
 EMPTY_PAYLOADS = (b"null", b"")
 """The payload to store if a producer gives none."""
+UNCHECKED_ADVICE = "Until then, `{}` takes plain JSON values only"
 split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -117,7 +118,7 @@ class Codec(ABC):
         try:
             return payloads.result_decoder(self._resolve(self.signature.return_annotation, "its result"))
         except UnusableAnnotation as problem:
-            self._warn(f"{problem}. Until then, results are plain JSON values")
+            self._warn_at_definition(f"{problem}. Until then, results are plain JSON values")
             return payloads.decode_result
 
     def _resolve(self, annotation: Any, what: str) -> Any:
@@ -148,20 +149,24 @@ class Codec(ABC):
             return self._resolve_parameter(parameter)
         except UnusableAnnotation as problem:
             self._unchecked[parameter.name] = problem
-            self._warn_unchecked(parameter, problem)
+            if advice := self._advise_on_unchecked(parameter):
+                self._warn_at_definition(f"{problem}. {advice}")
             return Any
 
-    def _warn_unchecked(self, parameter: inspect.Parameter, problem: UnusableAnnotation) -> None:
-        self._warn(f"{problem}. Until then, `{parameter.name}` takes plain JSON values only")
+    def _advise_on_unchecked(self, parameter: inspect.Parameter) -> str | None:
+        """Returns the end of the warning about an unusable annotation, or None for no warning."""
+        return UNCHECKED_ADVICE.format(parameter.name)
 
-    def _warn(self, message: str) -> None:
-        warnings.warn(f"task '{self._name}': {message}", stacklevel=compat.caller_stacklevel())
+    def _warn_at_definition(self, message: str) -> None:
+        code = getattr(inspect.unwrap(self._function), "__code__", None)
+        file, line = (code.co_filename, code.co_firstlineno) if code else (self._name, 0)
+        warnings.warn_explicit(f"task '{self._name}': {message}", UserWarning, file, line, self._function.__module__)
 
     def _check_value(self, name: str, sent: object, received: object) -> None:
         """Raises BadInput if an unchecked parameter would get another value. Warns if a checked one loses data."""
         if name not in self._unchecked:
             if self._can_lose_data and (loss := describe_loss(sent, received)):
-                self._warn(f"in `{name}`, {loss}")
+                warnings.warn(f"task '{self._name}': in `{name}`, {loss}", stacklevel=compat.caller_stacklevel())
         elif kind := find_non_json_type(sent):
             reason = f"must be a plain JSON value, not {kind}: task '{self._name}' {self._unchecked[name]}"
             raise BadInput([FieldProblem(name, reason)])

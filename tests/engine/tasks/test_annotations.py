@@ -193,6 +193,10 @@ def first(function):
     return functools.wraps(function)(lambda *args, **kwargs: function(Session(), *args, **kwargs))
 
 
+def by_position(function):
+    return functools.wraps(function)(lambda *args: function(Session(), *args))
+
+
 def by_keyword(function):
     return functools.wraps(function)(lambda *args, **kwargs: function(*args, session=Session(), **kwargs))
 
@@ -215,6 +219,7 @@ def nothing(function):
         (first, "session, a", "a=7", ["a"]),
         (first, "session, a", "7", ["session"]),
         (first, "session, a, b: int", "7, 8", ["session", "b"]),
+        (by_position, "session: Session, a: int, b: int", "7, 8", ["a", "b"]),
         (by_keyword, "a, session", "7", ["a"]),
         (by_keyword, "a: int, session: Session, b: int", "7, b=8", ["a", "b"]),
         (by_keyword, "session, a", "a=7", ["a"]),

@@ -46,6 +46,13 @@ async def test_a_job_does_not_see_what_earlier_jobs_have_set(redis_url, store, s
     assert results == {b"[null,28]"}
 
 
+async def test_coroutines_start_with_the_precision_that_the_worker_has_set(running):
+    with decimal.localcontext(prec=50):
+        runner = running(in_coroutine)
+
+    assert [(await runner.settlement("in_coroutine")).result for _ in range(2)] == [b"[null,50]"] * 2
+
+
 @asynccontextmanager
 async def use_decimal():
     decimal.getcontext()

@@ -16,8 +16,13 @@ class AttemptVariables:
     """
 
     def __init__(self) -> None:
-        self._initial = copy_context()
-        self._decimal = next((value for value in self._initial.values() if isinstance(value, decimal.Context)), None)
+        self._initial = Context()
+        self._decimal: decimal.Context | None = None
+        for variable, value in copy_context().items():
+            if not isinstance(value, decimal.Context):
+                self._initial.run(variable.set, value)
+            elif not _is_default(value):  # `decimal` creates a default one itself, and only in jobs that need it
+                self._decimal = value
 
     def create(self, claim: Claim | None, is_async: bool = False) -> Context:
         """A coroutine starts with the worker's values. A `def` task starts with none, like any new thread."""
@@ -31,3 +36,9 @@ class AttemptVariables:
             tags = {} if claim is None else sentry.job_tags(claim.id, claim.type, claim.queue)
             variables.run(sentry.fork_scopes, self._initial, tags)
         return variables
+
+
+def _is_default(context: decimal.Context) -> bool:
+    settings = context.copy()
+    settings.clear_flags()
+    return repr(settings) == repr(decimal.Context())  # contexts have no `==`

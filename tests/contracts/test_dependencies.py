@@ -80,6 +80,7 @@ def find_private_uses(sources: dict[str, ast.Module]) -> set[str]:
     return {f"{file}: {name}" for file, module in sources.items() for name in private_uses(module, defined)}
 
 
+@pytest.mark.slow
 def test_no_private_part_of_a_dependency_is_used(sources: dict[str, ast.Module]) -> None:
     assert find_private_uses(sources) == ALLOWED
 

@@ -106,7 +106,7 @@ def show_filter(request: BulkRequest) -> dict[str, Any]:
     for term in query.terms:
         is_only = sum(each.name == term.name for each in query.terms) == 1
         bound = "since" if term.value.startswith(">=") else "until" if term.value.startswith("<") else None
-        if term.sign:
+        if term.sign or (term.name == "state" and query.has_substates):
             other.append(term)
         elif is_only and term.name in ("queue", "state", "group", "operation", "type", "tag", "error"):
             filter[term.name] = term.value

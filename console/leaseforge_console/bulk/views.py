@@ -80,7 +80,8 @@ def job_noun(request: BulkRequest) -> str:
 def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
     """Describes the selected jobs and their new value, as labels and texts."""
     query, change = request.query, request.change
-    shown = {"queue", "id", "group" if request.about else "id", "state" if len(request.states) == 1 else "id"}
+    is_state_named = len(request.states) == 1 and not query.has_substates
+    shown = {"queue", "id", "group" if request.about else "id", "state" if is_state_named else "id"}
     rows = {
         "Errors" if len(query.values("group")) > 1 else "Error": request.about,
         "Queue": ", ".join(query.values("queue")) or "All queues",

@@ -39,7 +39,7 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
         reader.count_jobs(query.without("state").narrow(state=JobState)),
     )
     total = found.total
-    if total is None and counts.by_state is not None:
+    if total is None and counts.by_state is not None and not query.has_substates:
         total = sum(counts.by_state.get(state, 0) for state in query.states)
     elif total is None and query.values("state"):
         total = (await reader.count_jobs(query)).total
@@ -95,7 +95,7 @@ def describe_search_error(error: BadInput | QueueNotFound) -> tuple[int, str]:
 
 def is_search(query: JobQuery) -> bool:
     """Returns whether the query may read thousands of jobs, which is too costly for live updates."""
-    return bool(query.without("queue", "state").terms)
+    return bool(query.job_conditions)
 
 
 routes = [list_jobs, suggestions.suggest_filters, history.show_history, export.export_jobs, *saved_views.routes]

@@ -11,7 +11,7 @@ from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState
-from leaseforge.model.query import WORD, JobQuery, Term, parse_query
+from leaseforge.model.query import SUBSTATES, WORD, JobQuery, Term, parse_query
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.errors import QueueNotPermitted
@@ -90,7 +90,7 @@ async def _read_vocabulary(ctx: RequestContext) -> tuple[dict[str, list[str]], l
     values = {
         "type": list((await ctx.store.run(count_jobs(JobQuery()))).by_type or ()),
         "queue": [queue.name for queue in (await ctx.snapshot()).queues],
-        "state": list(STATE_LABELS.values()),
+        "state": [*STATE_LABELS.values(), *SUBSTATES],
         "created": list(PERIODS),
         "finished": list(PERIODS),
     }

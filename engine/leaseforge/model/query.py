@@ -30,6 +30,8 @@ _MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "opera
 
 _STATE_LABELS = {"failed": "dead", "dlq": "dead", "waiting": "ready", "lease": "running", "leased": "running"}
 _DELAYED = ("scheduled", "retrying")
+SUBSTATES = {kind: {"state": "scheduled", "waits": kind} for kind in ("sleep", "signal", "approval", "children")}
+"""Further values of `state:`, each for a part of one state. A job's record must have these fields."""
 _NAME = r"[^\W\d][\w.-]{0,63}"
 _TERM = re.compile(rf'([-+]?)(?:({_NAME}):)?(?:"((?:[^"\\]|\\.)*)"|([^\s"]*))(?:\s+|\Z)', re.DOTALL)
 _TERM_START = re.compile(rf"([-+\u2010-\u2014\u2212]?)(?:({_NAME}):)?")
@@ -69,6 +71,17 @@ class Condition:
     name: str
     values: tuple[str, ...]
     is_negated: bool = False
+
+    @property
+    def has_substates(self) -> bool:
+        """True if it has a value such as `state:signal`."""
+        return self.name == "state" and not set(self.values) <= set(JobState)
+
+    def allows(self, value: str) -> bool:
+        """Returns whether a job with this value can meet the condition."""
+        if self.has_substates and not self.is_negated:
+            return value in map(_base_state, self.values)
+        return (value in self.values) != self.is_negated
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,8 +137,7 @@ class JobQuery:
 
     def allows(self, name: str, value: str) -> bool:
         """Returns whether a job with this queue, state or type can match."""
-        conditions = [condition for condition in self.conditions if condition.name == name]
-        return all((value in condition.values) != condition.is_negated for condition in conditions)
+        return all(condition.allows(value) for condition in self.conditions if condition.name == name)
 
     @property
     def conditions(self) -> tuple[Condition, ...]:
@@ -140,6 +152,16 @@ class JobQuery:
             else Condition("tag", tuple(f"{name}:{value}" for value in values), is_negated)
             for (name, is_negated, _), values in groups.items()
         )
+
+    @property
+    def job_conditions(self) -> tuple[Condition, ...]:
+        """The conditions that the queue and the state of a job do not decide."""
+        return tuple(each for each in self.conditions if each.name not in ("queue", "state") or each.has_substates)
+
+    @property
+    def has_substates(self) -> bool:
+        """True if it has a term such as `state:signal`, so that only some jobs of its `states` match."""
+        return any(condition.has_substates for condition in self.conditions)
 
     @property
     def states(self) -> tuple[JobState, ...]:
@@ -157,6 +179,17 @@ class JobQuery:
         return tuple(state for state in JobState if state in states)
 
 
+def state_fields(value: str) -> dict[str, str]:
+    """The fields of the record for a value of `state:`. A kind of wait can name its step: `signal:courier`."""
+    kind, _, step = value.partition(":")
+    fields = SUBSTATES.get(kind, {})
+    return fields | {"step": value} if step and "waits" in fields else SUBSTATES.get(value, {"state": value})
+
+
+def _base_state(value: str) -> str:
+    return state_fields(value)["state"]
+
+
 def _require(query: JobQuery, name: str, values: list[str]) -> JobQuery:
     if not values:
         raise BadInput([FieldProblem(name, "must have at least one value")])
@@ -170,7 +203,8 @@ def _require(query: JobQuery, name: str, values: list[str]) -> JobQuery:
     choices = {term for term in query.terms if term.name == name and not term.sign and not _is_required(term)}
     if not choices:
         return JobQuery((*query.terms, *added))
-    if name in _SINGLE_VALUED and (common := choices.intersection(added)):
+    common = {term for term in choices if term in added or (name == "state" and _base_state(term.value) in values)}
+    if name in _SINGLE_VALUED and common:
         return JobQuery(tuple(term for term in query.terms if term not in choices or term in common))
     if name not in _SINGLE_VALUED and len(added) > 1:
         raise BadInput([FieldProblem(name, "is already in the query: add one value at a time")])
@@ -260,6 +294,9 @@ def word_tags(word: str, declared: Iterable[str]) -> tuple[str, ...]:
 
 def _canonical(name: str, value: str) -> str:
     lower = value.lower()
+    if name == "state" and ":" in value:
+        kind, _, step = value.partition(":")
+        return f"{kind.lower()}:{step}"
     if name in ("state", "was"):
         return _STATE_LABELS.get(lower, lower)
     is_id = name in ("id", "batch", "family") and is_job_id(lower)
@@ -270,7 +307,7 @@ def _equivalents(name: str, value: str) -> tuple[str, ...]:
     """The stored values that a typed value matches. For tags, see `resolve_query`."""
     if name == "operation" and re.fullmatch("[0-9a-f-]{32,36}", value.lower()):
         return value, value.lower()
-    return unicode_forms(value) if name in ("type", "key", "creator", "error") else (value,)
+    return unicode_forms(value) if name in ("type", "key", "creator", "error", "state") else (value,)
 
 
 def _is_required(term: Term) -> bool:
@@ -287,7 +324,9 @@ def _term_problem(term: Term) -> str | None:
         return queue_name_problem(term.value)
     if not term.value or truncate(term.value, max_bytes) != term.value:
         return f"must be text of 1 to {max_bytes} bytes"
-    if term.name in ("state", "was") and term.value not in tuple(JobState):
+    if term.name == "state" and _base_state(term.value) not in tuple(JobState):
+        return f"must be one of {', '.join([*JobState, *_STATE_LABELS, *SUBSTATES])}"
+    if term.name == "was" and term.value not in tuple(JobState):
         return f"must be one of {', '.join([*JobState, *_STATE_LABELS])}"
     if term.name in RANGE_NAMES:
         try:

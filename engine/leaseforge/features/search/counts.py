@@ -30,7 +30,7 @@ class JobCounts:
 def count_jobs(query: JobQuery) -> Plan[JobCounts]:
     """Counts the matching jobs by state and type, as far as that is cheap. Raises QueueNotFound."""
     query = yield from resolve_query(query)
-    if not query.without("queue", "state", "type").terms and (counts := (yield from _read_counters(query))):
+    if not query.without("type").job_conditions and (counts := (yield from _read_counters(query))):
         return counts
     selection = yield from choose_sets(query)
     if selection.size <= limits.MAX_SEARCHED and (counts := (yield from _check_each_job(query, selection))):
@@ -82,7 +82,7 @@ def _add_up(query: JobQuery, rows: Iterable[tuple[bytes, bytes, int]]) -> JobCou
 
 def _compare_sets(query: JobQuery, selection: Selection) -> Plan[dict[JobState, int] | None]:
     """Counts by state without reading records. Needs one index for each condition, and small enough sets."""
-    states, conditions = query.states, query.without("queue", "state").conditions
+    states, conditions = query.states, query.job_conditions
     if selection.is_exact and len(states) == 1:
         return {states[0]: selection.size}
     if any(condition.name in ("id", WORD) or len(index_names(condition)) != 1 for condition in conditions):

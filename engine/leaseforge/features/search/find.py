@@ -97,7 +97,7 @@ def _known_total(query: JobQuery, selection: Selection) -> int | None:
     if selection.is_exact:
         return selection.size
     counts = [job_set.of_types for job_set in selection.sets]
-    conditions = query.without("queue", "state").conditions
+    conditions = query.job_conditions
     return sum(filter(None, counts)) if query.types and len(conditions) == 1 and None not in counts else None
 
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from leaseforge.model.query import WORD, Condition, JobQuery, word_tags
+from leaseforge.model.query import WORD, Condition, JobQuery, state_fields, word_tags
 from leaseforge.model.ranges import RANGE_NAMES, parse_range
 
 _RECORD_FIELDS = {
@@ -26,14 +26,15 @@ def pack_matcher(query: JobQuery, *, now_ms: int, declared: Sequence[str] = (), 
 
     A word matches the values of the `declared` search fields. `states` replaces the states of the query.
     """
-    conditions = [Condition("state", states or query.states)]
-    conditions += [condition for condition in query.conditions if condition.name not in ("queue", "state")]
+    conditions = [Condition("state", states or query.states), *query.job_conditions]
     fields = {"type", *(field for condition in conditions for field in _fields(condition))} - {"id", "state"}
     tests = [_translate(condition, now_ms, declared) for condition in conditions]
     return msgspec.msgpack.encode({"fields": sorted(fields), "conditions": tests})
 
 
 def _fields(condition: Condition) -> tuple[str, ...]:
+    if condition.has_substates:
+        return tuple(field for value in condition.values for field in state_fields(value))
     return _RECORD_FIELDS.get(condition.name, (condition.name,))
 
 
@@ -42,6 +43,8 @@ def _translate(condition: Condition, now_ms: int, declared: Sequence[str]) -> di
     values: object
     if name in RANGE_NAMES:
         test, values = "range", [parse_range(name, value, now_ms=now_ms) for value in condition.values]
+    elif condition.has_substates:
+        test, values = "fields", [state_fields(value) for value in condition.values]
     elif name == "error":
         # Lua changes the case of A to Z only, and so does `bytes.lower`.
         test, values = "error", [value.encode().lower().decode() for value in condition.values]

@@ -65,7 +65,7 @@ class Selection:
 
 def choose_sets(query: JobQuery, *, source: int | None = None) -> Plan[Selection]:
     """Chooses the smallest source, or `source` if it exists. Leaves out damaged queues. Raises QueueNotFound."""
-    conditions = [condition for condition in query.conditions if condition.name not in ("queue", "state")]
+    conditions = query.job_conditions
     declared = yield from read_declared_fields(query)
     indexed = [names for condition in conditions if (names := index_names(condition, declared))]
     sources = dict(enumerate([tuple(state.value for state in query.states), *indexed]))

@@ -77,6 +77,15 @@ local function error_text(job)
   return string.lower((job.error_kind and job.error_kind .. ': ' or '') .. message .. '\n' .. (job.reason or ''))
 end
 
+local function has_fields(job, fields)
+  for name, value in pairs(fields) do
+    if job[name] ~= value then
+      return false
+    end
+  end
+  return true
+end
+
 local function meets_condition(job, condition)
   local test, values = condition.test, condition.values
   if test == 'equal' then
@@ -85,6 +94,12 @@ local function meets_condition(job, condition)
     return lists_tag(job.tags, values) or lists_tag(job.search, values)
   elseif test == 'word' then
     return values[job.id] or lists_tag(job.tags, values) or lists_tag(job.search, values)
+  elseif test == 'fields' then
+    for _, fields in ipairs(values) do
+      if has_fields(job, fields) then
+        return true
+      end
+    end
   elseif test == 'error' then
     local message = error_text(job)
     for _, part in ipairs(values) do

@@ -75,7 +75,8 @@ def read_person(claims: Mapping[str, Any], settings: OidcSettings) -> Person:
     """Reads the user from verified claims. Raises SsoDenied without a verified e-mail address or a username."""
     email, name = (_text(claims.get(claim)).strip() for claim in ("email", "preferred_username"))
     groups = groups_at(claims, settings.groups_claim)
-    has_unknown_groups = not groups and claim_at(claims, f"_claim_names.{settings.groups_claim}") is not None
+    references = claims.get("_claim_names")
+    has_unknown_groups = not groups and isinstance(references, dict) and settings.groups_claim in references
     # Entra ID sends no address for accounts without a mailbox.
     if not email and 0 < len(name) <= 254 and name.isprintable():
         return Person(settings.issuer, claims["sub"], "", groups, name, has_unknown_groups)

@@ -4,6 +4,7 @@ import contextlib
 import faulthandler
 import os
 import socket
+import sys
 import threading
 from collections.abc import Callable
 
@@ -61,7 +62,9 @@ class ParentChannel:
             self._socket.sendall(b"\n")
         with self._lock:
             if not self.is_closed and not faulthandler.is_enabled():
-                faulthandler.enable(self._socket.fileno(), all_threads=False)
+                # The C stack of Python 3.14 would push the Python stack out of the report, which has a size limit.
+                options = {"c_stack": False} if sys.version_info >= (3, 14) else {}
+                faulthandler.enable(self._socket.fileno(), all_threads=False, **options)
                 self._sends_stack = True
         warning_listeners.append(self._send_line)
 

@@ -26,6 +26,8 @@ MISSING = {
 for module, names in MISSING.items():
     for name in names.split():
         vars(module).pop(name, None)
+if hasattr(os, "process_cpu_count"):  # on Linux it calls sched_getaffinity
+    os.process_cpu_count = os.cpu_count
 
 def hide_proc(event, arguments):
     if event == "open" and str(arguments[0]).startswith("/proc/"):

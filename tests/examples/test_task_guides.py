@@ -7,6 +7,7 @@ import httpx
 import pytest
 
 from leaseforge import Client, JobState, Worker
+from leaseforge.client import eager_mode
 from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
 from tests.support.docs import run_python, sources
@@ -66,6 +67,12 @@ def test_workers_guide(client, capsys):
     run_python("guides/workers.md")
 
     assert "5" in capsys.readouterr().out.splitlines()
+
+
+def test_eager_mode_in_the_testing_guide(monkeypatch):
+    monkeypatch.setattr(eager_mode, "mode", False)
+
+    run_python("guides/testing.md")["test_an_order_is_confirmed_at_once"]()
 
 
 def test_testing_guide(client, redis_url):

@@ -13,6 +13,7 @@ from types import FrameType
 
 import structlog
 
+from leaseforge.client import eager_mode
 from leaseforge.model.errors import LeaseforgeError, LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
@@ -40,6 +41,7 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
     this function does not return but ends the process. Raises AddressInUse, StoreUnsuitable, StoreUnavailable.
     """
     configure_logging(settings.log_level, format=settings.log_format, keep_existing=True)
+    eager_mode.ignore(in_process=True)
     run_id = new_run_id()
     recording = tracing.start_tracing(settings.tracing, "leaseforge-worker", instance=run_id)
     own = WorkerEventLoop(slots=settings.concurrency, prefers_uvloop=settings.uvloop)

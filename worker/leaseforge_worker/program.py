@@ -5,6 +5,7 @@ import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 
+from leaseforge.client import eager_mode
 from leaseforge.client.url import find_redis_url
 from leaseforge.core.queries.jobs import list_jobs
 from leaseforge.core.queries.queues import QueueInfo, get_queues, list_queues
@@ -67,6 +68,7 @@ class Worker(BaseWorker):
             stop_timeout_s=stop_timeout,
             metrics_address=metrics_address,
         )
+        eager_mode.ignore(in_process=False)
         super().__init__(settings, registry)
 
     def run_until_idle(self, *, timeout: Seconds = 30, skip_delays: bool = False) -> None:

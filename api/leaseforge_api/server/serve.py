@@ -12,6 +12,7 @@ import structlog
 import uvicorn
 from litestar import Litestar
 
+from leaseforge.client import eager_mode
 from leaseforge.model.errors import LeaseforgeError
 from leaseforge.model.sockets import format_address, open_listener
 from leaseforge.observability import log_events, tracing
@@ -101,6 +102,7 @@ async def run_server(
     on_start: Callable[[], None] = lambda: None,
 ) -> None:
     """Serves inside a running event loop. Calls `on_start` when the server listens."""
+    eager_mode.ignore(in_process=False)
     async with connect(settings.engine.redis_url, retry_s=STORE_RETRY_S) as store:
         await check_at_start(store, server_permissions())
         app = create_app(settings, store, recording=recording)

@@ -6,13 +6,15 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakSet
 
+from leaseforge.client import eager_mode
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
 from leaseforge.client.plans import check_timeout, enqueue_checked
 from leaseforge.client.sync_client import Client
+from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
@@ -96,19 +98,29 @@ def _current_clients() -> _Clients:
 
 def default_client() -> Client:
     """Returns the client that `task.enqueue` uses, for its other methods, such as `enqueue_many`. Do not close it."""
+    return eager_mode.find_client() or redis_client()
+
+
+def redis_client() -> Client:
+    """Returns the default client as it is without eager mode."""
     return _current_clients().sync
 
 
-def configure(*, url: str | None = None, timeout: Seconds = 5) -> None:
+def configure(*, url: str | None = None, timeout: Seconds = 5, eager: EagerMode | None = None) -> None:
     """Sets the Redis of the default client, and of each `Client` and `Worker` that is created without a URL.
 
     Without `url`, the environment decides again. `timeout` is that of `Client`. Call this when the program starts: it
     closes the connections of the default client. Raises BadInput.
+
+    With `eager=True`, `enqueue` runs each job in the caller and needs no Redis. With `eager="raise"` it also raises the
+    exception of a job that fails. Eager mode stays as it is until you pass `eager` again.
     """
     global _timeout
     check_timeout(timeout)
     if url is not None:
         parse_redis_url(url)
+    if eager is not None:
+        eager_mode.set_mode(eager)
     urls.configured_url, _timeout = url, timeout
     _close_clients()
 
@@ -144,9 +156,12 @@ class DefaultEnqueuer:
 
     def enqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""
-        client = _current_clients().sync
+        eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
+        client = eager or _current_clients().sync
         if deferral is not None and deferral.defer(partial(client.enqueue, job)):
             return JobRef(job.id, job.queue, True, job.task)
+        if eager is not None:
+            return eager.enqueue(job)
         try:
             return client.run(enqueue_checked(job))
         except StoreUnavailable as error:
@@ -155,10 +170,11 @@ class DefaultEnqueuer:
 
     async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
         """Stores a job."""
-        clients = _current_clients()
-        if deferral is not None and await deferral.adefer(partial(clients.sync.enqueue, job)):
+        if deferral is not None and await deferral.adefer(partial(default_client().enqueue, job)):
             return JobRef(job.id, job.queue, True, job.task)
-        client = await clients.of_running_loop()
+        if eager_mode.mode is not False and (eager := eager_mode.find_client()):
+            return cast("JobRef[Result]", await eager.aenqueue(job))
+        client = await _current_clients().of_running_loop()
         try:
             return await client.enqueue(job)
         except StoreUnavailable as error:
@@ -167,9 +183,11 @@ class DefaultEnqueuer:
 
     def result(self, job: JobRef[Result], timeout: Seconds | None) -> Result:
         """Waits for a job's result."""
-        return _current_clients().sync.result(job, timeout=timeout)
+        return default_client().result(job, timeout=timeout)
 
     async def aresult(self, job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
         """Waits for a job's result."""
+        if eager_mode.find_client():
+            return self.result(job, timeout)
         client = await _current_clients().of_running_loop()
         return await client.result(job, timeout=timeout)

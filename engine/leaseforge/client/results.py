@@ -67,7 +67,11 @@ def wait_for_result(job: JobOrId, task: AnyTask | None, timeout: Seconds | None)
         raise BadInput([FieldProblem("task", "must be a function with @task; pass a timeout as timeout=...")])
     if task is None and isinstance(job, JobRef):
         task = job.task
-    ended = yield from wait_for_end(job, timeout)
+    return read_result((yield from wait_for_end(job, timeout)), task)
+
+
+def read_result(ended: Job, task: AnyTask | None) -> Any:
+    """Returns the decoded result of an ended job. Raises JobFailed."""
     if task is not None and task.name != ended.type:
         raise BadInput([FieldProblem("task", f"job {ended.id} belongs to the task {ended.type}, not {task.name}")])
     if ended.state is not JobState.COMPLETED:

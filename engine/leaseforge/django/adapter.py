@@ -82,7 +82,7 @@ class Adapter:
 
     @cached_property
     def task_for_tests(self) -> AnyTask:
-        """The same task for `run_task`, which has no job in Redis and may use another backend."""
+        """The same task for `run_task` and eager mode, which have no job in Redis and may use another backend."""
         return self._create_task(self._result_in_test)
 
     def create_job(self, variant: DjangoTask, payload: Payload, backend_options: dict[str, Any]) -> NewJob[Any]:

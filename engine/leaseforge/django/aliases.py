@@ -12,7 +12,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
-from leaseforge.client import Client, default, url
+from leaseforge.client import Client, default, eager_mode, url
 
 
 def _has_usable_django_tasks() -> bool:
@@ -26,7 +26,7 @@ def _has_usable_django_tasks() -> bool:
 
 HAS_TASKS_FRAMEWORK = django.VERSION >= (6, 0) or _has_usable_django_tasks()
 JOB_OPTIONS = ("max_attempts", "timeout", "retry_delay", "max_retry_delay", "keep_result")
-_OPTIONS = ("url", *JOB_OPTIONS, "on_commit")
+_OPTIONS = ("url", *JOB_OPTIONS, "on_commit", "eager")
 _BACKEND = "leaseforge.django.Backend"
 
 
@@ -37,6 +37,8 @@ def check_options(alias: str, options: dict[str, Any]) -> None:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] has no option {name!r}. Use {', '.join(_OPTIONS)}.")
     if not isinstance(options.get("on_commit", False), bool):
         raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'on_commit' must be True or False.")
+    if not isinstance(eager := options.get("eager", False), bool) and eager != "raise":
+        raise ImproperlyConfigured(f"TASKS[{alias!r}]: the option 'eager' must be True, False or 'raise'.")
 
 
 def default_options() -> dict[str, Any]:
@@ -56,9 +58,10 @@ def declared_queues() -> list[str]:
 
 
 def client_for(options: dict[str, Any]) -> Client:
-    """Returns the client for the OPTIONS of an alias: the default client, unless they name another Redis."""
+    """Returns the client for the OPTIONS of an alias: the default client, unless they set `url` or `eager`."""
+    eager: Client | None = eager_mode.find_client(options.get("eager"))
     own_url = options.get("url") or None
-    return default.default_client() if own_url in (None, url.configured_url) else _shared_client(own_url)
+    return eager or (default.redis_client() if own_url in (None, url.configured_url) else _shared_client(own_url))
 
 
 @cache

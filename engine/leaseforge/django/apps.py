@@ -8,16 +8,18 @@ from django.apps import AppConfig
 from django.core.signals import setting_changed
 from django.db import connection, transaction
 
-from leaseforge.client import default
+from leaseforge.client import default, eager_mode
 from leaseforge.django.aliases import default_options
+from leaseforge.model.config import EagerMode
 
 
 class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types
-    """Applies the options `url` and `on_commit`, also after `override_settings`."""
+    """Applies the options `url`, `on_commit` and `eager`, also after `override_settings`."""
 
     name = "leaseforge.django"
     label = "leaseforge"
     _url: str | None = None
+    _eager: EagerMode | None = None
 
     def ready(self) -> None:
         """Applies the settings."""
@@ -31,6 +33,9 @@ class LeaseforgeConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         if (url := options.get("url") or None) != self._url:  # without one, the program's own `configure` stays
             default.configure(url=url)
             self._url = url
+        if (eager := options.get("eager")) != self._eager:
+            eager_mode.set_mode(eager)
+            self._eager = eager
         default.deferral = OnCommit() if options.get("on_commit") else None
 
 

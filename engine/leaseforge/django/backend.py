@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from django.utils.module_loading import autodiscover_modules
 
-from leaseforge.client import Client
+from leaseforge.client import Client, eager_mode
 from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_checked_jobs
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.aliases import check_options, client_for
@@ -58,7 +58,8 @@ class Backend(BaseTaskBackend):
         payload = Payload(normalize_json(args), normalize_json(kwargs), self.alias)
         job = adapt(task).create_job(task, payload, self.options)
         result = new_result(task, job.id, payload)
-        store = partial(self._store, job, result)
+        eager = eager_mode.find_client(self.options.get("eager"))
+        store = partial(self._store, job, result) if eager is None else partial(self._run_eagerly, eager, job, result)
         if not (self.options.get("on_commit") and OnCommit().defer(store)):
             store()
         return result
@@ -71,6 +72,12 @@ class Backend(BaseTaskBackend):
         object.__setattr__(result, "id", job_id)
         object.__setattr__(result, "enqueued_at", to_django_time(created_at))
         signals.task_enqueued.send(type(self), task_result=result)
+
+    def _run_eagerly(self, client: Client, job: NewJob[Any], result: JobResult) -> None:
+        object.__setattr__(result, "enqueued_at", to_django_time(datetime.now(UTC)))
+        signals.task_enqueued.send(type(self), task_result=result)
+        client.enqueue(replace(job, task=adapt(result.task).task_for_tests))
+        result.update(to_result(client.job(job.id), result.task, Payload(result.args, result.kwargs, self.alias)))
 
     def get_result(self, result_id: str) -> JobResult:
         """Reads a job. Raises TaskResultDoesNotExist if it is unknown, has expired or is not a Django task."""

@@ -58,7 +58,10 @@ class JobResult(BaseResult):
 
     def refresh(self) -> None:
         """Reads the job again."""
-        current = self.task.get_backend().get_result(self.id)
+        self.update(self.task.get_backend().get_result(self.id))
+
+    def update(self, current: BaseResult) -> None:
+        """Takes all values of a newer result."""
         for field in fields(self):
             object.__setattr__(self, field.name, getattr(current, field.name))
 

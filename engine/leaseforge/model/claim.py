@@ -40,3 +40,4 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
     """The time from the claim until the attempt may no longer start."""
     is_child: bool = False
     has_steps: bool = False
+    is_eager: bool = False

@@ -13,7 +13,7 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 from leaseforge.compat import read_variable
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
@@ -23,6 +23,7 @@ from leaseforge.model.times import parse_duration
 from leaseforge.model.typed_text import decode_text, unquote
 
 S = TypeVar("S")
+EagerMode = bool | Literal["raise"]
 MAX_FILE_BYTES = 1024 * 1024
 _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"0", "false", "no", "off"})
@@ -194,3 +195,19 @@ class EngineSettings:
     """Settings of the connection to Redis."""
 
     redis_url: str = redis_url_setting()
+
+
+def _eager_mode(text: str) -> EagerMode:
+    try:
+        return "raise" if text.strip().lower() == "raise" else boolean(text)
+    except ValueError:
+        raise ValueError("must be true, false or raise") from None
+
+
+@dataclass(frozen=True, slots=True)
+class EagerSettings:
+    """The setting of eager mode, for programs that enqueue."""
+
+    eager: EagerMode = setting(  # noqa: RUF009 -- the value is immutable
+        "LEASEFORGE_EAGER", default=False, parse=_eager_mode, help="run each job in the program that enqueues it"
+    )

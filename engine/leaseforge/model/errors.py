@@ -24,6 +24,7 @@ LeaseforgeError
 ├── TooManyQueues
 ├── TooManyFollowUps      an attempt enqueued too many follow-up jobs
 ├── AttemptEnded          a follow-up job was enqueued after the attempt ended
+├── EagerError            a job cannot run to its end in eager mode
 ├── JournalUnavailable    Postgres cannot be reached, or its tables do not fit
 ├── LifespanFailed        the lifespan of the worker's App raised an exception
 ├── WorkerStuck           tasks that do not stop hold all slots of the worker
@@ -245,6 +246,10 @@ class TooManyFollowUps(LeaseforgeError):
 
 class AttemptEnded(LeaseforgeError):
     """The attempt has ended, so that its threads and coroutines can no longer enqueue follow-up jobs."""
+
+
+class EagerError(LeaseforgeError):
+    """A job cannot run to its end in eager mode. The message names the task and the reason."""
 
 
 class JournalUnavailable(LeaseforgeError):

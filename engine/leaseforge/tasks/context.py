@@ -194,6 +194,11 @@ class Context(Generic[State]):
         return self._run.is_last_attempt
 
     @property
+    def is_eager(self) -> bool:
+        """True if the job runs in the program that enqueued it: in eager mode."""
+        return self._claimed.is_eager
+
+    @property
     def fence(self) -> int:
         """The fencing number. It increases with every claim of the queue.
 
@@ -314,8 +319,9 @@ def as_follow_up(job: NewJob, claimed: Claim) -> NewJob:
     if traceparent is None:
         traceparent, tracestate = tracing.current_span() or (claimed.traceparent, claimed.tracestate)
     job = replace(job, parent=Parent(claimed.id, claimed.queue, claimed.type), root=claimed.root or claimed.id)
-    # Without the task, because a child process sends its jobs to the worker as data.
-    return replace(job, traceparent=traceparent, tracestate=tracestate or None, task=None)
+    # Without the task, because a child process sends its jobs to the worker as data. Eager mode runs it.
+    task = job.task if claimed.is_eager else None
+    return replace(job, traceparent=traceparent, tracestate=tracestate or None, task=task)
 
 
 def _to_datetime(ms: int) -> datetime:

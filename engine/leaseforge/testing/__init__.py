@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 from leaseforge import compat
 from leaseforge.model.jobs import to_ms
+from leaseforge.testing.eager import EagerClient
 from leaseforge.testing.task_runner import TaskNotCompleted, TaskResult, run_task, run_task_async
 
-__all__ = ["TaskNotCompleted", "TaskResult", "run_task", "run_task_async"]
+__all__ = ["EagerClient", "TaskNotCompleted", "TaskResult", "run_task", "run_task_async"]
 
 if not TYPE_CHECKING:
     __getattr__ = partial(compat.find_old_name, __name__)

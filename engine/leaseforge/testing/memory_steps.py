@@ -1,4 +1,4 @@
-"""The steps of one job in memory, for `run_task`."""
+"""The steps of one job in memory, for `run_task` and eager mode."""
 
 import warnings
 from collections.abc import Container, Mapping
@@ -79,6 +79,11 @@ class MemorySteps:
         else:
             raise _misfit(name, "a value or StepTimeout")
         return True
+
+    def add_children(self, suspension: Suspension, results: list[object]) -> None:
+        """Ends a wait for children that have run. Each result is encoded already, or an error."""
+        outcome = results[0] if suspension.is_call else results
+        self._add(StepKind.CHILDREN, suspension.wait.name, None, _children(suspension, outcome))
 
     def warn_of_misspelled_names(self, unused_steps: Container[int]) -> None:
         """Warns if a function ran although an unused outcome has a similar name. Others may be for another branch."""

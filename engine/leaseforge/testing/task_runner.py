@@ -125,7 +125,7 @@ async def run_task_async(
     async with share_async_connections():  # around the registry, whose handlers keep the connections
         registry = Registry([job.task.copy(isolation=None)], app=App(middleware=[recorder, *middleware]))
         while True:
-            claim = _claim(replace(job, batch=batch), attempt, failures, fence, members)
+            claim = build_claim(replace(job, batch=batch), attempt, failures, fence, members)
             claim = msgspec.structs.replace(claim, has_steps=bool(memory.steps))
             claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
             if cancelled:
@@ -189,14 +189,19 @@ def _with_signature_of(
 @_with_signature_of(run_task_async)
 def run_task(*args: Any, **fields: Any) -> TaskResult:
     """Runs `run_task_async` in a new event loop. Raises RuntimeError if an event loop is already running."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        pass  # running the task here would chain its errors to this one
-    else:
+    if has_running_loop():
         raise RuntimeError("an event loop is already running: use `await run_task_async(...)`")
     with closing(WorkerEventLoop()) as event_loop, share_connections():
         return event_loop.run(run_task_async(*args, **fields))
+
+
+def has_running_loop() -> bool:
+    """Returns whether this thread runs an event loop."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 class _Recorder(Middleware):
@@ -244,7 +249,8 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
         attempts.close()
 
 
-def _claim(job: NewJob, attempt: int, failures: int, fence: int, members: Members | None) -> Claim:
+def build_claim(job: NewJob, attempt: int, failures: int, fence: int, members: Members | None) -> Claim:
+    """Returns the job as a worker would have claimed it now."""
     now_ms = int(time.time() * 1000)
     return Claim(
         id=job.id,
@@ -277,7 +283,7 @@ def _task_result(
     if settlement is None:
         raise AssertionError("an attempt without other workers always has a settlement")
     report = progress.next_update()
-    state, reason = _next_state(settlement, claimed_job.claim.failures + 1)
+    state, reason = next_state(settlement, claimed_job.claim.failures + 1)
     failed = settlement.outcome is Outcome.FAIL
     return TaskResult(
         state=state,
@@ -296,7 +302,7 @@ def _task_result(
     )
 
 
-def _next_state(settlement: Settlement, failures: int) -> tuple[JobState, str | None]:
+def next_state(settlement: Settlement, failures: int) -> tuple[JobState, str | None]:
     """Returns the job's state and the reason if it is dead. In production, settle.lua decides this."""
     match settlement.outcome:
         case Outcome.COMPLETE:

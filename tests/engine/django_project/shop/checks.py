@@ -79,3 +79,44 @@ class OnCommit(TransactionTestCase):
 
         with override_settings(TASKS=without), transaction.atomic():
             assert count_stored(enqueue_in_every_way()) == 4
+
+
+def eager(mode=True, **options):
+    backend = {"BACKEND": "leaseforge.django.Backend", "OPTIONS": {"eager": mode, **options}}
+    return override_settings(TASKS={"default": backend})
+
+
+@eager()
+class Eager(TestCase):
+    def test_task_sees_the_rows_of_the_test(self):
+        Group.objects.create(name="staff")
+
+        for task in (tasks.count_groups, tasks.count_groups_async):
+            assert task.enqueue().result() == 1
+        assert Group.objects.count() == 1
+
+    async def test_the_same_in_an_async_test(self):
+        await Group.objects.acreate(name="staff")
+
+        for task in (tasks.count_groups, tasks.count_groups_async):
+            assert (await task.aenqueue()).result() == 1
+
+    def test_result_of_a_django_task_is_finished(self):
+        done = tasks.django_def.enqueue()
+        with self.assertLogs(level="ERROR"):
+            failed = tasks.fail_here.enqueue()
+
+        assert (done.return_value, tasks.django_def.get_result(done.id).return_value) == (1, 1)
+        assert (failed.status, [error.exception_class for error in failed.errors]) == ("FAILED", [LookupError] * 2)
+
+    @eager("raise", on_commit=True)
+    def test_job_runs_at_the_commit(self):
+        with self.captureOnCommitCallbacks() as callbacks:
+            job = tasks.count_groups.enqueue()
+            tasks.fail_here.enqueue()
+            Group.objects.create(name="staff")
+
+        callbacks[0]()
+        assert job.result() == 1
+        with self.assertRaisesMessage(LookupError, "here"):
+            callbacks[1]()

@@ -1,0 +1,55 @@
+"""Decides whether the default client runs jobs in the caller. `leaseforge.testing.eager` runs them."""
+
+import os
+from functools import cache
+from pkgutil import resolve_name
+from typing import Any
+
+import structlog
+
+from leaseforge.client import url as urls
+from leaseforge.model.config import EagerMode, EagerSettings, read_settings
+from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.observability import log_events
+from leaseforge.tasks.current import running_attempt
+
+mode: EagerMode | None = None
+"""None until the environment has been read."""
+
+
+def set_mode(value: EagerMode | None) -> None:
+    """With None, the environment decides again. Raises BadInput."""
+    global mode
+    if not isinstance(value, bool | None) and value != "raise":
+        raise BadInput([FieldProblem("eager", f'must be True, False or "raise", not {value!r}')])
+    mode = value
+
+
+def current_mode() -> EagerMode:
+    """Raises SettingsError if the variable is invalid."""
+    global mode
+    if mode is None:
+        mode = read_settings(EagerSettings, os.environ).eager
+    return mode
+
+
+def find_client(own_mode: EagerMode | None = None) -> Any:
+    """Returns an `EagerClient`, or None if jobs go to Redis, as they do in a worker's jobs and with the fixtures."""
+    chosen = current_mode() if own_mode is None else own_mode
+    if not chosen or urls.test_url or running_attempt.get((None, None))[1]:
+        return None
+    return _client(raises=chosen == "raise")
+
+
+@cache
+def _client(*, raises: bool) -> Any:
+    """Loaded by name, because it needs code of the worker, which other programs do not import."""
+    return resolve_name("leaseforge.testing:EagerClient")(raises=raises)
+
+
+def ignore(*, in_process: bool) -> None:
+    """Warns if eager mode is on. With `in_process`, also turns it off for code outside jobs, such as a lifespan."""
+    if current_mode() and not urls.test_url:
+        structlog.get_logger().warning(log_events.EAGER_IGNORED)
+    if in_process:
+        set_mode(False)

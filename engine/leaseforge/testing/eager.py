@@ -1,0 +1,124 @@
+"""Eager mode: a client that runs each job in the caller and keeps its outcome in memory."""
+
+import asyncio
+import threading
+from collections.abc import Coroutine, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from contextvars import copy_context
+from functools import cached_property
+from typing import Any, TypeVar, Unpack
+
+from leaseforge.client import Client, plans, results
+from leaseforge.model.errors import JobFailed, JobNotFound
+from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
+from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
+from leaseforge.store.sync_store import SyncStore
+from leaseforge.tasks.definition import AnyTask, build_job
+from leaseforge.tasks.django_connections import share_async_connections, share_connections
+from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob
+from leaseforge.testing.task_runner import has_running_loop
+
+Out = TypeVar("Out")
+
+MAX_KEPT_JOBS = 10_000
+
+_ended: dict[str, tuple[Job, BaseException | None]] = {}
+"""The newest jobs of all eager clients, each with the exception of its last attempt."""
+_lock = threading.Lock()
+
+
+class EagerClient(Client):
+    """Runs each job in the caller, with its retries, children and follow-ups. The default client in eager mode.
+
+    `enqueue`, `enqueue_many`, `result`, `wait`, `job` and `cancel` need no Redis. They know the last 10,000 jobs of
+    this process. All other methods use Redis.
+
+    With `raises`, `enqueue` raises the exception of a dead job. Jobs that a task enqueues do not fail that task: the
+    outermost `enqueue` raises their exception.
+    """
+
+    def __init__(self, *, raises: bool = False) -> None:
+        self._raises = raises
+
+    @cached_property
+    def store(self) -> SyncStore:  # type: ignore[override]
+        """Created at first use, so that eager mode needs no settings for Redis."""
+        return Client().store
+
+    def enqueue(self, task: Any = None, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobRef[Any]:
+        """Runs a job to its end. Raises BadInput or EagerError."""
+        job = EagerJob(build_job(task, payload, options), _keep)
+        for attempt in job.attempts():
+            if attempt.task.is_async or has_running_loop():
+                _run_in_new_loop(_run_async(attempt))
+            else:
+                with share_connections():
+                    copy_context().run(attempt.call)
+        return job.finish(raises=self._raises)
+
+    async def aenqueue(self, new_job: NewJob[Out], /) -> JobRef[Out]:
+        """`enqueue` for asyncio. An `async def` task runs on this event loop, a `def` task in a thread."""
+        job = EagerJob(new_job, _keep)
+        for attempt in job.attempts():
+            await asyncio.create_task(_run_async(attempt))  # a task has its own context variables
+        return job.finish(raises=self._raises)
+
+    def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
+        """Runs the jobs one after the other."""
+        return [self.enqueue(job) for job in list(jobs)]
+
+    def job(self, job: JobOrId, /) -> Job:
+        """Returns an ended job."""
+        return _find(job)[0]
+
+    def wait(self, job: JobOrId, /, *, timeout: Seconds | None = None) -> Job:
+        """Returns an ended job."""
+        return self.job(job)
+
+    def result(self, job: JobOrId, task: AnyTask | None = None, /, *, timeout: Seconds | None = None) -> Any:
+        """Returns the result of a job. Raises JobFailed, with the task's exception as its `__cause__`."""
+        ended, exception = _find(job)
+        if ended.state is not JobState.COMPLETED:
+            raise JobFailed(ended) from exception
+        return results.read_result(ended, task or getattr(job, "task", None))
+
+    def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
+        """Returns False, because the job has ended."""
+        _find(job)
+        return False
+
+
+def _keep(job: Job, exception: BaseException | None) -> None:
+    with _lock:
+        _ended.pop(job.id, None)
+        _ended[job.id] = job, exception
+        if len(_ended) > MAX_KEPT_JOBS:
+            del _ended[next(iter(_ended))]
+
+
+def _find(job: JobOrId) -> tuple[Job, BaseException | None]:
+    job_id, _ = plans.id_and_queue(job)
+    if (found := _ended.get(job_id)) is None:
+        raise JobNotFound(job_id)
+    return found
+
+
+async def _run_async(attempt: EagerAttempt) -> None:
+    async with share_async_connections():
+        await (attempt.acall() if attempt.task.is_async else asyncio.to_thread(attempt.call))
+
+
+def _run_in_new_loop(main: Coroutine[Any, Any, None]) -> None:
+    """A thread can run only one event loop, so a caller inside a loop waits for another thread."""
+
+    def run() -> None:
+        with closing(main), asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+            runner.run(main)
+
+    if has_running_loop():
+        with ThreadPoolExecutor(1, thread_name_prefix="eager") as thread:
+            thread.submit(copy_context().run, run).result()
+    else:
+        with share_connections():
+            run()

@@ -1,0 +1,251 @@
+"""The attempts of a job in eager mode. The worker's rules decide how each one ends, and nothing waits."""
+
+import logging
+import math
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from leaseforge.core.transitions.worker import Outcome, Settlement
+from leaseforge.model.claim import Claim
+from leaseforge.model.errors import EagerError, JobFailed
+from leaseforge.model.jobs import Attempt, Job, JobError, JobRef, JobState, NewJob
+from leaseforge.model.retry_policy import RetryPolicy
+from leaseforge.model.steps import StepError
+from leaseforge.tasks.context import Context, Interrupted
+from leaseforge.tasks.current import running_attempt
+from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.errors import BadPayload
+from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_requests import Deliver, SaveStep, StepRequest
+from leaseforge.tasks.step_runner import StepRunner
+from leaseforge.tasks.step_values import StepExit, Suspension
+from leaseforge.testing.memory_steps import MemorySteps
+from leaseforge.testing.task_runner import build_claim, next_state
+from leaseforge_worker.jobs import outcomes
+from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.jobs.steps import create_step_runner, end_with_steps
+
+MAX_ATTEMPTS = 100
+"""Of one job, without those that end at a wait."""
+MAX_NESTED_JOBS = 20
+
+_running_job: ContextVar["EagerJob | None"] = ContextVar("running_eager_job", default=None)
+
+
+class EagerJob:
+    """A job with its children and follow-ups. `keep` gets each of them when it has ended. Raises EagerError."""
+
+    def __init__(
+        self, job: NewJob, keep: Callable[[Job, BaseException | None], None], parent: "EagerJob | None" = None
+    ) -> None:
+        self._job = job
+        self._keep = keep
+        parent = parent or _running_job.get()
+        self._outermost: EagerJob = parent._outermost if parent else self
+        self._depth: int = parent._depth + 1 if parent else 1
+        self._history: list[Attempt] = []
+        self._dead_jobs: list[tuple[Job, BaseException | None]] = []
+        self._refusal: EagerError | None = None
+        self.memory = MemorySteps({})
+        if self._depth > MAX_NESTED_JOBS:
+            raise self._refuse(f"is nested in {MAX_NESTED_JOBS} other jobs")
+        self.task: AnyTask = job.task or self._find_task()
+        self.policy = RetryPolicy().with_options(self.task.options).with_options(job.options)
+
+    def attempts(self, *, is_child: bool = False) -> Iterator["EagerAttempt"]:
+        """Yields each attempt of the job, its children and its follow-ups. The caller runs it."""
+        number = failures = 0
+        while len(self._history) < MAX_ATTEMPTS:
+            number += 1
+            claim = build_claim(self._job, number, failures, number, None)
+            claim = msgspec.structs.replace(claim, has_steps=bool(self.memory.steps), is_eager=True)
+            attempt = EagerAttempt(self, claim)
+            yield attempt
+            if self._outermost._refusal:  # a task may have caught it
+                raise self._outermost._refusal
+            settlement, claimed = attempt.settle(), attempt.claimed
+            if isinstance(claimed.end, Suspension):
+                yield from self._end_wait(claimed.end)
+                failures = 0
+                continue
+            failures = claimed.claim.failures + (settlement.outcome is Outcome.FAIL)
+            state, reason = next_state(settlement, failures)
+            if state is not JobState.COMPLETED:
+                self._history.append(_describe_attempt(claimed.claim, settlement))
+            if state is JobState.RETRYING:
+                continue
+            self.ended = _describe_job(self._job, claimed.claim, settlement, state, reason, failures, self._history)
+            self._keep(self.ended, attempt.exception)
+            if state is JobState.DEAD and not is_child:  # the parent of a child decides whether that is a failure
+                self._outermost._dead_jobs.append((self.ended, attempt.exception))
+            for follow_up in settlement.follow_ups:
+                yield from EagerJob(follow_up, self._keep, self).attempts()
+            return
+        raise self._refuse(f"has not ended after {MAX_ATTEMPTS} attempts") from attempt.exception
+
+    def finish(self, *, raises: bool) -> JobRef[Any]:
+        """Returns the reference to the job. The outermost job also logs all dead jobs, or raises for the first one."""
+        for job, exception in self._dead_jobs:
+            if raises:
+                raise exception or JobFailed(job)
+            logging.getLogger("leaseforge").error("%s", JobFailed(job), exc_info=exception)
+        return JobRef(self._job.id, self._job.queue, True, self._job.task)
+
+    def _end_wait(self, suspension: Suspension) -> Iterator["EagerAttempt"]:
+        results = []
+        for job in suspension.children:
+            child = EagerJob(job, self._keep, self)
+            yield from child.attempts(is_child=True)
+            results.append(_child_result(child.ended))
+        name = suspension.wait.name
+        if results:
+            self.memory.add_children(suspension, results)
+        elif not self.memory.end_wait(suspension):
+            raise self._refuse(f"waits at step {name!r}, and nothing can answer it")
+
+    def _find_task(self) -> AnyTask:
+        """Searches the variables of all imported modules, for a job that was enqueued by name."""
+        found = {
+            value.original
+            for module in list(sys.modules.values())
+            for value in list(getattr(module, "__dict__", {}).values())
+            if issubclass(type(value), Task) and value.name == self._job.type  # isinstance() evaluates lazy objects
+        }
+        if len(found) != 1:
+            problem = "is the name of several tasks" if found else "is in no imported module"
+            raise self._refuse(problem, advice="Enqueue the task object")
+        task: AnyTask = found.pop()
+        return task
+
+    def _refuse(self, problem: str, advice: str = "Test it with run_task or a Worker") -> EagerError:
+        self._outermost._refusal = EagerError(f"task '{self._job.type}' {problem} in eager mode. {advice}")
+        return self._outermost._refusal
+
+
+class EagerAttempt:
+    """One attempt. Call `call` or `acall` in a copy of the context variables, and then `settle`."""
+
+    def __init__(self, job: EagerJob, claim: Claim) -> None:
+        self._job = job
+        self.task = job.task
+        self.claimed = ClaimedJob(claim, time.monotonic(), lease_s=math.inf, policy=job.policy)
+        self.exception: BaseException | None = None
+        self._end: bytes | outcomes.Failure | Suspension = outcomes.STOPPED
+
+    def call(self) -> None:
+        """Runs a `def` task in this thread."""
+        with self._recording_errors():
+            self._end = outcomes.encode_result(self._call_handler())
+
+    async def acall(self) -> None:
+        """Runs an `async def` task on this event loop."""
+        with self._recording_errors():
+            self._end = outcomes.encode_result(await self._call_handler())
+        if self.claimed.steps is not None:
+            await self.claimed.steps.finish()
+
+    def settle(self) -> Settlement:
+        """Decides what happens to the job."""
+        claimed, steps = self.claimed, self.claimed.steps
+        claimed.ended = True
+        if steps is not None:
+            self._end = end_with_steps(steps, self._end, self.exception, self.task, claimed.log_fields)
+            self.exception = steps.error or self.exception
+        claimed.end = self._end
+        settlement = outcomes.settlement_for(claimed, self._job.policy, self._end)
+        if settlement is None:
+            raise AssertionError("an attempt without other workers always has a settlement")
+        return settlement
+
+    def _call_handler(self) -> Any:
+        registry, claim = Registry([self.task]), self.claimed.claim
+        registry.redis_url = running_attempt.get((None, None))[1]
+        self.claimed.create_steps = partial(self._create_steps, threading.get_ident())
+        _running_job.set(self._job)
+        return registry.handler(self.task.name)(Context(claim, self.claimed), self.task.decode(claim.payload))
+
+    @contextmanager
+    def _recording_errors(self) -> Iterator[None]:
+        """KeyboardInterrupt, a cancellation and the outcomes of a test runner pass, because they are the caller's."""
+        try:
+            yield
+        except BadPayload as error:
+            self.exception, self._end = error, outcomes.bad_payload(error)
+        except (Exception, BaseExceptionGroup, Interrupted, StepExit) as error:
+            self.exception, self._end = error, outcomes.failure_from(error, self.task)
+
+    def _create_steps(self, thread_id: int, claimed: ClaimedJob) -> StepRunner:
+        limit = self._job.policy.max_attempts
+        return create_step_runner(
+            claimed.claim, claimed, self.task, max_attempts=limit, thread_id=thread_id, send=self._answer_step
+        )
+
+    def _answer_step(self, request: StepRequest, deliver: Deliver) -> None:
+        if isinstance(request, SaveStep):
+            self.claimed.reset_failures()
+        self._job.memory.answer(request, deliver)
+
+
+def _child_result(child: Job) -> object:
+    if child.state is JobState.DEAD and child.error:
+        return StepError(child.error.kind, child.error.message)
+    return child.result or b""
+
+
+def _describe_attempt(claim: Claim, settlement: Settlement) -> Attempt:
+    outcome = "failed" if settlement.outcome is Outcome.FAIL else "snoozed"
+    error, now = JobError(settlement.error_kind, settlement.error_message), datetime.now(UTC)
+    return Attempt(claim.attempt, outcome, "eager", claim.fence, now, now, error, settlement.traceback)
+
+
+def _describe_job(
+    job: NewJob,
+    claim: Claim,
+    settlement: Settlement,
+    state: JobState,
+    reason: str | None,
+    failures: int,
+    history: list[Attempt],
+) -> Job:
+    started_at = datetime.fromtimestamp(claim.created_at_ms / 1000, UTC)
+    return Job(
+        id=job.id,
+        queue=job.queue,
+        type=job.type,
+        state=state,
+        priority=job.priority,
+        attempts=claim.attempt,
+        attempts_base=0,
+        failures=failures,
+        recoveries=0,
+        replays=0,
+        releases=0,
+        options=job.options,
+        created_at=started_at,
+        scheduled_at=job.at,
+        ready_at=started_at,
+        due_at=None,
+        started_at=started_at,
+        finished_at=datetime.now(UTC),
+        content_type=job.content_type,
+        payload=job.payload,
+        result=settlement.result or None,
+        error=history[-1].error if state is JobState.DEAD else None,
+        reason=reason,
+        worker="eager",
+        lease=None,
+        tags=job.tags,
+        traceparent=job.traceparent,
+        created_by=job.created_by,
+        rev=1,
+        history=tuple(history),
+    )

@@ -58,6 +58,7 @@ SIDEBAR = (
     SidebarItem("Work", "failed", "Dead letters", "/failed", "f", Permission.DLQ_READ),
     SidebarItem("Work", "schedules", "Schedules", "/schedules", "c", Permission.SCHEDULES_READ),
     SidebarItem("Work", "operations", "Operations", "/operations", "p", Permission.JOBS_READ),
+    SidebarItem("Health", "incidents", "Incidents", "/incidents", "i", Permission.SYSTEM_READ),
     SidebarItem("Health", "workers", "Workers", "/workers", "w", Permission.WORKERS_READ),
     SidebarItem("Health", "metrics", "Metrics", "/metrics", "m", Permission.METRICS_READ),
     SidebarItem("Health", "system", "System", "/system", "s", Permission.SYSTEM_READ),

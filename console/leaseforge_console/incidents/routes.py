@@ -27,7 +27,7 @@ from leaseforge_control.live.snapshot import Snapshot
 
 PAGE_SIZE = 50
 _MUTE_S = {"hour": 3600, "day": 86_400, "week": 7 * 86_400, "doubled": None}
-_PAGE = PageInfo("Incidents", "overview")
+_PAGE = PageInfo("Incidents", "incidents")
 _LIST = f"{HOME}/incidents"
 
 

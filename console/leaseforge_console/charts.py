@@ -12,7 +12,8 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from leaseforge_console.filters import NOTHING, about, clock, duration, local, number
+from leaseforge.features.statistics.releases import Deploy
+from leaseforge_console.filters import NOTHING, about, clock, duration, local, number, short
 
 Values = Sequence[float | None]
 """One value for each step. None leaves a gap."""
@@ -88,6 +89,11 @@ def chart(
         marks=tuple(_place_marks(marks, start, span)),
         points=json.dumps(columns, separators=(",", ":"), ensure_ascii=False),
     )
+
+
+def deploy_marks(deploys: Iterable[Deploy]) -> list[tuple[datetime, str]]:
+    """The marks of releases and rollbacks."""
+    return [(at, f"back to {short(name)}" if is_rollback else short(name)) for at, name, is_rollback in deploys]
 
 
 def spark(values: Values) -> Drawing:

@@ -8,7 +8,7 @@ from litestar.di import NamedDependency, Provide
 from litestar.params import FromQuery, QueryParameter
 
 from leaseforge.features.statistics.history import DAY_S, BucketSize, find_data_age, redis_time_s
-from leaseforge.features.statistics.releases import list_releases
+from leaseforge.features.statistics.releases import list_deploys
 from leaseforge.features.statistics.trends import History, get_history, get_recent_history
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.store.async_store import Store
@@ -51,8 +51,8 @@ async def _load(store: Store, snapshot: Snapshot, cache: TimedCache, query: Metr
     comparisons = query.comparisons(age_s)
     before = await read(views.COMPARISONS[query.compare][1]) if query.compare in comparisons else None
     first_at = None if age_s is None else datetime.fromtimestamp(await store.run(redis_time_s()) - age_s, UTC)
-    releases = await store.run(list_releases())
-    return MetricsData(await read(0), before, releases, comparisons, first_at)
+    deploys = await store.run(list_deploys())
+    return MetricsData(await read(0), before, deploys, comparisons, first_at)
 
 
 _DEPENDENCIES = {"metrics_query": Provide(_read_query)}

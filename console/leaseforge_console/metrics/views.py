@@ -9,9 +9,9 @@ from typing import Literal
 from urllib.parse import urlencode
 
 from leaseforge.features.statistics.history import DAY_S, WEEK_S
-from leaseforge.features.statistics.releases import Release
+from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
-from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, spark
+from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, deploy_marks, spark
 from leaseforge_console.filters import about, number, rate
 from leaseforge_console.jobs.export_file import escape_formulas
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
@@ -75,7 +75,7 @@ class MetricsData:
 
     now: History
     before: History | None
-    releases: Sequence[Release]
+    deploys: Sequence[Deploy]
     comparisons: dict[str, str]
     first_at: datetime | None
 
@@ -91,7 +91,7 @@ class Slowdown:
 
     trend: TypeTrend
     since: datetime | None = None
-    release: Release | None = None
+    release: Deploy | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +123,7 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
         ("Completed per minute", _rate_series(query, data), rate),
         ("Failed", _failure_series(query, data), number),
     )
+    marks = deploy_marks(data.deploys)
     return MetricsPage(
         query=query,
         ranges={name: label for name, (label, _) in RANGES.items()},
@@ -136,7 +137,7 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
         slowdown=next((_explain(trend, data) for trend in slower if query.type in ("", trend.type)), None),
         slower_types={trend.type for trend in slower},
         charts={
-            title: chart(title, data.now.start, data.now.step_s, lines, format_value=text, marks=data.releases)
+            title: chart(title, data.now.start, data.now.step_s, lines, format_value=text, marks=marks)
             for title, lines, text in series
         },
         table=table,
@@ -182,7 +183,7 @@ def _explain(trend: TypeTrend, data: MetricsData) -> Slowdown:
         return Slowdown(trend)
     step = timedelta(seconds=data.now.step_s)
     last_fast, since = (data.now.start + step * points[position][0] for position in (split - 1, split))
-    releases = [release for release in data.releases if last_fast <= release.at < since + step]
+    releases = [release for release in data.deploys if last_fast <= release.at < since + step]
     return Slowdown(trend, since, releases[0] if len(releases) == 1 else None)
 
 

@@ -19,7 +19,7 @@ from leaseforge.features.statistics.history import (
     get_throughput,
     get_waiting,
 )
-from leaseforge.features.statistics.releases import list_releases
+from leaseforge.features.statistics.releases import list_deploys
 from leaseforge.features.statistics.trends import compare_types
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
@@ -53,7 +53,7 @@ async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, sec
         throughput=await store.run(get_throughput(seconds=length, step=step)),
         last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),
         compositions=compositions,
-        releases=await store.run(list_releases()),
+        releases=await store.run(list_deploys()),
         types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60) if has_last_week else (),
     )
 

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from leaseforge.core.queries.queues import PausedKey, QueueInfo
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.statistics.history import DAY_S, WEEK_S, Rate, Throughput, Waiting
-from leaseforge.features.statistics.releases import Release
+from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.statistics.trends import TypeTrend
 from leaseforge.features.workers.model import WorkerState
 from leaseforge.model.jobs import JobState
@@ -79,7 +79,7 @@ class OverviewData:
     throughput: Throughput
     last_week: Throughput
     compositions: Sequence[Composition | None]
-    releases: list[Release]
+    releases: list[Deploy]
     types: Sequence[TypeTrend]
     approvals: int = 0
 
@@ -144,7 +144,8 @@ def name_flood(row: QueueRow, waiting: Composition | None) -> QueueRow:
     tags = waiting.tags if waiting and waiting.total >= FLOOD_JOBS else ()
     if not tags or tags[0].fraction < FLOOD_SHARE:
         return row
-    return replace(row, reason=f"{row.reason}, {percent(tags[0].fraction)} have {visible(tags[0].value)}")
+    source = visible(tags[0].value.replace(":", " ", 1))
+    return replace(row, reason=f"{row.reason}, {percent(tags[0].fraction)} from {source}")
 
 
 def queue_rows(
@@ -157,7 +158,7 @@ def queue_rows(
     ]
 
 
-def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequence[Release]) -> charts.Chart:
+def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequence[Deploy]) -> charts.Chart:
     """Draws finished jobs. Last week has only hourly counts, which are spread evenly over shorter steps."""
     points, step_s = throughput.points, throughput.step_s
     completed, failed = [point.completed for point in points], [point.dead for point in points]
@@ -174,7 +175,7 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
     if len(points) > 1 and completed[-1] < completed[-2] and failed[-1] <= failed[-2]:
         series = [replace(each, values=each.values[:-1]) for each in series]
     end = points[0].at + timedelta(seconds=step_s * len(series[0].values))
-    marks = [(min(at, end), name) for at, name in releases]
+    marks = [(min(at, end), name) for at, name in charts.deploy_marks(releases)]
     return charts.chart("Finished jobs", points[0].at, step_s, series, marks=marks)
 
 

@@ -8,6 +8,7 @@ from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.leases.stalls import Stalls
 from leaseforge.features.schedules.model import ScheduleInfo
 from leaseforge.features.statistics.history import Point, Rate
+from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.workers.leases import LostJob
 from leaseforge.model.jobs import ErrorGroup
 from leaseforge.store.server_report import ServerReport
@@ -107,6 +108,7 @@ class Signals:
     schedules: Sequence[ScheduleInfo] = ()
     stalls: Stalls = field(default_factory=Stalls)
     throughput: Sequence[Point] = ()
+    deploys: Sequence[Deploy] = ()
     servers: Sequence[ServerReport] = ()
     failovers: Sequence[Incident] = ()
     journal: JournalLag = field(default_factory=JournalLag)

@@ -16,6 +16,7 @@ from leaseforge.features.schedules.calls import names_call, read_call
 from leaseforge.features.schedules.model import ScheduleInfo
 from leaseforge.features.search.counts import counters_call
 from leaseforge.features.statistics.history import get_rates, get_throughput, get_type_statistics, quantile
+from leaseforge.features.statistics.releases import list_deploys
 from leaseforge.features.workers.leases import crashed_call
 from leaseforge.model.errors import WrongKeyType
 from leaseforge.model.jobs import ErrorGroup, JobState
@@ -112,6 +113,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         schedules=await store.run(_read_next_schedules()),
         stalls=await store.run(find_stalls(snapshot.queues, snapshot.now)),
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
+        deploys=await store.run(list_deploys()),
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),
     )

@@ -160,7 +160,7 @@ def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
             yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group)
     for groups in by_type.values():
         if new := [group for group in groups if group.is_new and _has_recent_dead_jobs(group, snapshot.now)]:
-            yield _failed_jobs(new)
+            yield _name_release(_failed_jobs(new), new, snapshot, signals)
         else:
             yield from _check_spike(groups, snapshot.now)
 
@@ -172,12 +172,11 @@ def _has_recent_dead_jobs(group: ErrorGroup, now: datetime) -> bool:
 def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
     """Describes error groups of one job type. The first is the largest."""
     largest, count = groups[0], sum(group.size for group in groups)
-    release = f" in release {largest.releases[0]}" if len(largest.releases) == 1 else ""
     errors = "New error" if len(groups) == 1 else f"{len(groups)} new errors"
     path = _search_path("/failed", queue=largest.queue, type=largest.type)
     return Incident(
         "type_failing",
-        f"{largest.type or 'A job'} failed{release}",
+        f"{largest.type or 'A job'} failed",
         f"{errors} in {largest.queue}.",
         Action("See errors", path, Permission.DLQ_READ),
         is_critical=count >= MANY_FAILURES,
@@ -190,6 +189,27 @@ def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
         trend=_hourly(groups)[-15:],
         groups=tuple(group.key for group in groups),
     )
+
+
+def _name_release(incident: Incident, groups: Sequence[ErrorGroup], snapshot: Snapshot, signals: Signals) -> Incident:
+    """Adds the release if the largest error occurs only there, and says whether it was rolled back."""
+    largest = groups[0]
+    if len(largest.releases) != 1:
+        return incident
+    [release] = largest.releases
+    started_at = next((each.at for each in signals.deploys if each.name == release), None)
+    # An error may have begun on workers that report no release.
+    own = [each for each in groups if each.releases == (release,) and not (started_at and each.first_at < started_at)]
+    if largest not in own:
+        return incident
+    since, cause = min(group.first_at for group in own), incident.cause
+    if len(own) < len(groups):
+        cause = f"{cause.removesuffix('.')}, {len(own)} of them only in this release."
+    running = {worker.release for worker in snapshot.workers_of(largest.queue)}
+    rollbacks = [each.name for each in signals.deploys if each.is_rollback and each.at > since and each.name in running]
+    if rollbacks and release not in running:
+        cause += f" Rolled back to {rollbacks[-1]}."
+    return replace(incident, title=f"{incident.title} in release {release}", cause=cause, since=since)
 
 
 def _check_spike(groups: Sequence[ErrorGroup], now: datetime) -> Iterator[Incident]:

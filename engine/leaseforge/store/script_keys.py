@@ -27,6 +27,8 @@ FIXED_KEYS = {
     "queues": "zset",  # name -> first seen
     "workers": "zset",  # id -> last seen
     "releases": "zset",  # release -> start of its first worker
+    "rollbacks": "zset",  # time, space, release -> time
+    "deployed": "hash",  # queue -> release of all its workers
     "fields": "zset",  # search field, space, job type -> time of the first publication
     "journal": "string",  # refuse:<entries>, accept:<entries> or off
     "rules": "hash",  # name -> alert rule

@@ -7,6 +7,7 @@ import pytest
 
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.statistics.history import Point, Rate
+from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.workers.leases import LostJob
 from leaseforge.features.workers.model import WorkerState
 from leaseforge_api.system.schemas import finding
@@ -104,6 +105,28 @@ def test_every_failing_type_counts_the_jobs_that_are_still_dead() -> None:
     assert (charge.count, charge.groups, charge.error) == (1505, ("large", "small"), "Declined: card of ada")
     assert (charge.is_critical, refund.is_critical) == (True, False)
     assert finding(charge).detail == "charge_card failed in release 1.4.2. 2 new errors in billing."
+
+
+@pytest.mark.parametrize(
+    ("first_s", "running", "text"),
+    [
+        (200, "v42", "failed in release v42. 2 new errors in billing, 1 of them only in this release."),
+        (200, "v41", "only in this release. Rolled back to v41."),
+        (420, "v42", "failed. 2 new errors in billing."),
+    ],
+    ids=["deployed", "rolled back", "older than the release"],
+)
+def test_failure_in_a_release_never_starts_before_that_release(first_s: int, running: str, text: str) -> None:
+    groups = [
+        error_group(key="large", size=50, releases=("v42",), first_at=ago(first_s)),
+        error_group(key="older", size=5, releases=("v41", "v42"), first_at=ago(420)),
+    ]
+    deploys = [Deploy(ago(900), "v41"), Deploy(ago(300), "v42"), Deploy(ago(60), "v41", is_rollback=True)]
+
+    [incident] = find_incidents(snapshot(worker(release=running)), Signals(error_groups=groups, deploys=deploys))
+
+    assert finding(incident).detail.endswith(text)
+    assert incident.since == ago(first_s)
 
 
 @pytest.mark.parametrize("job_type", ["", 'a "b" & c:d', "x" * 500, "\x00\n"])

@@ -20,7 +20,7 @@ from leaseforge.features.statistics.history import (
     store_types_call,
     type_statistics_call,
 )
-from leaseforge.features.statistics.releases import Release, record_releases
+from leaseforge.features.statistics.releases import Release, record_releases, record_rollbacks
 from leaseforge.features.workers.queries import list_all_workers
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import check_queue_name
@@ -208,6 +208,7 @@ def record_history(*, missed_s: int = 60) -> Plan[None]:
     """Records the workers' releases, and adds up the job types of all queues for the last `missed_s`."""
     workers = yield from list_all_workers()
     yield from record_releases(Release(worker.started_at, worker.release) for worker in workers if worker.release)
+    yield from record_rollbacks(workers)
     queues = yield from list_queue_names()
     now_s = yield from redis_time_s()
     for step in _STEPS:

@@ -17,10 +17,17 @@ from leaseforge.features.statistics.history import (
     quantile,
     roll_up_all,
 )
-from leaseforge.features.statistics.releases import Release, list_releases, record_releases
+from leaseforge.features.statistics.releases import (
+    Release,
+    list_deploys,
+    list_releases,
+    record_releases,
+    record_rollbacks,
+)
 from leaseforge.features.statistics.trends import compare_types, get_history, record_history
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.validation import new_job
+from tests.console.sample import worker
 from tests.support.history import plant_runs
 from tests.support.live_queue import LiveQueue
 from tests.support.sample_calls import REPORT
@@ -120,3 +127,29 @@ def test_releases_come_from_workers(live_queue: LiveQueue) -> None:
     live_queue.run(record_history())
 
     assert [release.name for release in live_queue.run(list_releases())] == ["4f2a"]
+
+
+@pytest.mark.parametrize(
+    ("stages", "deploys"),
+    [
+        ("v1 | v2 | v1 | v1", "v1 v2 <v1"),
+        ("v1 | v2 | v1 | v2 | v3 | v1", "v1 v2 <v1 <v2 v3 <v1"),
+        ("v1 | v1 v2 | v2 v1 | v2", "v1 v2"),
+        ("v1 | v2 | | v2", "v1 v2"),
+        ("a:v1 b:v1 | a:v2 b:v1 | a:v2 b:v2 | a:v1 b:v2 | a:v1 b:v1", "v1 v2 <v1"),
+        ("a:shop1 | a:shop1 b:mail7 | a:shop1 | a:shop1 b:mail7", "shop1 mail7"),
+    ],
+    ids=["rollback", "back and forth", "restart beside a canary", "no worker", "queue by queue", "two applications"],
+)
+def test_a_rollback_is_a_queue_that_returns_to_an_earlier_release(
+    live_queue: LiveQueue, stages: str, deploys: str
+) -> None:
+    for number, stage in enumerate(stages.split("|"), 1):
+        workers = [
+            worker(queue or "a", release=release, started_ms=1000 * number)
+            for queue, _, release in (each.rpartition(":") for each in stage.split())
+        ]
+        live_queue.run(record_releases(Release(each.started_at, each.release) for each in workers))
+        live_queue.run(record_rollbacks(workers))
+
+    assert " ".join("<" * each.is_rollback + each.name for each in live_queue.run(list_deploys())) == deploys

@@ -1,0 +1,35 @@
+-- record_rollbacks: stores the release of each queue, and a rollback if a queue returns to an earlier release
+--
+-- Several queues that return to the same release make one rollback. The latest 100 rollbacks are kept.
+--
+-- keys releases, rollbacks, deployed
+-- ARGV[1...] queue text | release text | started_at int
+-- returns the number of stored rollbacks
+-- flags allow-oom
+
+-- Returns when a release last replaced another one, in ms.
+local function deployed_at(K, release)
+  for _, entry in ipairs(redis.call('ZRANGE', K.rollbacks, 0, -1, 'REV')) do
+    local at, name = string.match(entry, '^(%d+) (.*)$')
+    if name == release then
+      return tonumber(at)
+    end
+  end
+  return tonumber(redis.call('ZSCORE', K.releases, release)) or 0
+end
+
+local function record_rollbacks(K, A)
+  for i = 1, #A, 3 do
+    local queue, release, started_at = A[i], A[i + 1], A[i + 2]
+    local previous = redis.call('HGET', K.deployed, queue)
+    if previous ~= release then
+      local previous_at = previous and deployed_at(K, previous)
+      if previous_at and deployed_at(K, release) < previous_at and previous_at < tonumber(started_at) then
+        redis.call('ZADD', K.rollbacks, started_at, started_at .. ' ' .. release)
+      end
+      redis.call('HSET', K.deployed, queue, release)
+    end
+  end
+  redis.call('ZREMRANGEBYRANK', K.rollbacks, 0, -101)
+  return redis.call('ZCARD', K.rollbacks)
+end

@@ -1,4 +1,4 @@
-"""Claimed jobs, held jobs and scripted stores for the worker's tests."""
+"""Claims, claimed jobs and scripted stores for the worker's tests."""
 
 import asyncio
 import itertools
@@ -63,10 +63,10 @@ def claimed(
     return Claim(**values | facts)
 
 
-def held(
+def claimed_job(
     clock: Callable[[], float], job: Claim | None = None, *, lease_s: float = 10.0, age_s: float = 0.0
 ) -> ClaimedJob:
-    """A held job whose lease was confirmed `age_s` ago."""
+    """A claimed job whose lease was confirmed `age_s` ago."""
     return ClaimedJob(job or claimed(), confirmed_at=clock() - age_s, lease_s=lease_s, clock=clock)
 
 

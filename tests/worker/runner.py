@@ -16,7 +16,7 @@ from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from tests.support.waiting import eventually
-from tests.worker.builders import Clock, claimed, held
+from tests.worker.builders import Clock, claimed, claimed_job
 
 
 class RecordedSettlements(SettlementQueues):
@@ -62,7 +62,7 @@ class Runner:
         self.slots_exhausted += 1
 
     def start(self, type: str, payload: bytes = b"null", options: Options | None = None, **facts: Any) -> ClaimedJob:
-        job = held(self.clock, claimed(type, payload=payload, options=options, **facts))
+        job = claimed_job(self.clock, claimed(type, payload=payload, options=options, **facts))
         self.attempts.run(job)
         return job
 

@@ -24,7 +24,7 @@ from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support import eventually
 from tests.support.leaseforge_processes import LEASEFORGE
 from tests.support.sentry import SENTRY_SETUP, sentry_events
-from tests.worker.builders import Clock, claimed, exchanged, held
+from tests.worker.builders import Clock, claimed, claimed_job, exchanged
 from tests.worker.workers import a_worker, all_ended, ended, enqueue
 
 SHOP = """
@@ -219,7 +219,7 @@ async def test_the_log_record_of_a_dead_job_has_its_own_logging_context(store, r
 
 
 def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
-    job = held(Clock(), claimed("log_in"))
+    job = claimed_job(Clock(), claimed("log_in"))
     job.settlement = Settlement(job.claim.id, job.claim.token, Outcome.FAIL, error_kind="KeyError", max_attempts=1)
 
     with capture_logs() as logs:

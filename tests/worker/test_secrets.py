@@ -14,7 +14,7 @@ from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
 from tests.support.raw_client import raw_client
 from tests.worker import isolated_tasks
-from tests.worker.builders import held
+from tests.worker.builders import claimed_job
 from tests.worker.workers import a_worker, ended, enqueue
 
 
@@ -59,6 +59,6 @@ def _stored(url: str) -> dict[bytes, str]:
 
 
 def test_the_repr_of_a_claimed_job_shows_no_payload() -> None:
-    job = held(lambda: 0.0)
+    job = claimed_job(lambda: 0.0)
 
     assert repr(job) == f"<ClaimedJob {job.claim.id}>"

@@ -12,7 +12,7 @@ from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
 from tests.support.waiting import eventually
-from tests.worker.builders import held
+from tests.worker.builders import claimed_job
 
 
 class TokenStore:
@@ -109,7 +109,7 @@ async def test_a_wait_that_times_out_causes_nothing() -> None:
 async def test_it_does_not_wait_without_a_free_slot_and_waits_again_when_one_is_free() -> None:
     harness = WaiterHarness(slots=1)
     harness.found_empty("a", "b")
-    job = held(lambda: 0.0)
+    job = claimed_job(lambda: 0.0)
     harness.slots.admit("a", [job], reserved=0, has_more=None)
     harness.slots.take_next()
     harness.slots.plan_next_claim()

@@ -9,13 +9,13 @@ from leaseforge.tasks.context import Context
 from leaseforge.tasks.errors import BadPayload
 from leaseforge_worker.demo.pdf import one_page
 from leaseforge_worker.demo.tasks import TASKS, DemoFailure
-from tests.worker.builders import Clock, claimed, held
+from tests.worker.builders import Clock, claimed, claimed_job
 
 
 async def run(name: str, payload: bytes) -> Any:
     task = TASKS.get(name)
     assert task is not None
-    job = held(Clock(), claimed(name, payload=payload))
+    job = claimed_job(Clock(), claimed(name, payload=payload))
     result = task(Context(job.claim, job), task.decode(payload))
     return await result if task.is_async else result
 

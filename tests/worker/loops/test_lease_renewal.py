@@ -17,7 +17,7 @@ from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.loops.lease_renewal import LeaseRenewer
 from leaseforge_worker.monitoring.monitor import Monitor
 from tests.support.waiting import eventually_sync
-from tests.worker.builders import Clock, ScriptedSyncStore, claimed, held
+from tests.worker.builders import Clock, ScriptedSyncStore, claimed, claimed_job
 
 LEASE_MS = 10_000
 
@@ -30,7 +30,7 @@ class RenewalHarness:
     ) -> None:
         self.clock = clock or Clock()
         self.store = store or ScriptedSyncStore(*answers)
-        self.held = ClaimedJobs()
+        self.claimed_jobs = ClaimedJobs()
         self.monitor = Monitor(self.clock)
         self.lost: list[ClaimedJob] = []
         self.cancelled: list[ClaimedJob] = []
@@ -38,7 +38,7 @@ class RenewalHarness:
         self.reports = 0
         self.renewal = LeaseRenewer(
             store=self.store,
-            claimed_jobs=self.held,
+            claimed_jobs=self.claimed_jobs,
             lease_ms=lease_ms,
             stop_fenced=self.lost.append,
             stop_cancelled=self.cancelled.append,
@@ -54,9 +54,9 @@ class RenewalHarness:
         self.reports += 1
 
     def hold(self, count: int = 1, *, queue: str = "default", age_s: float = 0.0) -> list[ClaimedJob]:
-        jobs = [held(self.clock, claimed(queue=queue), age_s=age_s) for _ in range(count)]
+        jobs = [claimed_job(self.clock, claimed(queue=queue), age_s=age_s) for _ in range(count)]
         for one in jobs:
-            self.held.add(one)
+            self.claimed_jobs.add(one)
         return jobs
 
 
@@ -71,7 +71,7 @@ def test_held_jobs_are_renewed_by_id_and_token_one_call_a_queue() -> None:
 
     harness.renewal.run_once()
 
-    assert [list(call.rest) for call in harness.store.calls] == [[*a.key, *b.key], [*c.key]]
+    assert [list(call.rest) for call in harness.store.calls] == [[*a.lease_id, *b.lease_id], [*c.lease_id]]
     assert dict(harness.store.calls[0].args) == {"lease_ms": LEASE_MS}
     assert harness.passes == 1
 
@@ -88,7 +88,7 @@ def test_more_than_a_call_can_carry_goes_in_chunks() -> None:
 def test_no_renewal_is_sent_without_claimed_jobs() -> None:
     harness = RenewalHarness()
     [job] = harness.hold()
-    harness.held.discard(job)
+    harness.claimed_jobs.discard(job)
 
     harness.renewal.run_once()
 
@@ -192,12 +192,12 @@ def test_a_lost_lease_names_the_task_that_held_the_gil() -> None:
     [running] = harness.hold()
     [refused] = harness.hold(queue="other")
     running.started_at = refused.started_at = time.monotonic()
-    harness.held.discard(refused)
+    harness.claimed_jobs.discard(refused)
     harness.renewal.start()
     eventually_sync(lambda: harness.passes >= 1)
 
     store.lost = {running.claim.id, refused.claim.id}
-    harness.held.refused = (refused,)
+    harness.claimed_jobs.refused = (refused,)
     with capture_logs() as logs:
         hold_gil(1.5)
         eventually_sync(lambda: len(store.causes) == 2)

@@ -16,7 +16,7 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.loops.progress_reporter import EVERY_S, ProgressReporter
 from leaseforge_worker.monitoring.monitor import Monitor
-from tests.worker.builders import Clock, held
+from tests.worker.builders import Clock, claimed_job
 
 
 def test_lines_are_numbered_on_and_the_newest_progress_is_sent() -> None:
@@ -99,7 +99,7 @@ class ReporterHarness:
         return [answer] * len(calls)
 
     def start_job(self, *lines: str) -> ClaimedJob:
-        job = held(self.clock)
+        job = claimed_job(self.clock)
         self.running.append(job)
         for line in lines:
             job.add_log_line(line)

@@ -12,7 +12,7 @@ from leaseforge_worker.running import slots as slots_module
 from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from tests.support.waiting import eventually
-from tests.worker.builders import Clock, ManualAttempts, held
+from tests.worker.builders import Clock, ManualAttempts, claimed_job
 
 
 class SlotsHarness:
@@ -20,7 +20,7 @@ class SlotsHarness:
 
     def __init__(self, *, slots: int = 2, batch: int = 10) -> None:
         self.clock = Clock()
-        self.held = ClaimedJobs()
+        self.claimed_jobs = ClaimedJobs()
         self.started: list[ClaimedJob] = []
         self.early_renewals = 0
         self.given_back: list[ClaimedJob] = []
@@ -28,7 +28,7 @@ class SlotsHarness:
             count=slots,
             batch_size=batch,
             selection=QueueSelection(("default",)),
-            claimed_jobs=self.held,
+            claimed_jobs=self.claimed_jobs,
             renew_soon=self._renew_soon,
             give_back=self._give_back,
             clock=self.clock,
@@ -47,9 +47,9 @@ class SlotsHarness:
         self.given_back += jobs
 
     def claim(self, count: int, *, age_s: float = 0.0) -> list[ClaimedJob]:
-        jobs = [held(self.clock, age_s=age_s) for _ in range(count)]
+        jobs = [claimed_job(self.clock, age_s=age_s) for _ in range(count)]
         for one in jobs:
-            self.held.add(one)
+            self.claimed_jobs.add(one)
         self.slots.admit("default", jobs, reserved=0, has_more=True)
         self.start_waiting()
         return jobs
@@ -68,7 +68,7 @@ class SlotsHarness:
     def end(self, one: ClaimedJob, *, after_s: float = 0.0001) -> None:
         one.started_at = self.clock() - after_s
         one.ended = True
-        self.held.discard(one)
+        self.claimed_jobs.discard(one)
         self.slots.free(one)
         self.attempts.start_waiting()
 
@@ -116,7 +116,7 @@ async def test_fast_handlers_allow_prefetching_two_batches(harness: SlotsHarness
 
 async def test_jobs_with_a_key_limit_are_not_claimed_ahead(harness: SlotsHarness) -> None:
     harness.prove_fast()
-    claim = replace(held(harness.clock).claim, has_key_limit=True)
+    claim = replace(claimed_job(harness.clock).claim, has_key_limit=True)
     job = ClaimedJob(claim, confirmed_at=harness.clock(), lease_s=10, clock=harness.clock)
 
     harness.slots.admit("default", [job], reserved=0, has_more=True)
@@ -130,7 +130,7 @@ async def test_jobs_with_a_key_limit_are_not_claimed_ahead(harness: SlotsHarness
 async def test_slow_settling_stops_claiming(harness: SlotsHarness) -> None:
     harness.prove_fast()
     for _ in range(4 * 10 + 2):
-        harness.held.add(held(harness.clock))
+        harness.claimed_jobs.add(claimed_job(harness.clock))
 
     assert harness.room() == 0
 

@@ -88,7 +88,7 @@ def main(fd: int, dump_fd: int, parent: int) -> None:
     # Only the worker handles stop signals: it drains. Programs that handlers start would inherit SIG_IGN, but not
     # this handler.
     with forks.handling_signals(_SIGNALS, lambda _number, _frame: None), interruptible_main_thread():
-        Child(socket.socket(fileno=fd)).serve()
+        ChildProgram(socket.socket(fileno=fd)).serve()
 
 
 def _exit_with(parent: int) -> None:
@@ -103,7 +103,7 @@ def _exit_with(parent: int) -> None:
         os._exit(1)
 
 
-class Child:
+class ChildProgram:
     """The main loop of a child process."""
 
     def __init__(self, channel: socket.socket) -> None:

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from leaseforge_worker.jobs.job import ClaimedJob, Key
+from leaseforge_worker.jobs.job import ClaimedJob, LeaseId
 
 
 class ClaimedJobs:
@@ -12,7 +12,7 @@ class ClaimedJobs:
     def __init__(self) -> None:
         self.refused: tuple[ClaimedJob, ...] = ()
         """Jobs whose settlement was refused since the last renewal, because their lease was lost."""
-        self._queues: defaultdict[str, dict[Key, ClaimedJob]] = defaultdict(dict)
+        self._queues: defaultdict[str, dict[LeaseId, ClaimedJob]] = defaultdict(dict)
         self._count = 0
 
     def __len__(self) -> int:
@@ -24,16 +24,16 @@ class ClaimedJobs:
 
     def add(self, job: ClaimedJob) -> bool:
         """Adds a job. Returns False if this claim is already known."""
-        jobs, key = self._queues[job.claim.queue], job.key
-        if key in jobs:
+        jobs, lease_id = self._queues[job.claim.queue], job.lease_id
+        if lease_id in jobs:
             return False
-        jobs[key] = job
+        jobs[lease_id] = job
         self._count += 1
         return True
 
     def discard(self, job: ClaimedJob) -> None:
         """Removes a job after its settlement, or after its lease is lost."""
-        if self._queues[job.claim.queue].pop(job.key, None) is not None:
+        if self._queues[job.claim.queue].pop(job.lease_id, None) is not None:
             self._count -= 1
 
     def queues(self) -> list[str]:

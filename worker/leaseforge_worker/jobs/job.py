@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from leaseforge_worker.jobs.tracing import JobTrace
 
 
-Key = tuple[str, str]
+LeaseId = tuple[str, str]
 """(id, token). If the same job is claimed twice, the token tells the two claims apart."""
 _CREATING_BUFFER = threading.Lock()
 """Several threads of one handler may report its first progress or follow-up at the same time."""
@@ -105,7 +105,7 @@ class ClaimedJob(msgspec.Struct, eq=False):
         return f"<ClaimedJob {self.claim.id}>"
 
     @property
-    def key(self) -> Key:
+    def lease_id(self) -> LeaseId:
         """Identifies this claim within its queue."""
         return self.claim.id, self.claim.token
 

@@ -179,7 +179,7 @@ class LeaseRenewer:
                 self._explain(queue, jobs[first : first + CHUNK], self._delay)
 
     def _renew(self, queue: str, chunk: list[ClaimedJob]) -> None:
-        call = renew_call(queue, lease_ms=self._lease_ms, leases=[job.key for job in chunk])
+        call = renew_call(queue, lease_ms=self._lease_ms, leases=[job.lease_id for job in chunk])
         sent_at = self._clock()
         answers = self._store.run(call)
         self._detect_stall()
@@ -199,8 +199,8 @@ class LeaseRenewer:
 
     def _explain(self, queue: str, chunk: list[ClaimedJob], delay: Failure) -> None:
         """Writes the reason into the history of the jobs that lost their lease."""
-        keys = [job.key for job in chunk]
-        self._store.run(explain_loss(queue, keys, kind=delay.kind, message=delay.message))
+        leases = [job.lease_id for job in chunk]
+        self._store.run(explain_loss(queue, leases, kind=delay.kind, message=delay.message))
 
     def _watch_gap(self, chunk: list[ClaimedJob], now: float) -> None:
         """Warns of leases that were not confirmed for two thirds of their time."""

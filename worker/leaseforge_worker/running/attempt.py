@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from leaseforge.model.jobs import NO_OPTIONS
+from leaseforge.model.jobs import NO_OPTIONS, ResultCode
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events, sentry
 from leaseforge.observability.logging import current_job
@@ -19,22 +19,24 @@ from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.step_requests import Deliver, StepReply, StepRequest
+from leaseforge.tasks.step_runner import StepRunner
 from leaseforge_worker.isolation.pool import ChildPool
 from leaseforge_worker.isolation.process import Crashed, End
 from leaseforge_worker.isolation.protocol import Raised, Returned, Suspended
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
-from leaseforge_worker.jobs.steps import end_with_steps
+from leaseforge_worker.jobs.steps import create_step_runner, end_with_steps
 from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.other_workers import OtherWorkers
 from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
-from leaseforge_worker.running.steps import StepRequests, Submit
 from leaseforge_worker.running.stopping import Stopper
 from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
 from leaseforge_worker.runtime import forks, stacks
+from leaseforge_worker.runtime.event_loop import in_event_loop
 from leaseforge_worker.runtime.to_thread import running_job
 
 if TYPE_CHECKING:
@@ -62,7 +64,7 @@ class Attempts:
         slots_exhausted: Callable[[], None],
         monitor: Monitor,
         stop_timeout_s: float,
-        submit_step: Submit,
+        submit_step: Callable[[ClaimedJob, StepRequest, Deliver], None],
         other_workers: OtherWorkers | None = None,
         state: object = NO_STATE,
         recycler: Recycler | None = None,
@@ -92,20 +94,23 @@ class Attempts:
         self._variables = AttemptVariables()
         self._worker_variables = copy_context()
         self._threads = HandlerThreads(size=slots.count, loop=loop, deliver=self._from_thread)
-        steps = StepRequests(tasks, submit_step)
-        self._create_steps = steps.create_runner
-        self._children = ChildPool(
+        self._end_soon = in_event_loop(self._end)
+        self._submit_step = submit_step
+        self._send_step_soon = in_event_loop(self._send_step)
+        self._create_steps = self._create_step_runner  # bound once, not for each job
+        self._child_processes = ChildPool(
             tasks,
             loop=loop,
             started=self._begin,
-            ended=self._from_child,
-            send_step=steps.send,
+            ended=self._from_child_process,
+            send_step=self._send_step,
             is_tracing=traces is not None,
         )
         self.stopper = Stopper(
             tasks,
             threads=self._threads,
-            children=self._children,
+            child_processes=self._child_processes,
+            end=self._end,
             slot_count=slots.count,
             slots_exhausted=slots_exhausted,
             stop_timeout_s=stop_timeout_s,
@@ -115,7 +120,7 @@ class Attempts:
     @property
     def children(self) -> int:
         """Number of child processes for isolated tasks, at most one for each slot."""
-        return len(self._children)
+        return len(self._child_processes)
 
     # From a free slot to the settlement
 
@@ -158,9 +163,9 @@ class Attempts:
             elif task is None:
                 job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._worker_variables.copy())
             elif task.isolation is not None:
-                self._children.submit(job, task.isolation)
+                self._child_processes.submit(job, task.isolation)
             else:
-                payload = task.decode(claim.payload)
+                payload = task.codec.decode(claim.payload)
                 self._begin(job)
                 job.create_steps = self._create_steps
                 context = Context(claim, job, self._state)
@@ -228,11 +233,45 @@ class Attempts:
         if self._verbose:
             log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
 
+    # Steps
+
+    def _create_step_runner(self, job: ClaimedJob) -> StepRunner:
+        """Creates the runner for a handler in this process."""
+        task = self._tasks.get(job.claim.type)
+        if task is None or job.policy is None:
+            raise AssertionError("a handler runs only with a task and a policy")
+        return create_step_runner(
+            job.claim,
+            job,
+            task,
+            max_attempts=job.policy.max_attempts,
+            thread_id=job.thread_id or self._loop_thread_id,
+            send=partial(self._send_step, job),
+        )
+
+    def _send_step(self, job: ClaimedJob, request: StepRequest, deliver: Deliver) -> None:
+        """Callable from any thread. A step that ends after a stop request counts if a handler's result would."""
+        if job.ended or (job.stop is not None and outcomes.must_discard_result(job)):
+            deliver(StepReply(ResultCode.FENCED))
+        elif threading.get_ident() == self._loop_thread_id:
+            self._submit_step(job, request, deliver)
+        else:
+            self._send_step_soon(job, request, deliver)
+
     # How each kind of handler reports its end
+
+    def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
+        """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
+        if job.stop is not None and (calls := list(job.thread_calls or ())):
+            calls[0].add_done_callback(lambda _call: self._end_soon(job, end))
+        elif job.ended:
+            self.stopper.abandoned_jobs.discard(job)
+        else:
+            job.resume(end)
 
     async def _fail_unknown_type(self, job: ClaimedJob) -> None:
         is_published = self._other_workers is not None and await self._other_workers.know_type(job.claim.type)
-        self.stopper.end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
+        self._end(job, outcomes.unknown_type(job.claim.type, is_published=is_published))
 
     def _reject_payload(self, job: ClaimedJob, failure: outcomes.Failure) -> None:
         """Ends the attempt with this failure, unless another worker takes the arguments that this one does not."""
@@ -243,7 +282,7 @@ class Attempts:
 
         async def ask_others() -> None:
             is_known = await others.know_arguments(task.name, names)
-            self.stopper.end(job, outcomes.unknown_arguments(names) if is_known else failure)
+            self._end(job, outcomes.unknown_arguments(names) if is_known else failure)
 
         job.isolated = False  # a child process is done with it
         job.task = self._loop.create_task(ask_others(), context=self._worker_variables.copy())
@@ -268,15 +307,15 @@ class Attempts:
                 await job.steps.finish()
         job.task = None  # frees it now, so that the garbage collector does not scan it until the job is settled
         # The worker logs, sets timers and starts the next job outside the variables of this job.
-        self._worker_variables.copy().run(self.stopper.end, job, end)
+        self._worker_variables.copy().run(self._end, job, end)
 
     def _from_thread(self, job: ClaimedJob, end: ThreadEnd) -> None:
         """A `def` handler has ended. Runs on the event loop."""
         if isinstance(end, BaseException):
             job.error, end = end, outcomes.failure_from(end, self._tasks.get(job.claim.type))
-        self.stopper.end(job, end)
+        self._end(job, end)
 
-    def _from_child(self, job: ClaimedJob, end: End) -> None:
+    def _from_child_process(self, job: ClaimedJob, end: End) -> None:
         """An isolated attempt has ended."""
         if isinstance(end, Suspended):
             job.unused_steps = end.unused_steps
@@ -303,10 +342,10 @@ class Attempts:
 
     def format_stack(self, job: ClaimedJob) -> str:
         """Returns where the code of an attempt is, or '' if it has ended. Call it from another thread."""
-        return self._children.format_stack(job) if job.isolated else stacks.format_job(job, self._loop_thread_id)
+        return self._child_processes.format_stack(job) if job.isolated else stacks.format_job(job, self._loop_thread_id)
 
     def close(self) -> None:
         """Ends the timer, the idle threads and the child processes."""
         self.stopper.deadlines.close()
-        self._children.close()
+        self._child_processes.close()
         self._threads.close()

@@ -87,6 +87,7 @@ class Runtime:
         }
         cancelled: dict[str, Loop] = {
             "live": partial(self.live.run, stop),
+            "waits": self.live.waits.run,
             "failovers": self._failovers.run,
             # Catching up takes seconds, and the next leader repeats it.
             "statistics": partial(run_statistics_rollup, store, holder, stop, heartbeats),

@@ -40,6 +40,7 @@ from leaseforge_console.system.routes import routes as system_routes
 from leaseforge_console.tables import read_table_query
 from leaseforge_console.tokens.routes import routes as tokens_routes
 from leaseforge_console.users.routes import routes as users_routes
+from leaseforge_console.waits.routes import routes as waits_routes
 from leaseforge_console.workers.routes import routes as workers_routes
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ _ROUTES = [
     *alerts_routes,
     *tokens_routes,
     *users_routes,
+    *waits_routes,
     *workers_routes,
     *preferences.routes,
     *compat.routes,

@@ -55,6 +55,7 @@ SIDEBAR = (
     SidebarItem("Work", "jobs", "Jobs", "/jobs", "j", Permission.JOBS_READ),
     SidebarItem("Work", "leases", "Leases", "/leases", "r", Permission.JOBS_READ),
     SidebarItem("Work", "delayed", "Delayed", "/delayed", "d", Permission.DELAYED_READ),
+    SidebarItem("Work", "waits", "Waits", "/waits", "t", Permission.JOBS_READ),
     SidebarItem("Work", "failed", "Dead letters", "/failed", "f", Permission.DLQ_READ),
     SidebarItem("Work", "schedules", "Schedules", "/schedules", "c", Permission.SCHEDULES_READ),
     SidebarItem("Work", "operations", "Operations", "/operations", "p", Permission.JOBS_READ),

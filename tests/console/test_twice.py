@@ -241,6 +241,10 @@ async def installation(store: Store, app: Litestar, redis_url: str) -> Installat
             made.take_forms(page, answer.text)
         async for path, answer in walk(visitor):
             made.take_forms(path, answer.text)
+        for verb, answer in (("approve", "decision"), ("signal", "signal"), ("skip", "signal"), ("cancel", "signal")):
+            job_id = made.forms[f"/console/jobs/{{job_id}}/steps/{{number}}/{answer}"].action.split("/")[3]
+            page = f"/console/waits/confirm?action={verb}&wait={job_id}.1"
+            made.take_forms(page, (await visitor.get(page)).text)
         edit = made.forms["/console/jobs/{job_id}/edit"]
         made.take_forms(edit.action, (await visitor.post(edit.action, edit.fields)).text)
         await _add_paused_operation(made, store, visitor)

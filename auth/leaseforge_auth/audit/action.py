@@ -93,6 +93,12 @@ class Action:
             self.is_written = True
         self.has_begun = True
 
+    async def begin_part(self, target: str) -> "Action":
+        """Begins the same action on one of the several targets of this request. The caller closes it."""
+        part = Action(self._trail, msgspec.structs.replace(self._entry, id=uuid.uuid4().hex, target=target))
+        await part.begin(reason=self.reason)
+        return part
+
     def exempt_from_quota(self) -> None:
         """Makes sure that a success is stored, because this request does more than a viewer can."""
         self._is_limited = False

@@ -98,6 +98,10 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
             name = str(entry.detail.get("queue") or "all queues")
         case "dlq.purge", _:
             name = "failed jobs"
+        case "job.decide", {"approved": approved, "done": int(done)}:
+            phrase = f"{'approve/approved' if approved else 'reject/rejected'} {plural(done, 'waiting job')}"
+        case _, {"selected": int(), "done": int(done)} if resource == "job":
+            phrase = phrase.replace("job {}", plural(done, "waiting job"))
         case "job.decide", {"approved": approved}:
             verbs = "approve/approved" if approved else "reject/rejected"
             phrase = f"{verbs} job {{}}{_scope(entry.detail)}{_step(entry.detail)}"

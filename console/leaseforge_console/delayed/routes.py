@@ -22,7 +22,6 @@ from leaseforge_console.jobs.routes import describe_search_error, is_search, loa
 from leaseforge_console.jobs.views import JobList
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
-from leaseforge_console.steps.waits import count_approvals
 from leaseforge_control.actions.catalog import DELAYED
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
@@ -30,7 +29,7 @@ from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
 from leaseforge_control.reads.reader import SHARED, Reader
 
 INFO = PageInfo("Delayed", "delayed")
-_Data = tuple[JobList, DueTimes, int]
+_Data = tuple[JobList, DueTimes]
 
 
 async def _load_shared(store: Store, snapshot: Snapshot, *args: Any) -> _Data:
@@ -45,10 +44,9 @@ async def _load(
     sizes = {queue.name: sum(queue.counts[state] for state in DELAYED) for queue in snapshot.queues}
     queues = [name for name, size in sizes.items() if size and query.allows("queue", name)]
     read = partial(_read_due_times, store, snapshot.now, queues, seconds, sum(sizes[name] for name in queues))
-    approvals = await count_approvals(store, snapshot, cache)
     if len(queues) < MIN_CACHED_SIZE:
-        return jobs, await read(), approvals
-    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10), approvals
+        return jobs, await read()
+    return jobs, await cache.get(("due times", seconds, *queues), read, ttl_s=10)
 
 
 async def _read_due_times(store: Store, now: datetime, queues: list[str], seconds: int, total: int) -> DueTimes:

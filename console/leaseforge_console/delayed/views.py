@@ -35,7 +35,6 @@ class DelayedPage:
     seconds: int = 0
     jobs: JobList | None = None
     due: DueTimes | None = None
-    approvals: int = 0
     held: int = 0
     """Jobs that wait for their key. The sidebar and the queues count them as waiting."""
     error: str = ""

@@ -136,7 +136,7 @@ async def run_action(ctx: RequestContext, job_id: str, action: Awaitable[ResultC
 def _list_or(ctx: RequestContext, path: str) -> str:
     """Returns the list from which the action came, otherwise `path`."""
     page = ctx.current_page()
-    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases", f"{HOME}/approvals") else path
+    return page if page.partition("?")[0] in (f"{HOME}/jobs", f"{HOME}/leases") else path
 
 
 async def _conflict(ctx: RequestContext, job_id: str, state: str) -> Response[Any]:

@@ -32,8 +32,9 @@ from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.queues import action_routes, views
-from leaseforge_console.steps.waits import count_waits
 from leaseforge_console.tables import TableQuery
+from leaseforge_console.waits.views import count_by_kind
+from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -62,7 +63,7 @@ async def show_queue(
     composition = await ctx.reader.run(composition_call(queue, JobState.READY))
     groups = views.slice_groups(composition)
     page = LivePage(
-        Topic(_load_queue, (queue, views.RANGES[time_range])),
+        Topic(_load_queue, (ctx.live.waits, queue, views.RANGES[time_range])),
         PageInfo(queue, "queues"),
         lambda _, data: views.queue_page(data, groups, by, time_range),
     )
@@ -88,13 +89,15 @@ async def _read_wait_p95(store: Store, name: str) -> float | None:
     return quantile([sum(counts) for counts in zip(*(each.wait for each in types), strict=True)], 0.95)
 
 
-async def _load_queue(store: Store, snapshot: Snapshot, name: str, seconds: int) -> views.QueueData:
+async def _load_queue(
+    store: Store, snapshot: Snapshot, counter: WaitCounter, name: str, seconds: int
+) -> views.QueueData:
     seconds, _ = fit_period(seconds, await store.run(find_data_age()))
     step = BucketSize.TEN_SECONDS if seconds <= BucketSize.HOUR else None
     info = _find_queue(snapshot, name)
     return views.QueueData(
         row=views.queue_row(info, snapshot),
-        waits=await store.run(count_waits(info)),
+        waits=count_by_kind((await counter.read(snapshot, name)).groups),
         rate=(await store.run(get_rates([name])))[0],
         last_day=await store.run(get_throughput(seconds=86_400, step=BucketSize.HOUR, queue=name)),
         waiting=(await store.run(get_waiting([name], seconds=seconds, step=step)))[0],

@@ -1,5 +1,6 @@
 """View models of the list of queues and of one queue."""
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -13,7 +14,6 @@ from leaseforge.model.query import Term
 from leaseforge_console.charts import Chart, Drawing, Series, chart
 from leaseforge_console.filters import NOTHING, duration
 from leaseforge_console.queues.settings import SETTINGS
-from leaseforge_console.steps.waits import QueueWaits
 from leaseforge_console.tables import Column, Table, TablePage
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_control.incidents.model import Incident
@@ -169,7 +169,7 @@ class QueueData:
     """The live data of one queue."""
 
     row: QueueRow
-    waits: QueueWaits
+    waits: Counter[str]
     rate: Rate
     last_day: Throughput
     waiting: Waiting

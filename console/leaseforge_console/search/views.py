@@ -42,6 +42,7 @@ _PAGES = (
 _OTHER_NAMES = {
     "/failed": ("failed", "dlq", "dead", "dead-letter queue"),
     "/leases": ("lease", "running jobs", "stuck jobs", "hung jobs"),
+    "/waits": ("approvals", "signals", "sleeping jobs", "workflows"),
     "/delayed": ("scheduled jobs", "retrying jobs"),
 }
 """Further names of pages, by path."""

@@ -1,21 +1,18 @@
-"""One step of a job, the answers to its wait, and the list of open approvals."""
+"""One step of a job, and the answers to its wait."""
 
 from collections.abc import Awaitable
-from dataclasses import replace
-from typing import Annotated, Any
+from typing import Any
 
 from litestar import Response, get, post
-from litestar.params import FromPath, FromQuery, QueryParameter
+from litestar.params import FromPath, FromQuery
 from msgspec import Struct
 
-from leaseforge.core.queries.jobs import Page, get_job
-from leaseforge.core.queries.steps import MAX_APPROVALS, list_approvals, list_steps
+from leaseforge.core.queries.jobs import get_job
+from leaseforge.core.queries.steps import list_steps
 from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ENDED, Job, ResultCode
-from leaseforge.model.steps import MAX_STEPS, OpenApproval, SignalConflict, SignalTooLate, StepKind, StepNotFound
-from leaseforge.model.typed_text import trim
+from leaseforge.model.steps import MAX_STEPS, SignalConflict, SignalTooLate, StepKind, StepNotFound
 from leaseforge.model.validation import JSON
-from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
@@ -23,18 +20,14 @@ from leaseforge_console import payloads
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.forms import FromForm, by_field
 from leaseforge_console.job_detail.action_routes import describe_state, render_unavailable, run_action
-from leaseforge_console.job_detail.json_text import find_json_error
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.leases.views import find_unstopped
-from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
-from leaseforge_console.steps.views import PAGE_SIZE, describe_step, is_open
-from leaseforge_console.tables import offset_pager, range_text
+from leaseforge_console.steps.signals import read_signal
+from leaseforge_console.steps.views import describe_step, is_open, needs_correction
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import steps as actions
 from leaseforge_control.jobs.offload import run_sized
-from leaseforge_control.live.poller import Topic
-from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.reader import VisibleStep
 
 _STEP = "/jobs/{job_id:str}/steps/{number:int}"
@@ -85,15 +78,17 @@ async def confirm_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int])
 async def send_signal(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> Response[Any]:
     """Sends the signal. After an error in the value, the dialog keeps what was typed."""
     form = await ctx.form()
-    text = form.lines("value")
-    value = trim(text) or "null"
-    if not (error := str(find_json_error(value) or "")):
-        try:
-            action = actions.signal_job(ctx.action, job_id, form.text("name"), value.encode())
-            return await _answer(ctx, job_id, action, "Signal sent.")
-        except BadInput as problem:
-            error = " ".join(by_field(problem).values())
-    typed = {"text": text, "error": error, "reason": form.text("reason")}
+    step = (await _read_step(ctx, job_id, number))[1].step
+    message = "Signal replaced. Retry the job to continue." if step.rejection else "Signal sent."
+    try:
+        value = read_signal(form.lines("value"), step.value_type)
+        return await _answer(ctx, job_id, actions.signal_job(ctx.action, job_id, form.text("name"), value), message)
+    except BadInput as problem:
+        typed = {
+            "text": form.lines("value"),
+            "error": " ".join(by_field(problem).values()),
+            "reason": form.text("reason"),
+        }
     return await _confirm(ctx, job_id, number, "signal", StepKind.SIGNAL, status=422, **typed)
 
 
@@ -124,26 +119,6 @@ async def confirm_retry_from(ctx: Ctx, job_id: FromPath[str], number: FromPath[i
     return await ctx.render_dialog("steps/confirm_retry.html", page, _INFO)
 
 
-async def _load_approvals(store: Store, _snapshot: Snapshot, queue: str, offset: int) -> Page[OpenApproval]:
-    return await store.run(list_approvals(queue or None, offset=offset, limit=PAGE_SIZE))
-
-
-@get("/approvals", **permission(Permission.JOBS_READ))
-async def show_approvals(
-    ctx: Ctx, queue: FromQuery[str] = "", offset: Annotated[int, QueryParameter(ge=0, lt=MAX_APPROVALS)] = 0
-) -> Response[Any]:
-    """Lists the jobs that wait for a person, the nearest deadline first."""
-
-    def build(_snapshot: Snapshot, found: Page[OpenApproval]) -> dict[str, object]:
-        path = f"/approvals?queue={queue}" if queue else "/approvals"
-        pager = offset_pager(path, offset, PAGE_SIZE, min(found.total, MAX_APPROVALS), "approval")
-        text = range_text(offset, len(found.items), found.total, "approval")
-        return {"approvals": found.items, "queue": queue, "pager": replace(pager, text=text)}
-
-    page = LivePage(Topic(_load_approvals, (queue, offset)), PageInfo("Approvals", "delayed"), build)
-    return await ctx.render_live("steps/approvals.html", page)
-
-
 async def _read_step(ctx: RequestContext, job_id: str, number: int) -> tuple[Job, VisibleStep]:
     job = await ctx.reader.get_job(job_id, with_deleted=True)
     return job, await ctx.reader.get_step(job, number)
@@ -158,7 +133,7 @@ async def _confirm(
     if step.kind is StepKind.RUN or kind not in ("", step.kind):
         raise StepNotFound(job_id, number, kind or "wait")
     snapshot = await ctx.snapshot()
-    if not is_open(job, step, snapshot.now):
+    if not is_open(job, step, snapshot.now) and not (verb == "signal" and needs_correction(job, step)):
         note = payloads.visible(describe_step(job, step, snapshot.now).note)
         return await render_unavailable(ctx, job_id, f"The job no longer waits at this step. {note}")
     page = {"job": job, "step": step, "verb": verb, "text": "", "error": "", "reason": "", **more}
@@ -183,5 +158,4 @@ routes = [
     confirm_skip,
     skip,
     confirm_retry_from,
-    show_approvals,
 ]

@@ -92,6 +92,11 @@ def is_open(job: Job, step: Step, now: datetime) -> bool:
     return is_live and step.state is StepState.WAITING and bool(step.deadline and step.deadline > now)
 
 
+def needs_correction(job: Job, step: Step) -> bool:
+    """Returns true if the job failed because of the value of this signal, so that another one can replace it."""
+    return bool(step.rejection) and job.state is JobState.DEAD and job.step == step.name
+
+
 def describe_step(job: Job, step: Step, now: datetime) -> StepRow:
     """Says what became of a step."""
     stopped_at = job.finished_at or (job.deletion.at if job.deletion else now)
@@ -104,6 +109,8 @@ def _describe_outcome(job: Job, step: Step, now: datetime) -> tuple[str, str]:
         text = ("Approved" if approval else "Rejected") + (f" by {approval.by}" if approval.by else "")
         reason = f": {redacted_text(approval.reason)}" if approval.reason else ""
         return "completed" if approval else "cancelled", text + reason
+    if step.rejection:
+        return "failed", f"The signal does not fit {step.value_type or 'its type'}: {step.rejection}"
     if step.is_skipped:
         return "cancelled", "Skipped by an operator"
     if step.state is StepState.TIMED_OUT:

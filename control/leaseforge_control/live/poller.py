@@ -26,6 +26,7 @@ from leaseforge.model.errors import (
 from leaseforge.observability import log_events
 from leaseforge.observability.heartbeats import LoopHeartbeats
 from leaseforge.store.async_store import Store
+from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.monitor import IncidentMonitor
 from leaseforge_control.live.reservation import Reservation
@@ -124,6 +125,7 @@ class Live:
     ) -> None:
         # The signals last a little longer than a round of `IncidentEvaluator`, which refreshes them.
         self.monitor = IncidentMonitor(store, ttl_s=6 * every_s, journal_error=journal_error, failovers=failovers)
+        self.waits = WaitCounter(store)
         self._snapshots = SnapshotCache(store, self.monitor)
         self._store = store
         self._sessions_ended = ended

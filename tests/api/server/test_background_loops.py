@@ -11,6 +11,7 @@ from leaseforge.model.keys import system_key
 from leaseforge.observability import heartbeats
 from leaseforge_api import runtime
 from leaseforge_api.server import query_check
+from leaseforge_control.background.wait_counter import WaitCounter
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.store import list_open, sync_incidents
@@ -25,6 +26,7 @@ LOOPS = {
     "journal": (runtime, "_copy_to_postgres"),
     "live": (runtime.Live, "run"),
     "statistics": (runtime, "run_statistics_rollup"),
+    "waits": (WaitCounter, "run"),
 }
 
 

@@ -64,12 +64,12 @@ async def test_a_wait_is_named_everywhere_and_its_answers_replace_run_now(
     assert "…" not in (await viewer.text(page)).partition("Steps")[2].partition("History")[0]
     assert "1 job waits at a step" in await operator.text(f"/console/queues/{queue.name}")
     assert ("1 job waits for approval" in await operator.text("/console")) is (kind is StepKind.APPROVAL)
-    assert (job_id in (await viewer.get("/console/approvals")).text) is (kind is StepKind.APPROVAL)
+    assert job_id in (await viewer.get(f"/console/waits?kind={kind}&q=type:work")).text
 
 
 async def test_names_questions_and_reasons_stay_text(admin, queue):
     job_id, page = waiting(queue, StepKind.APPROVAL, f"name {MARKUP}", question=f"question {MARKUP}\u202e")
-    paths = [page, f"{page}/steps/2", f"{page}/steps/2/decision", "/console/approvals", "/console/delayed"]
+    paths = [page, f"{page}/steps/2", f"{page}/steps/2/decision", "/console/waits", "/console/delayed"]
     pages = [(await admin.get(path)).text for path in paths]
     decided = await admin.submit(f"{page}/steps/2/decision?approved=false", reason=f"reason {MARKUP}")
     queue.run(cancel_job(job_id, action_id="one"))
@@ -121,7 +121,7 @@ async def test_a_wait_that_is_over_offers_no_answer(operator, queue, end, note):
     text = await operator.text(page)
 
     assert (note in text, "Approve…" in text) == (True, False)
-    assert "No open approvals" in await operator.text("/console/approvals")
+    assert ("No job waits" in await operator.text("/console/waits")) is (end is not pass_deadline)
 
 
 async def test_a_step_that_the_task_no_longer_reaches_is_marked(operator, queue):

@@ -11,10 +11,10 @@ from tests.console.browsing import words
 from tests.support.raw_client import raw_client
 
 
-def limit_root(redis_url, queues, role=Role.ADMIN):
+def limit_root(redis_url, queues, role=Role.ADMIN, username="root"):
     """Limits the account `root` without ending its sessions. As an administrator, only queues can refuse it."""
     with raw_client(redis_url) as raw:
-        raw.hset(keys.account("root"), "roles", encode_grants([role], queues))
+        raw.hset(keys.account(username), "roles", encode_grants([role], queues))
         raw.delete(f"{keys.PREFIX}admins")
 
 

@@ -52,7 +52,7 @@ SHOW_CONTENT = """
     /console /console/delayed /console/jobs /console/jobs/{job_id} /console/jobs/{job_id}/panel
     /console/jobs/{job_id}/payload /console/jobs/{job_id}/result /console/jobs/{job_id}/steps/{number} /console/leases
     /console/queues/{queue} /console/schedules/{schedule} /console/search /console/search/options
-    /api/bulk /api/bulk/{operation_id} /console/operations /console/operations/{operation_id}
+    /api/bulk /api/bulk/{operation_id} /console/operations /console/operations/{operation_id} /console/waits
 """
 SHOW_NO_CONTENT = """
     /api/alerts /api/approvals /api/audit /api/audit/export /api/auth/me
@@ -69,7 +69,8 @@ SHOW_NO_CONTENT = """
     /console/incidents /console/jobs/suggestions /console/live /console/metrics /console/metrics/types.csv
     /console/palette /console/queues /console/schedule-preview
     /console/schedules /console/system /console/time-zone /console/tokens /console/users /console/users/{username}
-    /console/views /console/views/new /console/workers /console/workers/{worker_id}
+    /console/views /console/views/new /console/waits/confirm
+    /console/workers /console/workers/{worker_id}
 """
 NEED_POSTGRES = ["/api/jobs/history", "/console/jobs/history"]
 """They show jobs with the same code as the other lists."""
@@ -80,6 +81,8 @@ QUERIES = {
     "/api/schedule-preview": "cron=0 3 * * *",
     "/console/operations/new": "action=retry&q=queue:ready",
     "/console/queues/{queue}": "by=Order",
+    "/console/waits": "q=type:send_email",
+    "/console/waits/confirm": "action=skip",
     "/console/search": "q=type:send_email",
     "/console/search/options": "q=type:send_email",
 }

@@ -1,0 +1,176 @@
+"""Answers the selected waits. Each job gets the action for one job, and an entry of its own in the audit log."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from litestar import Response, get, post
+
+from leaseforge.core.queries.jobs import find_jobs_by_id
+from leaseforge.features.waits.queries import MAX_LISTED, WaitingJob, read_waits
+from leaseforge.model.errors import BadInput, FieldProblem, InvalidTransition, JobNotFound
+from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.steps import SignalConflict, SignalTooLate, StepKind, StepNotFound, TooManySignals
+from leaseforge.model.validation import is_job_id
+from leaseforge.store.call import Plan
+from leaseforge_api.action_access import performs
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_auth.access.route_access import permission
+from leaseforge_auth.audit.action import action_of
+from leaseforge_auth.errors import NotPermitted
+from leaseforge_console.context import Ctx, RequestContext
+from leaseforge_console.filters import plural
+from leaseforge_console.forms import FormData, by_field
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
+from leaseforge_console.steps.signals import read_signal
+from leaseforge_console.waits.views import KINDS
+from leaseforge_control.actions import catalog, jobs, steps
+from leaseforge_control.actions.context import ActionContext
+
+Act = Callable[[ActionContext, WaitingJob], Awaitable[ResultCode]]
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """An action on waits of these kinds. `done` starts the message after it."""
+
+    permission: Permission
+    kinds: tuple[StepKind, ...]
+    done: str
+
+
+ANSWERS = {
+    "approve": Answer(Permission.JOBS_APPROVE, (StepKind.APPROVAL,), "Approved"),
+    "reject": Answer(Permission.JOBS_APPROVE, (StepKind.APPROVAL,), "Rejected"),
+    "signal": Answer(Permission.JOBS_WRITE, (StepKind.SIGNAL,), "Signalled"),
+    "skip": Answer(Permission.JOBS_WRITE, tuple(KINDS), "Skipped the wait of"),
+    "cancel": Answer(Permission.JOBS_WRITE, tuple(KINDS), "Cancelled"),
+}
+_CHANGED = (InvalidTransition, JobNotFound, SignalConflict, SignalTooLate, StepNotFound, TooManySignals)
+
+
+@get("/waits/confirm", **permission(Permission.JOBS_READ))
+async def confirm(ctx: Ctx) -> Response[Any]:
+    """Shows the selected waits that `action` applies to. Each `wait` is a job's id and a step's number: `<id>.2`."""
+    form = FormData(list(ctx.request.query_params.multi_items()))
+    if (verb := form.text("action")) not in ANSWERS:
+        raise BadInput([FieldProblem("action", f"must be one of {', '.join(ANSWERS)}")])
+    return await _render_dialog(ctx, verb, *await _read_selection(ctx, form, verb))
+
+
+@post("/waits/decision", **performs(catalog.STEP_DECIDE))
+async def decide(ctx: Ctx) -> Response[Any]:
+    """Approves or rejects."""
+    form = await ctx.form()
+    if form.text("approved") not in ("true", "false"):
+        raise BadInput([FieldProblem("approved", "must be true or false")])
+    approved = form.text("approved") == "true"
+    verb = "approve" if approved else "reject"
+    ctx.action.note(approved=approved)
+
+    def act(context: ActionContext, wait: WaitingJob) -> Awaitable[ResultCode]:
+        return steps.decide_step(context, wait.job.id, wait.step.number, approved=approved)
+
+    return await _answer_each(ctx, verb, act, *await _read_selection(ctx, form, verb))
+
+
+@post("/waits/signal", **performs(catalog.JOB_SIGNAL))
+async def send_signals(ctx: Ctx) -> Response[Any]:
+    """Sends one value to all jobs. After an error in the value, the dialog keeps what was typed."""
+    form = await ctx.form()
+    waits, selected = await _read_selection(ctx, form, "signal")
+    try:
+        values = {wait.step.value_type: read_signal(form.lines("value"), wait.step.value_type) for wait in waits}
+    except BadInput as error:
+        typed = {"text": form.lines("value"), "error": by_field(error)["value"], "reason": form.text("reason")}
+        return await _render_dialog(ctx, "signal", waits, selected, status=422, **typed)
+
+    def act(context: ActionContext, wait: WaitingJob) -> Awaitable[ResultCode]:
+        return steps.signal_job(context, wait.job.id, wait.step.signal, values[wait.step.value_type])
+
+    return await _answer_each(ctx, "signal", act, waits, selected)
+
+
+@post("/waits/skip", **performs(catalog.STEP_SKIP))
+async def skip(ctx: Ctx) -> Response[Any]:
+    """Ends the waits now."""
+
+    def act(context: ActionContext, wait: WaitingJob) -> Awaitable[ResultCode]:
+        return steps.skip_step(context, wait.job.id, wait.step.number)
+
+    return await _answer_each(ctx, "skip", act, *await _read_selection(ctx, await ctx.form(), "skip"))
+
+
+@post("/waits/cancel", **performs(catalog.JOB_CANCEL))
+async def cancel(ctx: Ctx) -> Response[Any]:
+    """Cancels the jobs that still wait."""
+
+    def act(context: ActionContext, wait: WaitingJob) -> Awaitable[ResultCode]:
+        job, states = wait.job, [JobState.SCHEDULED]
+        action_id = f"cancel-rev-{job.rev}"
+        return jobs.cancel_job(context, job.id, action_id=action_id, queue=job.queue, allowed_states=states)
+
+    return await _answer_each(ctx, "cancel", act, *await _read_selection(ctx, await ctx.form(), "cancel"))
+
+
+async def _read_selection(ctx: RequestContext, form: FormData, verb: str) -> tuple[list[WaitingJob], int]:
+    """Returns the selected waits that the answer applies to, and the number of all. Raises NotPermitted."""
+    answer, selected = ANSWERS[verb], form.values("wait", limit=MAX_LISTED)
+    if not ctx.identity.can(answer.permission):
+        raise NotPermitted(answer.permission)
+    found = await ctx.reader.run(_find_waits([value.partition(".")[0] for value in selected]))
+    # A job that has gone on to its next wait has another number.
+    waits = [
+        wait for wait in found if f"{wait.job.id}.{wait.step.number}" in selected and wait.step.kind in answer.kinds
+    ]
+    ctx.identity.require_queues(*(wait.job.queue for wait in waits))
+    return waits, len(selected)
+
+
+def _find_waits(job_ids: Sequence[str]) -> Plan[list[WaitingJob]]:
+    found = []
+    for job_id in filter(is_job_id, dict.fromkeys(job_ids)):
+        found += yield from find_jobs_by_id(job_id, None, content=False, with_deleted=False)
+    return (yield from read_waits((job.queue, job.id) for job in found))
+
+
+async def _render_dialog(
+    ctx: RequestContext, verb: str, waits: list[WaitingJob], selected: int, *, status: int = 200, **typed: str
+) -> Response[str]:
+    page = {"verb": verb, "waits": waits, "selected": selected, "text": "", "error": "", "reason": "", **typed}
+    return await ctx.render_dialog("waits/confirm.html", page, PageInfo("Waits", "waits"), status=status)
+
+
+async def _answer_each(
+    ctx: RequestContext, verb: str, act: Act, waits: list[WaitingJob], selected: int
+) -> Response[Any]:
+    done = 0
+    try:
+        for wait in waits:
+            done += await _answer_one(ctx, act, wait)
+    finally:
+        ctx.action.note(selected=selected, done=done)
+        ctx.live.waits.expire()
+        ctx.live.refresh(ctx.request.auth)
+    path = ctx.page_behind_dialog(f"{HOME}/waits")
+    if not done:
+        return ctx.refuse(path, "None of the selected jobs still waits for this. Nothing was changed.")
+    rest = f" {plural(selected - done, 'job')} did not wait for this." if done < selected else ""
+    return ctx.redirect(path, f"{ANSWERS[verb].done} {plural(done, 'job')}.{rest}")
+
+
+async def _answer_one(ctx: RequestContext, act: Act, wait: WaitingJob) -> bool:
+    """Returns whether the job was changed."""
+    audit, status = await action_of(ctx.request).begin_part(wait.job.id), 500
+    try:
+        result = await act(replace(ctx.action, audit=audit, refresh_pages=None), wait)
+        status = 200
+    except _CHANGED:
+        result, status = ResultCode.CONFLICT, 409
+    finally:
+        await audit.close(status)
+    return result is ResultCode.OK
+
+
+routes = [confirm, decide, send_signals, skip, cancel]

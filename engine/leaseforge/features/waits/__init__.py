@@ -1,0 +1,1 @@
+"""The jobs that wait at a step, in all queues."""

@@ -1,0 +1,23 @@
+-- scan_waits: finds the jobs that wait at a step among the next scheduled jobs
+--
+-- Reads no job of a queue that never had a step.
+--
+-- keys guard, scheduled
+-- ARGV[1] score  text continue after this position; empty: start at the beginning
+-- ARGV[2] member text member of the position
+-- ARGV[3] limit  int  number of entries, 1 to 200
+-- returns score and member of the last position, or empty at the end; per wait: id and type of the job, step, start
+-- flags no-writes
+-- uses queue, job_search
+local function scan_waits(K, A)
+  local limit, found = tonumber(A[3]), {}
+  local entries = read_meta().steps and entries_after(K.scheduled, false, A[1], A[2], limit) or {}
+  for i = 1, #entries, 2 do
+    local _, waits, name, job_type = unpack(read_record(entries[i], 'waits', 'step', 'type') or {})
+    local step = name and waits == kind_of(name) and read_step(entries[i], name)
+    if step then
+      found[#found + 1] = { entries[i], job_type or 'unknown', name, int_or_zero(step.started) }
+    end
+  end
+  return { #entries == 2 * limit and { entries[#entries], entries[#entries - 1] } or {}, found }
+end

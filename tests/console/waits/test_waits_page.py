@@ -1,0 +1,156 @@
+"""The page "Waits": its counts, its lists, and answering the selected jobs."""
+
+import html
+import re
+
+import pytest
+
+from leaseforge.core.transitions.steps import decide_step
+from leaseforge.features.waits import queries
+from leaseforge.model.jobs import JobState
+from leaseforge.model.steps import StepKind, StepState
+from leaseforge_auth.access.permissions import Role
+from leaseforge_auth.audit.entries import Step, decode
+from leaseforge_auth.audit.store import read_newest_entries
+from leaseforge_control.background import wait_counter
+from tests.console.browsing import words
+from tests.control.actions.limited import check_refusal, limit_root
+from tests.support import eventually
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import start, steps_of, suspend
+
+
+@pytest.fixture
+def queue(redis_url):
+    with LiveQueue(redis_url) as opened:
+        yield opened
+
+
+def add_waits(queue, count, kind, name="wait", job_type="ship", **wait):
+    """Returns the ids of jobs that wait at their first step."""
+    jobs = [start(queue, type=job_type) for _ in range(count)]
+    for job in jobs:
+        suspend(queue, job, kind, name, **wait)
+        queue.raw.hset(queue.record_key(job.id), "search", f'["order:o-{job.id[:8]}"]')
+    return [job.id for job in jobs]
+
+
+def selection(job_ids, number=1):
+    return [f"{job_id}.{number}" for job_id in job_ids]
+
+
+async def open_group(visitor, job_type):
+    [link] = re.findall(rf'href="([^"]+)">{job_type}<', (await visitor.get("/console/waits")).text)
+    return (await visitor.get(html.unescape(link))).text
+
+
+async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue):
+    add_waits(queue, 3, StepKind.SLEEP, "nap", "trial")
+    couriers = add_waits(queue, 2, StepKind.SIGNAL, "courier <b>")
+    queue.add(delay_ms=60_000)
+
+    page, group = await viewer.text("/console/waits"), await open_group(viewer, "ship")
+
+    assert "All 5 Approval 0 Signal 2 Child jobs 0 Sleep 3" in page
+    assert re.search("ship courier <b> Signal line 2 .* trial nap Sleep line 3 .* Counted now", page)
+    assert sorted(re.findall(r'<tr id="job-([^"]+)"', group)) == sorted(couriers)
+    assert (
+        f"order o-{couriers[0][:8]}" in group,
+        "checkbox" in group.partition("<main")[2].partition("</main")[0],
+    ) == (True, False)
+    assert "5 jobs wait at a step: 2 for a signal, 3 sleeping" in await viewer.text("/console/queues/line")
+
+
+async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_jobs(viewer, queue, app, monkeypatch):
+    monkeypatch.setattr(wait_counter, "MAX_AT_ONCE", 0)
+    monkeypatch.setattr(queries.limits, "CHUNK", 2)
+    monkeypatch.setattr(queries, "MAX_LISTED", 2)
+    monkeypatch.setattr(queries, "MAX_GROUPS", 1)
+    add_waits(queue, 7, StepKind.SIGNAL, duration_ms=60_000)
+    for name in ("page 1", "page 2"):
+        add_waits(queue, 1, StepKind.SLEEP, name, "crawl")
+    app.state.live.waits.expire()
+
+    async def is_counted():
+        return "All 9 " in await viewer.text("/console/waits")
+
+    await eventually(is_counted)
+    assert "crawl Other steps Sleep line 2" in await viewer.text("/console/waits")
+    group = await open_group(viewer, "ship")
+    assert "The oldest 2 of 7 jobs, counted" in words(group)
+    [link] = re.findall(r'href="([^"]+)"\s*>Show all in Jobs', group)
+    assert "7 jobs" in await viewer.text(html.unescape(link))
+
+
+async def test_a_search_finds_waiting_jobs_only(viewer, queue):
+    first, _ = add_waits(queue, 2, StepKind.APPROVAL)
+    other = queue.add(delay_ms=60_000)
+
+    found = (await viewer.get(f"/console/waits?q=id:{first} id:{other}")).text
+
+    assert re.findall(r'<tr id="job-([^"]+)"', found) == [first]
+    assert (await viewer.get('/console/waits?q="open')).status_code == 400
+
+
+async def test_each_selected_approval_is_decided_and_audited_once(operator, queue, store):
+    late, *open_ids = add_waits(queue, 3, StepKind.APPROVAL)
+    [sleeping] = add_waits(queue, 1, StepKind.SLEEP)
+    queue.run(decide_step(late, 1, approved=False, by="bob"))
+    await operator.get("/console/waits")
+    fields = {"wait": selection([late, *open_ids, sleeping]), "approved": "true", "reason": "checked"}
+
+    await operator.post("/console/waits/decision", **fields)
+
+    assert "Approved 2 jobs. 2 jobs did not wait for this." in await operator.text("/console/waits")
+    decisions = [steps_of(queue, job_id)["wait"].approval for job_id in (late, *open_ids)]
+    assert [(each.approved, each.reason) for each in decisions] == [(False, ""), (True, "checked"), (True, "checked")]
+    entries = [decode(each.body) for each in (await store.run(read_newest_entries(count=20))).entries]
+    targets = [each.target for each in entries if each.action == "job.decide" and each.step is Step.OUTCOME]
+    assert sorted(targets) == sorted(["", *open_ids])
+
+
+@pytest.mark.parametrize("verb", ["skip", "cancel"])
+async def test_a_job_that_has_gone_on_to_another_wait_stays(operator, queue, verb):
+    chosen, moved_on = add_waits(queue, 2, StepKind.SIGNAL)
+    await operator.get("/console/waits")
+
+    await operator.post(f"/console/waits/{verb}", wait=[*selection([chosen]), *selection([moved_on], 7), "x"])
+
+    assert steps_of(queue, chosen)["wait"].is_skipped or queue.job(chosen).state is JobState.CANCELLED
+    assert (queue.job(moved_on).waits_for, steps_of(queue, moved_on)["wait"].state) == ("signal", StepState.WAITING)
+
+
+async def test_signals_go_to_the_name_of_the_signal_unless_a_value_does_not_fit(operator, queue):
+    texts = add_waits(queue, 1, StepKind.SIGNAL, "day 2", signal="paid", value_type="str")
+    numbers = add_waits(queue, 1, StepKind.SIGNAL, value_type="int")
+    dialog = await operator.text(f"/console/waits/confirm?action=signal&wait={selection(texts)[0]}")
+
+    refused = await operator.post("/console/waits/signal", wait=selection(texts + numbers), value='"DHL-1"')
+    await operator.post("/console/waits/signal", wait=selection(texts + numbers), value="12345")
+
+    assert ("The task expects str." in dialog, "The task expects int." in refused.text) == (True, True)
+    assert (steps_of(queue, texts[0])["day 2"].value, steps_of(queue, numbers[0])["wait"].value) == (
+        b'"12345"',
+        b"12345",
+    )
+
+
+async def test_a_limited_account_sees_its_queue_first_and_answers_only_there(admin, queue, redis_url, store):
+    others = add_waits(queue, 1, StepKind.APPROVAL, job_type="theirs")
+    with LiveQueue(redis_url, "mine") as mine:
+        own = add_waits(mine, 1, StepKind.SLEEP, job_type="ours")
+    limit_root(redis_url, ["mine"], Role.OPERATOR, username="admin")
+
+    page, group = await admin.text("/console/waits"), await open_group(admin, "theirs")
+    refused = await admin.post("/console/waits/skip", wait=selection(own + others))
+
+    assert page.index("ours") < page.index("theirs")
+    assert ("order o-" in group, 'name="wait"' in group) == (False, False)
+    await check_refusal(store, refused, "line", "job.skip")
+    assert "ours" in await admin.text("/console/waits")
+
+
+async def test_a_viewer_gets_no_dialog_and_the_old_link_leads_to_the_approvals(viewer):
+    assert (await viewer.get("/console/waits/confirm?action=approve")).status_code == 403
+    moved = await viewer.get("/console/approvals?queue=line")
+    assert moved.headers["location"] == "/console/waits?queue=line&kind=approval"

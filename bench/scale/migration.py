@@ -8,8 +8,8 @@ import click
 from bench.harness.measuring import SlowLog
 from bench.harness.server import Bench, WorkloadFailed, bench_server
 from leaseforge.features.embedded.binary import BUNDLED, ON_PATH
+from leaseforge.features.migrations.conversion import Conversion
 from leaseforge.features.migrations.runner import Reporter, find_migration, run_migration
-from leaseforge.features.migrations.step import MigrationStep
 from leaseforge.model.keys import queue_key, system_key
 from leaseforge.store.sync_store import SyncStore, connect_sync
 
@@ -71,10 +71,10 @@ def _measure(bench: Bench, store: SyncStore) -> list[Row]:
     rows: list[Row] = []
     log, started = SlowLog(bench.raw), time.perf_counter()
 
-    def end(step: MigrationStep) -> None:
+    def end(conversion: Conversion) -> None:
         nonlocal log, started
         seconds = time.perf_counter() - started
-        rows.append(Row(step.description, seconds, max((ms for ms, _ in log.read()), default=0)))
+        rows.append(Row(conversion.description, seconds, max((ms for ms, _ in log.read()), default=0)))
         log, started = SlowLog(bench.raw), time.perf_counter()
 
     if migration := store.run(find_migration()):

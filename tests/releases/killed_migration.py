@@ -4,7 +4,8 @@ import os
 import signal
 import sys
 
-from leaseforge.features.migrations.runner import STEPS, Reporter, find_migration, run_migration
+from leaseforge.features.migrations.runner import CONVERSIONS as STEPS
+from leaseforge.features.migrations.runner import Reporter, find_migration, run_migration
 from leaseforge.store.sync_store import connect_sync
 
 if __name__ == "__main__":

@@ -11,7 +11,8 @@ from itertools import count
 import pytest
 
 from leaseforge import Client
-from leaseforge.features.migrations.runner import STEPS, Reporter, find_migration, run_migration
+from leaseforge.features.migrations.runner import CONVERSIONS as STEPS
+from leaseforge.features.migrations.runner import Reporter, find_migration, run_migration
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION, OLD_LAYOUTS
 from leaseforge.store.sync_store import connect_sync

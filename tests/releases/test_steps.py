@@ -12,7 +12,8 @@ from leaseforge.core.transitions.follow_ups import forward_follow_ups
 from leaseforge.features.bulk.fields import operation_from
 from leaseforge.features.bulk.model import BulkGroup
 from leaseforge.features.migrations import runner
-from leaseforge.features.migrations.runner import STEPS, Reporter, find_migration, run_migration
+from leaseforge.features.migrations.runner import CONVERSIONS as STEPS
+from leaseforge.features.migrations.runner import Reporter, find_migration, run_migration
 from leaseforge.store.sync_store import connect_sync
 from leaseforge_auth.accounts.saved_views import list_views_call
 from tests.support.raw_client import raw_client

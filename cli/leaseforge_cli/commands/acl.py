@@ -6,7 +6,7 @@ from hashlib import sha256
 
 import click
 
-from leaseforge.features.migrations.step import migration_permissions
+from leaseforge.features.migrations.conversion import migration_permissions
 from leaseforge.store.permissions import producer_permissions, reader_permissions, worker_permissions
 from leaseforge_auth.redis_users import gateway_permissions, server_permissions
 

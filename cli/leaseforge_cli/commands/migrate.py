@@ -10,6 +10,7 @@ from collections.abc import Callable
 import click
 
 from leaseforge.features.journal.settings import JournalSettings
+from leaseforge.features.migrations.conversion import Conversion, MigrationFailed
 from leaseforge.features.migrations.runner import (
     Migration,
     Reporter,
@@ -17,7 +18,6 @@ from leaseforge.features.migrations.runner import (
     find_migration,
     run_migration,
 )
-from leaseforge.features.migrations.step import MigrationFailed, MigrationStep
 from leaseforge.model.config import EngineSettings, read_settings, seconds
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.sync_store import SyncStore, connect_sync
@@ -51,11 +51,11 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
     dsn = read_settings(JournalSettings, os.environ).pg_dsn
     with connect_sync(read_settings(EngineSettings, os.environ).redis_url, retry_s=REDIS_RETRY_S) as store:
         migration = store.run(find_migration())
-        journal_steps = _find_journal_steps(dsn)
-        if migration is None and not journal_steps:
+        journal_conversions = _find_journal_conversions(dsn)
+        if migration is None and not journal_conversions:
             click.echo("Nothing to migrate: the data is current.")
             return
-        _print_steps(store, migration, journal_steps)
+        _print_conversions(store, migration, journal_conversions)
         if dry_run:
             if migration and (processes := store.run(find_live_processes())):
                 click.echo(f"Not possible yet: {_describe_processes(processes)}")
@@ -66,7 +66,7 @@ def migrate(dry_run: bool, yes: bool, wait: float) -> None:
         if migration:
             wait_for_processes(store, wait, click.echo)
             convert_data(store, migration, click.echo)
-    if journal_steps:
+    if journal_conversions:
         from leaseforge.features.journal.migrate import migrate as migrate_journal
 
         asyncio.run(migrate_journal(dsn))
@@ -86,7 +86,7 @@ def wait_for_processes(store: SyncStore, wait_s: float, say: Callable[[str], Non
 
 
 def convert_data(store: SyncStore, migration: Migration, say: Callable[[str], None]) -> None:
-    """Runs the migration. Prints a line after each step, and every few seconds during a long one."""
+    """Runs the migration. Prints a line after each conversion, and every few seconds during a long one."""
     progress = _Progress(migration, say)
     reporter = Reporter(progress.start, progress.advance, progress.end, lambda text: say(f"Warning: {text}"))
     try:
@@ -98,27 +98,27 @@ def convert_data(store: SyncStore, migration: Migration, say: Callable[[str], No
 
 class _Progress:
     def __init__(self, migration: Migration, say: Callable[[str], None]) -> None:
-        self._steps = migration.steps
+        self._conversions = migration.conversions
         self._say = say
 
-    def start(self, step: MigrationStep) -> None:
-        self._step, self._count, self._printed_at = step, 0, time.monotonic()
+    def start(self, conversion: Conversion) -> None:
+        self._conversion, self._count, self._printed_at = conversion, 0, time.monotonic()
 
     def advance(self, count: int) -> None:
         self._count += count
         if time.monotonic() - self._printed_at >= PROGRESS_EVERY_S:
-            self._print(self._step, " so far")
+            self._print(self._conversion, " so far")
 
-    def end(self, step: MigrationStep) -> None:
-        self._print(step, "")
+    def end(self, conversion: Conversion) -> None:
+        self._print(conversion, "")
 
-    def _print(self, step: MigrationStep, suffix: str) -> None:
-        position = f"[{self._steps.index(step) + 1}/{len(self._steps)}]"
-        self._say(f"{position} {step.description}: {count_of(self._count, step.unit)}{suffix}")
+    def _print(self, conversion: Conversion, suffix: str) -> None:
+        position = f"[{self._conversions.index(conversion) + 1}/{len(self._conversions)}]"
+        self._say(f"{position} {conversion.description}: {count_of(self._count, conversion.unit)}{suffix}")
         self._printed_at = time.monotonic()
 
 
-def _find_journal_steps(dsn: str) -> list[str]:
+def _find_journal_conversions(dsn: str) -> list[str]:
     if not dsn:
         return []
     from leaseforge.features.journal.migrate import list_pending  # needs the extra `postgres`
@@ -126,14 +126,14 @@ def _find_journal_steps(dsn: str) -> list[str]:
     return asyncio.run(list_pending(dsn))
 
 
-def _print_steps(store: SyncStore, migration: Migration | None, journal_steps: list[str]) -> None:
+def _print_conversions(store: SyncStore, migration: Migration | None, journal_conversions: list[str]) -> None:
     if migration:
         click.echo(f"Redis at {store.address}, from layout {migration.layout} to {LAYOUT_VERSION}:")
-        for number, step in enumerate(migration.steps, 1):
-            click.echo(f"  {number}. {step.description}")
+        for number, conversion in enumerate(migration.conversions, 1):
+            click.echo(f"  {number}. {conversion.description}")
         click.echo("  Set the layout version")
-    if journal_steps:
-        click.echo(f"The journal in Postgres: {', '.join(journal_steps)}")
+    if journal_conversions:
+        click.echo(f"The journal in Postgres: {', '.join(journal_conversions)}")
 
 
 def _describe_processes(processes: list[str]) -> str:

@@ -2,7 +2,7 @@
 
 import click
 
-from leaseforge.features.migrations.step import SCRIPTS as MIGRATION_SCRIPTS
+from leaseforge.features.migrations.conversion import SCRIPTS as MIGRATION_SCRIPTS
 from leaseforge.store.scripts import SCRIPTS as ENGINE_SCRIPTS
 from leaseforge_auth.scripts import SCRIPTS as AUTH_SCRIPTS
 

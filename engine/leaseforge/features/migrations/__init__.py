@@ -1,1 +1,1 @@
-"""Converts the data of earlier releases to the current layout. `runner.py` runs the numbered steps."""
+"""Converts the data of earlier releases to the current layout. `runner.py` runs the numbered conversions."""

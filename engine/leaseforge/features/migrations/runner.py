@@ -1,4 +1,4 @@
-"""Finds the steps that stored data needs, and runs them."""
+"""Finds the conversions that stored data needs, and runs them."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -6,19 +6,19 @@ from dataclasses import dataclass
 
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.features.migrations import (
-    step_01_accounts,
-    step_02_saved_views,
-    step_03_jobs,
-    step_04_error_groups,
-    step_05_search_index,
-    step_06_statistics,
-    step_07_bulk_operations,
+    migration_01_accounts,
+    migration_02_saved_views,
+    migration_03_jobs,
+    migration_04_error_groups,
+    migration_05_search_index,
+    migration_06_statistics,
+    migration_07_bulk_operations,
 )
-from leaseforge.features.migrations.step import (
+from leaseforge.features.migrations.conversion import (
     AUTH_PREFIX,
+    Conversion,
+    ConversionContext,
     MigrationFailed,
-    MigrationStep,
-    StepContext,
     command_call,
     read_hash,
     script_call,
@@ -30,16 +30,16 @@ from leaseforge.model.keys import LAYOUT_VERSION, MIGRATING, SYSTEM, old_layout,
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge.store.server_check import check_layout, enforce
 
-STEPS = (
-    step_01_accounts.STEP,
-    step_02_saved_views.STEP,
-    step_03_jobs.STEP,
-    step_04_error_groups.STEP,
-    step_05_search_index.STEP,
-    step_06_statistics.STEP,
-    step_07_bulk_operations.STEP,
+CONVERSIONS = (
+    migration_01_accounts.CONVERSION,
+    migration_02_saved_views.CONVERSION,
+    migration_03_jobs.CONVERSION,
+    migration_04_error_groups.CONVERSION,
+    migration_05_search_index.CONVERSION,
+    migration_06_statistics.CONVERSION,
+    migration_07_bulk_operations.CONVERSION,
 )
-"""Layout 5 needs no step: today's code reads all its data. Only the version changes, which locks its processes out."""
+"""Layout 5 needs no conversion. Only its version changes, which locks its processes out."""
 
 _LEADERS = {
     "till": ("office:bulk", "office:stats"),
@@ -50,19 +50,19 @@ _LEADERS = {
 
 @dataclass(frozen=True, slots=True)
 class Migration:
-    """The steps from the stored `layout` to the current one."""
+    """The conversions from the stored `layout` to the current one."""
 
     layout: int
-    steps: tuple[MigrationStep, ...]
+    conversions: tuple[Conversion, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Reporter:
-    """Receives the progress: the start of a step, the items it has handled since the last call, and its end."""
+    """Receives the progress: the start of a conversion, the items it has handled since the last call, and its end."""
 
-    start: Callable[[MigrationStep], None] = lambda _: None
+    start: Callable[[Conversion], None] = lambda _: None
     advance: Callable[[int], None] = lambda _: None
-    end: Callable[[MigrationStep], None] = lambda _: None
+    end: Callable[[Conversion], None] = lambda _: None
     warn: Callable[[str], None] = lambda _: None
 
 
@@ -73,7 +73,7 @@ def find_migration() -> Plan[Migration | None]:
     if layout is None:
         enforce([check_layout(stored)])
         return None
-    return Migration(layout, tuple(step for step in STEPS if layout <= step.last_layout))
+    return Migration(layout, tuple(conversion for conversion in CONVERSIONS if layout <= conversion.last_layout))
 
 
 def find_live_processes() -> Plan[list[str]]:
@@ -95,17 +95,17 @@ def run_migration(migration: Migration, reporter: Reporter) -> Plan[None]:
 
     Until the end, the version is one that no release accepts. Raises MigrationFailed and StoreUnsuitable.
     """
-    if migration.steps:
+    if migration.conversions:
         yield from _check_permissions()
     unfinished = f"{migration.layout}{MIGRATING}"
     stored = yield from script_call("replace_layout", SYSTEM, migration.layout, unfinished)
     while stored == unfinished.encode():
         queues = yield from list_queue_names()
         servers = yield from _identify_servers(queues)
-        for step in migration.steps:
-            reporter.start(step)
-            yield from step.run(StepContext(queues, reporter.advance, reporter.warn))
-            reporter.end(step)
+        for conversion in migration.conversions:
+            reporter.start(conversion)
+            yield from conversion.run(ConversionContext(queues, reporter.advance, reporter.warn))
+            reporter.end(conversion)
         if servers == (yield from _identify_servers(queues)):
             stored = yield from script_call("replace_layout", SYSTEM, unfinished, LAYOUT_VERSION)
         else:

@@ -1,11 +1,17 @@
 """Layout 1 keeps accounts, sessions, tokens and the audit trail under `lf:`, where workers can read them."""
 
-from leaseforge.features.migrations.step import AUTH_PREFIX, MigrationFailed, MigrationStep, StepContext, script_call
+from leaseforge.features.migrations.conversion import (
+    AUTH_PREFIX,
+    Conversion,
+    ConversionContext,
+    MigrationFailed,
+    script_call,
+)
 from leaseforge.model.keys import SYSTEM
 from leaseforge.store.call import Plan
 
 
-def move_auth_keys(context: StepContext) -> Plan[None]:
+def move_auth_keys(context: ConversionContext) -> Plan[None]:
     """Renames the keys. Their content and lifetime stay, so the audit trail still verifies."""
     cursor = b"0"
     while True:
@@ -20,4 +26,4 @@ def move_auth_keys(context: StepContext) -> Plan[None]:
             return
 
 
-STEP = MigrationStep("Move accounts, sessions, tokens and the audit trail", "key", 1, move_auth_keys)
+CONVERSION = Conversion("Move accounts, sessions, tokens and the audit trail", "key", 1, move_auth_keys)

@@ -1,6 +1,6 @@
-"""The type of a migration step, and the calls that steps use.
+"""The type of a conversion, and the calls that conversions use.
 
-A step works in small calls. It can be interrupted after any call, and running it again changes nothing.
+A conversion works in small calls. It can be interrupted after any call, and running it again changes nothing.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,12 +21,12 @@ AUTH_PREFIX = "lf-auth:{sys}:"
 
 
 class MigrationFailed(LeaseforgeError):
-    """A step cannot continue. The text says what to do before running the migration again."""
+    """A conversion cannot continue. The text says what to do before running the migration again."""
 
 
 @dataclass(frozen=True, slots=True)
-class StepContext:
-    """The queues to convert. A step calls `advance` with the number of items it has handled since the last time."""
+class ConversionContext:
+    """The queues to convert. A conversion calls `advance` with the number of items since its last call."""
 
     queues: Sequence[str]
     advance: Callable[[int], None]
@@ -34,13 +34,13 @@ class StepContext:
 
 
 @dataclass(frozen=True, slots=True)
-class MigrationStep:
-    """One conversion. It applies to data of layout `last_layout` and earlier. `unit` names the items that it counts."""
+class Conversion:
+    """One part of a migration, for data of layout `last_layout` and earlier. `unit` names the items that it counts."""
 
     description: str
     unit: str
     last_layout: int
-    run: Callable[[StepContext], Plan[None]]
+    run: Callable[[ConversionContext], Plan[None]]
 
 
 def script_call(name: str, queue: str, *arguments: Arg) -> Call[Any]:

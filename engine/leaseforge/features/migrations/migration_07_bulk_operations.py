@@ -7,7 +7,7 @@ import msgspec
 
 from leaseforge.compat.search import query_from_filter
 from leaseforge.features.bulk.calls import drop_progress_call
-from leaseforge.features.migrations.step import MigrationStep, StepContext, command_call, read_hash
+from leaseforge.features.migrations.conversion import Conversion, ConversionContext, command_call, read_hash
 from leaseforge.model.errors import BadInput
 from leaseforge.model.keys import system_key
 from leaseforge.store.call import Pipeline, Plan
@@ -15,7 +15,7 @@ from leaseforge.store.call import Pipeline, Plan
 _TIMES = ("created_since", "created_until", "finished_since", "finished_until")
 
 
-def convert_operations(context: StepContext) -> Plan[None]:
+def convert_operations(context: ConversionContext) -> Plan[None]:
     """Gives each operation a query. An operation that was still collecting its jobs starts to collect again."""
     yield from _convert_leaders()
     for member in (yield from command_call("ZRANGE", system_key("bulk"), 0, -1)):
@@ -52,4 +52,4 @@ def _convert_leaders() -> Plan[None]:
             yield from command_call("DEL", system_key(f"office:{role}"))
 
 
-STEP = MigrationStep("Convert bulk operations", "operation", 1, convert_operations)
+CONVERSION = Conversion("Convert bulk operations", "operation", 1, convert_operations)

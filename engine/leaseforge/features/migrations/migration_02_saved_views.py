@@ -4,12 +4,18 @@ from itertools import chain
 from urllib.parse import parse_qsl, urlencode
 
 from leaseforge.compat.search import query_from_link
-from leaseforge.features.migrations.step import AUTH_PREFIX, MigrationStep, StepContext, command_call, read_hash
+from leaseforge.features.migrations.conversion import (
+    AUTH_PREFIX,
+    Conversion,
+    ConversionContext,
+    command_call,
+    read_hash,
+)
 from leaseforge.model.errors import BadInput
 from leaseforge.store.call import Plan
 
 
-def convert_views(context: StepContext) -> Plan[None]:
+def convert_views(context: ConversionContext) -> Plan[None]:
     """Turns each view into a search of the list `jobs`."""
     for member in (yield from command_call("SMEMBERS", f"{AUTH_PREFIX}accounts")):
         username = member.decode()
@@ -34,4 +40,4 @@ def convert_views(context: StepContext) -> Plan[None]:
         context.advance(len(converted))
 
 
-STEP = MigrationStep("Convert saved views to searches", "view", 1, convert_views)
+CONVERSION = Conversion("Convert saved views to searches", "view", 1, convert_views)

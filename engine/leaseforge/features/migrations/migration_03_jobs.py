@@ -1,11 +1,11 @@
 """Layout 1 has no flag `holds` in records with a unique key, and stores a fixed delay as a kind of backoff."""
 
-from leaseforge.features.migrations.step import MigrationStep, StepContext, script_call
+from leaseforge.features.migrations.conversion import Conversion, ConversionContext, script_call
 from leaseforge.model.jobs import JobState
 from leaseforge.store.call import Plan
 
 
-def convert_jobs(context: StepContext) -> Plan[None]:
+def convert_jobs(context: ConversionContext) -> Plan[None]:
     """Converts the records of all jobs, and the follow-ups that wait in an outbox."""
     for queue in context.queues:
         for place in (*map(str, JobState), "outbox"):
@@ -17,4 +17,4 @@ def convert_jobs(context: StepContext) -> Plan[None]:
                     break
 
 
-STEP = MigrationStep("Convert unique keys and fixed retry delays", "job", 1, convert_jobs)
+CONVERSION = Conversion("Convert unique keys and fixed retry delays", "job", 1, convert_jobs)

@@ -1,6 +1,6 @@
 """Layout 1 has no search index and no counts by job type."""
 
-from leaseforge.features.migrations.step import MigrationFailed, MigrationStep, StepContext
+from leaseforge.features.migrations.conversion import Conversion, ConversionContext, MigrationFailed
 from leaseforge.features.search.reindex import reindex_call
 from leaseforge.model.jobs import JobState
 from leaseforge.store.call import Plan
@@ -9,7 +9,7 @@ PAGE_SIZE = 200
 """Smaller than for a repair, because every index entry is new."""
 
 
-def build_index(context: StepContext) -> Plan[None]:
+def build_index(context: ConversionContext) -> Plan[None]:
     """Writes both from the records. Raises MigrationFailed if a producer adds jobs during a count."""
     for queue in context.queues:
         for state in JobState:
@@ -25,4 +25,4 @@ def build_index(context: StepContext) -> Plan[None]:
                 )
 
 
-STEP = MigrationStep("Build the search index", "job", 1, build_index)
+CONVERSION = Conversion("Build the search index", "job", 1, build_index)

@@ -24,4 +24,4 @@ def gateway_permissions() -> Permissions:
     producer = producer_permissions()
     token_keys = (keys.GUARD, keys.account("*"), keys.spent_token("*"), keys.api_token("*"))
     scripts = (*producer.scripts, (SCRIPTS, "token_read"), (SCRIPTS, "api_token_read"))
-    return Permissions(producer.keys + token_keys, producer.commands, scripts, producer.job_steps)
+    return Permissions(producer.keys + token_keys, producer.commands, scripts, producer.job_transitions)

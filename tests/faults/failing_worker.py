@@ -13,7 +13,7 @@ from typing import Any
 import leaseforge_worker.worker as worker_module
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.store.async_store import Store
-from leaseforge.store.call import Call, Pause, Pipeline, Plan, Replicated, Step
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem, Replicated
 from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.main import main
 
@@ -37,7 +37,7 @@ class Failpoint:
 FAILPOINT = Failpoint(os.environ["FAILPOINT"])
 
 
-def names_of(step: Step | Call[Any]) -> list[str]:
+def names_of(step: PlanItem | Call[Any]) -> list[str]:
     match step:
         case Call():
             return [step.script.name]

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, overload
 
 from leaseforge.model.errors import LeaseforgeError, StoreError
-from leaseforge.store.call import Call, Pause, Pipeline, Plan, Replicated, Step
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, PlanItem, Replicated
 from leaseforge.store.sync_store import SyncStore
 
 T = TypeVar("T")
@@ -45,7 +45,7 @@ class TurnStore:
         plan = iter(work)
         opens = True
         try:
-            step: Step = next(plan)
+            step: PlanItem = next(plan)
             while True:
                 try:
                     answer = await self._step(step, opens=opens)
@@ -70,7 +70,7 @@ class TurnStore:
         """Lets something happen to the queue: time passes, a key goes."""
         return await Turn(event, opens=True)
 
-    async def _step(self, step: Step, *, opens: bool) -> Any:
+    async def _step(self, step: PlanItem, *, opens: bool) -> Any:
         match step:
             case Call():
                 return await Turn(step, opens)

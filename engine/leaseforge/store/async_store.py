@@ -13,7 +13,7 @@ from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.keys import queue_key
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
-from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, Replicated, Step, Watch
+from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
 from leaseforge.store.connections import ASYNCIO, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import KeptConnections
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
@@ -51,14 +51,14 @@ class Store(BaseStore):
         if isinstance(work, Call):
             return await self._call(work)
         try:
-            step = next(work)
+            item = next(work)
             while True:
                 try:
-                    reply: Any = await self._step(step)
+                    reply: Any = await self._run_item(item)
                 except LeaseforgeError as error:
-                    step = work.throw(error)
+                    item = work.throw(error)
                 else:
-                    step = work.send(reply)
+                    item = work.send(reply)
         except StopIteration as end:
             return cast(T, end.value)
 
@@ -178,44 +178,44 @@ class Store(BaseStore):
         # One connection more than `_slots` allows, because the pool raises an error instead of waiting.
         return open_client(ASYNCIO, address, timeout_s=None, connections=self._max_connections + 1)
 
-    async def _step(self, step: Step) -> Any:
-        if isinstance(step, Call):
-            return await self._call(step)
-        if isinstance(step, Pipeline):
-            return await self.run_many(step.calls)
-        if isinstance(step, Replicated):
-            return await self._replicated(step)
-        if isinstance(step, Watch):
-            return await self._watch(step)
-        if isinstance(step, GroupByServer):
+    async def _run_item(self, item: PlanItem) -> Any:
+        if isinstance(item, Call):
+            return await self._call(item)
+        if isinstance(item, Pipeline):
+            return await self.run_many(item.calls)
+        if isinstance(item, Replicated):
+            return await self._replicated(item)
+        if isinstance(item, Watch):
+            return await self._watch(item)
+        if isinstance(item, GroupByServer):
             self._open()
-            return self._group_by_server(self._client, step.queues)
-        await asyncio.sleep(step.seconds)
+            return self._group_by_server(self._client, item.queues)
+        await asyncio.sleep(item.seconds)
         return None
 
-    async def _watch(self, step: Watch[T]) -> T:
+    async def _watch(self, item: Watch[T]) -> T:
         self._open()
         subscription = self._subscription
-        with subscription.listen(step.topic) as waiter:
+        with subscription.listen(item.topic) as waiter:
             async with subscription.take_turn(self.timeout_s):
-                call = step.call_for(subscription.subscriber)
+                call = item.call_for(subscription.subscriber)
                 reply = await self._call(call)
-            if step.seconds > 0 and not step.is_done(reply):
-                await subscription.wait(waiter, step.seconds, partial(self._open_subscriber, call))
+            if item.seconds > 0 and not item.is_done(reply):
+                await subscription.wait(waiter, item.seconds, partial(self._open_subscriber, call))
         return reply
 
     def _open_subscriber(self, call: Call[Any]) -> Client:
         """A cluster passes messages to all its nodes. The node of the call is known to answer."""
         return self._open_client(self.node_address(call.keys[0][1]) if self.address.kind == "cluster" else self.address)
 
-    async def _replicated(self, step: Replicated[T]) -> T:
-        return read_confirmed(step, *await self._retry(self._send_replicated, step))
+    async def _replicated(self, item: Replicated[T]) -> T:
+        return read_confirmed(item, *await self._retry(self._send_replicated, item))
 
-    async def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
+    async def _send_replicated(self, item: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
-        async with self._connection(extra_s=step.timeout_ms / 1000, key=step.call.keys[0][1]):
-            pipeline = (await self._node_of(step.call)).pipeline(transaction=False)
-            for command in step.commands():
+        async with self._connection(extra_s=item.timeout_ms / 1000, key=item.call.keys[0][1]):
+            pipeline = (await self._node_of(item.call)).pipeline(transaction=False)
+            for command in item.commands():
                 pipeline.execute_command(*command)
             return split_replicated(await pipeline.execute(raise_on_error=False))
 
@@ -247,12 +247,12 @@ class Store(BaseStore):
         except CLIENT_ERRORS:
             return []
 
-    async def _retry(self, send: Callable[[T], Awaitable[R]], step: T) -> R:
+    async def _retry(self, send: Callable[[T], Awaitable[R]], item: T) -> R:
         """Retries temporary errors."""
         started_at, retries = time.monotonic(), None
         while True:
             try:
-                return await send(step)
+                return await send(item)
             except CLIENT_ERRORS as error:
                 retries = retries or Retries(self.retry_s, started_at)
                 pause_s = retries.pause_after(error)

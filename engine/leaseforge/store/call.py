@@ -94,7 +94,7 @@ class Replicated(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Time to wait before the next step of a plan."""
+    """Time to wait before the next item of a plan."""
 
     seconds: float
 
@@ -133,9 +133,9 @@ class GroupByServer:
         return groups
 
 
-Step = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause | Watch[Any] | GroupByServer
-Plan = Generator[Step, Any, T]
-"""A generator of steps that returns a T."""
+PlanItem = Call[Any] | Pipeline[Any] | Replicated[Any] | Pause | Watch[Any] | GroupByServer
+Plan = Generator[PlanItem, Any, T]
+"""A generator of items that returns a T."""
 
 
 def script_call(

@@ -31,12 +31,12 @@ class Permissions:
     keys: tuple[str, ...]
     commands: frozenset[str]
     scripts: tuple[tuple[ScriptLibrary, str], ...]
-    job_steps: tuple[str, ...] = ()
+    job_transitions: tuple[str, ...] = ()
 
     @property
     def optional_rules(self) -> tuple[str, ...]:
         """ACL rules for roles that end jobs or wait for them. Without these, clients learn of an end by polling."""
-        return _NOTIFICATION_RULES if self.job_steps else ()
+        return _NOTIFICATION_RULES if self.job_transitions else ()
 
 
 def worker_permissions() -> Permissions:

@@ -53,11 +53,11 @@ def split_replicated(replies: Sequence[Any]) -> tuple[Any, int]:
     return writes[0], confirmed
 
 
-def read_confirmed(step: Replicated[T], reply: Any, confirmed: int) -> T:
+def read_confirmed(item: Replicated[T], reply: Any, confirmed: int) -> T:
     """Returns the result of the call. Raises ReplicasUnavailable if too few replicas confirmed the writes."""
-    if confirmed < step.replicas:
+    if confirmed < item.replicas:
         raise ReplicasUnavailable(
-            f"{confirmed} of {step.replicas} replicas confirmed the write within {step.timeout_ms} ms. Its outcome is "
+            f"{confirmed} of {item.replicas} replicas confirmed the write within {item.timeout_ms} ms. Its outcome is "
             "unknown. Repeat the same request: it takes effect once"
         )
-    return step.call.read(reply)
+    return item.call.read(reply)

@@ -11,7 +11,7 @@ from redis.exceptions import NoScriptError
 from leaseforge.model.errors import LeaseforgeError, ScriptFault
 from leaseforge.model.redis_url import RedisUrl, parse_redis_url
 from leaseforge.store.base_store import BaseStore
-from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, Replicated, Step, Watch
+from leaseforge.store.call import PIPELINE_CALLS, Call, GroupByServer, Pipeline, Plan, PlanItem, Replicated, Watch
 from leaseforge.store.connections import BLOCKING, Client, open_client, with_sentinels
 from leaseforge.store.kept_connection import SyncKeptConnection
 from leaseforge.store.replies import is_wrong_type, read_confirmed, split_replicated, wrong_type_error
@@ -44,14 +44,14 @@ class SyncStore(BaseStore):
         if isinstance(work, Call):
             return self._call(work)
         try:
-            step = next(work)
+            item = next(work)
             while True:
                 try:
-                    reply: Any = self._step(step)
+                    reply: Any = self._run_item(item)
                 except LeaseforgeError as error:
-                    step = work.throw(error)
+                    item = work.throw(error)
                 else:
-                    step = work.send(reply)
+                    item = work.send(reply)
         except StopIteration as end:
             return cast(T, end.value)
 
@@ -98,45 +98,45 @@ class SyncStore(BaseStore):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _step(self, step: Step) -> Any:
-        if isinstance(step, Call):
-            return self._call(step)
-        if isinstance(step, Pipeline):
-            return self.run_many(step.calls)
-        if isinstance(step, Replicated):
-            return self._replicated(step)
-        if isinstance(step, Watch):
-            return self._watch(step)
-        if isinstance(step, GroupByServer):
-            return self._group_by_server(self._client, step.queues)
-        time.sleep(step.seconds)
+    def _run_item(self, item: PlanItem) -> Any:
+        if isinstance(item, Call):
+            return self._call(item)
+        if isinstance(item, Pipeline):
+            return self.run_many(item.calls)
+        if isinstance(item, Replicated):
+            return self._replicated(item)
+        if isinstance(item, Watch):
+            return self._watch(item)
+        if isinstance(item, GroupByServer):
+            return self._group_by_server(self._client, item.queues)
+        time.sleep(item.seconds)
         return None
 
-    def _watch(self, step: Watch[T]) -> T:
+    def _watch(self, item: Watch[T]) -> T:
         if self._subscription.pid != os.getpid():
             self._subscription = SyncSubscription()
         subscription = self._subscription
-        with subscription.listen(step.topic) as waiter:
+        with subscription.listen(item.topic) as waiter:
             with subscription.take_turn(self.timeout_s):
-                call = step.call_for(subscription.subscriber)
+                call = item.call_for(subscription.subscriber)
                 reply = self._call(call)
-            if step.seconds > 0 and not step.is_done(reply):
-                subscription.wait(waiter, step.seconds, lambda: self._open(self._node_of(call), self.timeout_s))
+            if item.seconds > 0 and not item.is_done(reply):
+                subscription.wait(waiter, item.seconds, lambda: self._open(self._node_of(call), self.timeout_s))
         return reply
 
-    def _replicated(self, step: Replicated[T]) -> T:
-        return read_confirmed(step, *self._retry(self._send_replicated, step))
+    def _replicated(self, item: Replicated[T]) -> T:
+        return read_confirmed(item, *self._retry(self._send_replicated, item))
 
-    def _send_replicated(self, step: Replicated[Any]) -> tuple[Any, int]:
+    def _send_replicated(self, item: Replicated[Any]) -> tuple[Any, int]:
         """Sends the script and WAIT on the same connection, because WAIT only counts writes of its own connection."""
-        pipeline = self._replicating_client(step).pipeline(transaction=False)
-        for command in step.commands():
+        pipeline = self._replicating_client(item).pipeline(transaction=False)
+        for command in item.commands():
             pipeline.execute_command(*command)
         return split_replicated(pipeline.execute(raise_on_error=False))
 
-    def _replicating_client(self, step: Replicated[Any]) -> Client:
+    def _replicating_client(self, item: Replicated[Any]) -> Client:
         """Returns a client for the call's server that also waits as long as WAIT does."""
-        node = self._node_of(step.call), self.timeout_s + step.timeout_ms / 1000
+        node = self._node_of(item.call), self.timeout_s + item.timeout_ms / 1000
         with self._opening:
             if node not in self._nodes:
                 self._nodes[node] = self._open(*node)
@@ -170,12 +170,12 @@ class SyncStore(BaseStore):
         except CLIENT_ERRORS:
             return []
 
-    def _retry(self, send: Callable[[T], R], step: T) -> R:
+    def _retry(self, send: Callable[[T], R], item: T) -> R:
         """Retries temporary errors."""
         started_at, retries = time.monotonic(), None
         while True:
             try:
-                return send(step)
+                return send(item)
             except CLIENT_ERRORS as error:
                 retries = retries or Retries(self.retry_s, started_at)
                 pause_s = retries.pause_after(error)

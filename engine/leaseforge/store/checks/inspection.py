@@ -69,8 +69,8 @@ async def _inspect_primary(
         found.append(await probe_lua(send, queue))
     if every_script and not _has_error(found):
         found.append(await probe_scripts(send, queue, (library.load(script) for library, script in needed.scripts)))
-    if needed.job_steps and not _has_error(found):
-        found.append(await probe_job(send, queue, needed.job_steps))
+    if needed.job_transitions and not _has_error(found):
+        found.append(await probe_job(send, queue, needed.job_transitions))
     if not _has_error(found):
         found += check_timing(*min([await _measure(send) for _ in range(_ROUND_TRIPS)]))
     return found

@@ -23,7 +23,7 @@ _FEATURES = {
     "cmsgpack in scripts": "return cmsgpack.unpack(cmsgpack.pack(1))",
     "undeclared keys in scripts": "return redis.call('EXISTS', string.sub(KEYS[1], 1, -6) .. 'meta')",
 }
-_STEPS = {
+_TRANSITIONS = {
     "enqueue": ("'scratch', 'check', '{}', '0', '0', ''", "ready"),
     "claim": ("'check', '1', '1000', '1'", "running"),
     "settle": ("'scratch', field('token'), 'complete', '{}', '', ''", "completed"),
@@ -49,7 +49,7 @@ local function recording(call)
   end
 end
 local recorder = { call = recording(redis.call), pcall = recording(redis.pcall), sha1hex = redis.sha1hex }
-local function step(name, arguments, expected, script)
+local function run_transition(name, arguments, expected, script)
   script(cjson.decode(ARGV[1])[name], arguments, recorder)
   assert(field('state') == expected, 'the job is not ' .. expected .. ' after ' .. name)
 end
@@ -93,19 +93,19 @@ async def probe_scripts(send: SendCommand, queue: str, scripts: Iterable[Script]
     return Finding("scripts", "ok", f"Redis accepts all {accepted} scripts of the role")
 
 
-async def probe_job(send: SendCommand, queue: str, steps: tuple[str, ...]) -> Finding:
+async def probe_job(send: SendCommand, queue: str, transitions: tuple[str, ...]) -> Finding:
     """Takes a job through the named scripts and deletes their keys, in one atomic call."""
     lines, keys = [], {}
-    for name in steps:
-        script, (arguments, state) = SCRIPTS.load(name), _STEPS[name]
+    for name in transitions:
+        script, (arguments, state) = SCRIPTS.load(name), _TRANSITIONS[name]
         _, _, code = script.text.partition("\n")
-        lines.append(f"step('{name}', {{ {arguments} }}, '{state}', function(KEYS, ARGV, redis)\n{code}end)")
+        lines.append(f"run_transition('{name}', {{ {arguments} }}, '{state}', function(KEYS, ARGV, redis)\n{code}end)")
         keys[name] = [queue_key(queue, STORED_NAMES.get(key, key)) for key in script.header.keys]
     try:
         await send("EVAL", _SCRATCH_JOB % "\n".join(lines), 1, queue_key(queue, "guard"), json.dumps(keys))
     except faults.ResponseError as error:
         return _refusal("job", "a scratch job", error)
-    return Finding("job", "ok", f"a scratch job passed {', '.join(steps)}")
+    return Finding("job", "ok", f"a scratch job passed {', '.join(transitions)}")
 
 
 def _refusal(check: str, subject: str, error: faults.ResponseError) -> Finding:

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.core.queries.jobs import job_call
-from leaseforge.core.transitions.journal_confirmation import check_journal_is_on, wait_for_postgres
+from leaseforge.core.transitions.journal_setting import check_journal_is_on, wait_for_postgres
 from leaseforge.model.errors import IdempotencyConflict
 from leaseforge.model.jobs import Durability, Job, NewJob, ResultCode
 from leaseforge.observability import log_events, tracing

@@ -1,4 +1,4 @@
-"""Finds the few of many queues that are worth reading, with one call for each Redis server."""
+"""Finds the queues that have a given Redis key, with one call for each Redis server."""
 
 from collections.abc import Callable, Sequence
 from functools import partial

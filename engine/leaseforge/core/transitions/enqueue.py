@@ -12,8 +12,7 @@ import msgspec
 
 from leaseforge.core.queries.search_fields import FieldsByType, read_fields_by_type, with_search_tags
 from leaseforge.core.transitions.idempotency import idempotency_fields
-from leaseforge.core.transitions.journal_confirmation import check_journal_is_on, wait_for_postgres
-from leaseforge.core.transitions.journal_setting import adopt_journal_setting
+from leaseforge.core.transitions.journal_setting import adopt_journal_setting, check_journal_is_on, wait_for_postgres
 from leaseforge.model import limits
 from leaseforge.model.errors import IdempotencyConflict, JournalFull, StoreUnsuitable, TooManyQueues
 from leaseforge.model.jobs import Durability, Enqueued, NewJob, ResultCode

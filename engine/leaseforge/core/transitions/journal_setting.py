@@ -1,12 +1,19 @@
-"""Turns the journal on and off, in all queues or in a new one."""
+"""Turns the journal on and off, and lets producers wait until Postgres has their jobs."""
 
-from leaseforge.core.queries.journal import parse_setting, system_setting_call
+import time
+from collections.abc import Collection
+
+from leaseforge.core.queries.journal import is_journal_on, parse_setting, read_journal_call, system_setting_call
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model import limits
-from leaseforge.model.errors import BadInput, FieldProblem
+from leaseforge.model.errors import BadInput, FieldProblem, JournalLate
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM
-from leaseforge.store.call import Call, Pipeline, Plan, read_result_code, script_call
+from leaseforge.store.call import Call, Pause, Pipeline, Plan, read_result_code, script_call
+
+TIMEOUT_S = 10.0
+FIRST_PAUSE_S = 0.02
+LONGEST_PAUSE_S = 0.25
 
 
 def enable_journal(*, max_entries: int, when_full: str) -> Plan[None]:
@@ -54,3 +61,29 @@ def queue_setting_call(queue: str, setting: str, *, is_known: bool = False, is_n
     """Changes the journal of one queue: ok, or not_found if it never had a job and is not `is_known`."""
     args = (("setting", setting), ("is_known", int(is_known)), ("is_new", int(is_new)))
     return script_call("set_queue_journal", queue, args, read_result_code)
+
+
+def check_journal_is_on() -> Plan[None]:
+    """Raises BadInput if jobs are not copied to Postgres. Call it before you store jobs that must be there."""
+    if not (yield from is_journal_on()):
+        message = "cannot be journal while the journal is off: turn it on with `leaseforge journal enable`"
+        raise BadInput([FieldProblem("durability", message)])
+
+
+def wait_for_postgres(queues: Collection[str], *, timeout_s: float = TIMEOUT_S) -> Plan[None]:
+    """Waits until Postgres has all changes of these queues up to now. Raises JournalLate after `timeout_s`."""
+    calls = [read_journal_call(queue) for queue in queues]
+    latest = [state.last for state in (yield from Pipeline(calls))]
+    deadline, pause_s = time.monotonic() + timeout_s, FIRST_PAUSE_S
+    while True:
+        states = yield from Pipeline(calls)
+        # Before the first copy of a new queue, `copied` is empty.
+        if all(state.copied and state.has_copied(entry) for state, entry in zip(states, latest, strict=True)):
+            return
+        if time.monotonic() >= deadline:
+            raise JournalLate(
+                f"The job is stored in Redis, but was not copied to Postgres within {timeout_s:g} s. To try again, use "
+                "the same id or idempotency key: the job is stored only once"
+            )
+        yield from Pause(pause_s)
+        pause_s = min(1.5 * pause_s, LONGEST_PAUSE_S)

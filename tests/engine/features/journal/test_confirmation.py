@@ -6,7 +6,7 @@ import pytest
 
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.journal_confirmation import wait_for_postgres
+from leaseforge.core.transitions.journal_setting import wait_for_postgres
 from leaseforge.features.journal.postgres import Connection
 from leaseforge.features.journal.writer import run_journal
 from leaseforge.model.errors import BadInput, JournalLate

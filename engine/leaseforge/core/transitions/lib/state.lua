@@ -3,7 +3,7 @@
 -- A script reads a job with `load_job`, decides, and calls `change_state`. It then counts the event and wakes a worker.
 -- Only enqueue, claim (with the held jobs of fairness.lua), promote and the completion in settle write `state`
 -- themselves, because they batch the writes of many jobs.
--- uses records, index, journal, holds, error_groups, job_keys
+-- uses records, index, journal, resources, error_groups, job_keys
 
 local STATES = { ready = true, running = true, scheduled = true, retrying = true, completed = true, cancelled = true,
   dead = true, deleted = true }

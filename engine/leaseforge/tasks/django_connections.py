@@ -17,7 +17,7 @@ T = TypeVar("T")
 _test_connections: ContextVar[Sequence[Any]] = ContextVar("test_connections", default=())
 """The connections of the test that called `run_task`. Its task uses them and leaves them open."""
 _test_depths: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
-"""How many `atomic` blocks that test had open on each connection."""
+"""The number of `atomic` blocks that the test had open on each connection."""
 
 
 def has_database() -> bool:
@@ -121,7 +121,7 @@ class StepTransactions:
         for transaction, connection in _own_transactions().items():
             if transaction not in self._steps:
                 self._steps[transaction] = name
-                # A function with `@atomic` uses one object for all calls. Inside a test, savepoints tell them apart.
+                # A function with `@atomic` uses one object for all calls. Inside a test, their savepoints differ.
                 if not _test_depths.get(connection):
                     connection.on_commit(partial(self._steps.pop, transaction, None))
 

@@ -18,6 +18,7 @@ class PointResponse(Struct, frozen=True):
     dead: int
     recovered: int
     fenced: int
+    expired: int
 
 
 class ThroughputResponse(Struct, frozen=True):
@@ -86,6 +87,7 @@ def point_response(point: Point) -> PointResponse:
         dead=point.dead,
         recovered=point.recovered,
         fenced=point.fenced,
+        expired=point.expired,
     )
 
 

@@ -92,7 +92,7 @@ async def configure(name: FromPath[str], data: JSONBody[ConfigureRequest], conte
 
 @post("/{name:str}/pause", summary="Pause a queue", **performs(catalog.QUEUE_PAUSE))
 async def pause(name: FromPath[str], context: ActionCtx, data: JSONBody[QueuePauseRequest | None] = None) -> Queue:
-    """Stops claims from the queue, or of one key. Running jobs continue. A second pause only replaces the end."""
+    """Stops claims from the queue, or of one key. Running jobs continue. A second pause replaces the end."""
     await pause_queue(context, name, data.until if data else None, _key_of(data))
     return await _changed(context, name, key=_key_of(data))
 

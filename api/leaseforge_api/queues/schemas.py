@@ -5,7 +5,7 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from leaseforge.core.queries.queues import QueueInfo, QueueLimits
+from leaseforge.core.queries.queues import PausedKey, QueueInfo, QueueLimits
 from leaseforge.features.statistics.history import Rate
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.queue_limits import LIMIT_BOUNDS
@@ -58,6 +58,9 @@ class PausedKeyResponse(Struct, frozen=True):
     key: str
     held: int
     until: Instant | None
+    at: Instant | None
+    by: str | None
+    reason: str | None
 
 
 class Queue(Struct, frozen=True):
@@ -72,6 +75,9 @@ class Queue(Struct, frozen=True):
     name: str
     paused: bool
     paused_until: Instant | None
+    paused_at: Instant | None
+    paused_by: str | None
+    pause_reason: str | None
     paused_keys: list[PausedKeyResponse]
     diagnosis: Diagnosis | None
     counts: dict[str, int]
@@ -93,7 +99,10 @@ class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class QueuePauseRequest(QueueAction, frozen=True, forbid_unknown_fields=True):
-    """The end of the pause, with a time zone and within a year. Without it, the pause lasts until you resume."""
+    """The end of the pause, with a time zone and within a year. Without it, the pause lasts until you resume.
+
+    Everyone who may read the queue sees the `reason`.
+    """
 
     until: Annotated[datetime, Meta(tz=True)] | None = None
 
@@ -154,13 +163,21 @@ class PurgeResponse(Struct, frozen=True):
     operation: str
 
 
+def _paused_key(paused: PausedKey) -> PausedKeyResponse:
+    until, at = instant_or_none(paused.until), instant_or_none(paused.at)
+    return PausedKeyResponse(paused.key, paused.held, until, at, paused.by or None, paused.reason or None)
+
+
 def queue(info: QueueInfo, rate: Rate, snapshot: Snapshot) -> Queue:
     """Builds the response for a queue."""
     return Queue(
         name=info.name,
         paused=info.paused,
         paused_until=instant_or_none(info.paused_until),
-        paused_keys=[PausedKeyResponse(each.key, each.held, instant_or_none(each.until)) for each in info.paused_keys],
+        paused_at=instant_or_none(info.paused_at),
+        paused_by=info.paused_by or None,
+        pause_reason=info.pause_reason or None,
+        paused_keys=[_paused_key(each) for each in info.paused_keys],
         diagnosis=diagnose(info, snapshot.workers_of(info.name)),
         counts={str(state): count for state, count in info.counts.items()},
         claimed_ahead=info.claimed_ahead,

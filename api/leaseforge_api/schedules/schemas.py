@@ -139,6 +139,9 @@ class ScheduleResponse(Struct, frozen=True):
     declared: bool
     paused: bool
     paused_until: Instant | None
+    paused_at: Instant | None
+    paused_by: str | None
+    pause_reason: str | None
     late_seconds: float | None
     next_runs: list[Instant]
     runs: list[RunResponse]
@@ -163,6 +166,9 @@ def schedule_response(info: ScheduleInfo, *, with_payload: bool) -> ScheduleResp
         declared=info.is_declared,
         paused=info.is_paused,
         paused_until=instant_or_none(info.paused_until),
+        paused_at=instant_or_none(info.paused_at),
+        paused_by=info.paused_by or None,
+        pause_reason=info.pause_reason or None,
         late_seconds=info.late_by,
         next_runs=[instant(due) for due in next_runs(info)],
         runs=[run_response(run) for run in info.runs],

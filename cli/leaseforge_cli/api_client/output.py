@@ -200,3 +200,9 @@ def parse_time(text: str) -> str:
         return parse_local_time(text, None).isoformat()
     except BadInput as error:
         raise ValueError(error.problems[0].message) from None
+
+
+def describe_pause(paused: Mapping[str, Any]) -> dict[str, str]:
+    """The fields that say who paused a queue or a schedule, when and why."""
+    names = ("paused_by", "paused_at", "pause_reason")
+    return {name.replace("_", " "): paused[name] for name in names if paused.get(name)}

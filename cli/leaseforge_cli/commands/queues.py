@@ -15,6 +15,7 @@ from leaseforge_cli.api_client.output import (
     SettingType,
     confirm,
     count_of,
+    describe_pause,
     duration,
     erase_option,
     json_option,
@@ -244,6 +245,10 @@ def _post(client: ApiClient, name: str, verb: str, reason: str | None, **fields:
     return client.post(f"queues/{segment(name)}/{verb}", fields if reason is None else fields | {"reason": reason})
 
 
+def _describe_key(paused: Any) -> str:
+    return f"{paused['key']} ({paused['reason']})" if paused.get("reason") else str(paused["key"])
+
+
 def _show(queue: Any, *, as_json: bool) -> None:
     if as_json:
         print_json(queue)
@@ -251,9 +256,10 @@ def _show(queue: Any, *, as_json: bool) -> None:
     limits = {name: value for name, value in queue["limits"].items() if value is not None}
     print_fields(
         {"queue": queue["name"], "paused": queue["paused"]}
+        | describe_pause(queue)
         | {state: queue["counts"].get(state, 0) for state in COUNTS}
         | ({"held by key limits": queue["held"]} if queue["held"] else {})
-        | ({"paused keys": ", ".join(each["key"] for each in queue["paused_keys"])} if queue.get("paused_keys") else {})
+        | ({"paused keys": ", ".join(map(_describe_key, queue["paused_keys"]))} if queue.get("paused_keys") else {})
         | {"oldest ready": duration(queue["oldest_ready_seconds"]), "per second": rates(queue)}
         | limits
         | {f"{name} in total": total for name, total in queue["totals"].items()}

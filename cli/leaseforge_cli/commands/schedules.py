@@ -17,6 +17,7 @@ from leaseforge_cli.api_client.output import (
     ago,
     cell,
     confirm,
+    describe_pause,
     duration,
     json_option,
     limit_option,
@@ -92,6 +93,7 @@ def show(name: str, queue: str | None, as_json: bool) -> None:
         return
     print_fields(
         {"schedule": schedule["name"], "status": _status(schedule), "times": _times(schedule)}
+        | describe_pause(schedule)
         | {
             field: schedule[field] or None
             for field in ("cron", "jitter_seconds", "overlap", "missed", "source", "queue")
@@ -233,6 +235,7 @@ def _print_summary(schedule: Any, *, as_json: bool) -> None:
     times = _times(schedule) if "description" in schedule else None
     print_fields(
         {"schedule": schedule["name"], "status": _status(schedule), "times": times}
+        | describe_pause(schedule)
         | {"next run": next(iter(schedule.get("next_runs", ())), None)}
     )
 

@@ -14,7 +14,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge.observability import log_events
 from leaseforge_console.filters import size
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery
-from leaseforge_control.live.snapshot import ALL_QUEUES, Snapshot
+from leaseforge_control.live.snapshot import Snapshot
 
 _STATE_ORDER = (WorkerState.LOST, WorkerState.RUNNING, WorkerState.QUIET, WorkerState.STOPPING)
 
@@ -111,7 +111,7 @@ def worker_details(
     sole_queues = [
         (queue.name, queue.counts.get(JobState.READY, 0))
         for queue in snapshot.queues
-        if (queue.name in info.queues or ALL_QUEUES in info.queues)
+        if (queue.name in info.queues or info.has_all_queues)
         and all(worker.id == info.id for worker in snapshot.workers_of(queue.name))
     ]
     return Worker(info, sorted(leases, key=order), interrupted, sole_queues)

@@ -26,10 +26,10 @@ class PurgeResult:
 
 
 async def pause_queue(context: ActionContext, name: str, until: datetime | None = None, key: str | None = None) -> bool:
-    """Pauses the queue or one key; running jobs continue. Returns False if it was already paused with this end."""
+    """Pauses the queue or one key; running jobs continue. Returns False if an earlier pause stays as it is."""
     context.authorize(name)
-    user = context.identity.username
-    result = await context.store.run(queue_actions.pause_queue(name, key=key, until=until, user=user))
+    user, reason = context.identity.username, context.reason
+    result = await context.store.run(queue_actions.pause_queue(name, key=key, until=until, user=user, reason=reason))
     if until:
         context.note(until=until.isoformat())
     _finish_pause(context, log_events.QUEUE_PAUSED, name, key)

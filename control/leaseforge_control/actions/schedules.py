@@ -39,7 +39,7 @@ async def save_schedule(context: ActionContext, name: str, job: NewJob, when: Sc
 async def pause_schedule(context: ActionContext, name: str, queue: str | None, until: datetime | None) -> ScheduleInfo:
     """Pauses a schedule until it is resumed, or until a time."""
     queue = await _authorize(context, name, queue)
-    info = await context.store.run(actions.pause_schedule(name, queue=queue, until=until))
+    info = await _pause(context, name, queue, until)
     _record(context, "pause", info, until=instant_or_none(until))
     return info
 
@@ -51,7 +51,7 @@ async def pause_all_schedules(context: ActionContext, until: datetime) -> int:
     for info in await list_all_schedules(context.store):
         if not info.is_paused or (info.paused_until and info.paused_until < until):
             with suppress(ScheduleNotFound):
-                await context.store.run(actions.pause_schedule(info.name, queue=info.queue, until=until))
+                await _pause(context, info.name, info.queue, until)
                 context.finish(log_events.SCHEDULE_CHANGED, schedule=info.name, queue=info.queue, action="pause")
                 count += 1
     context.note(count=count, until=instant_or_none(until))
@@ -109,6 +109,11 @@ async def delete_schedule(context: ActionContext, name: str, queue: str | None) 
     queue = await _authorize(context, name, queue)
     await context.store.run(actions.delete_schedule(name, queue=queue))
     context.finish(log_events.SCHEDULE_CHANGED, schedule=name, queue=queue, action="delete")
+
+
+async def _pause(context: ActionContext, name: str, queue: str, until: datetime | None) -> ScheduleInfo:
+    user, reason = context.identity.username, context.reason
+    return await context.store.run(actions.pause_schedule(name, queue=queue, until=until, user=user, reason=reason))
 
 
 async def _authorize(context: ActionContext, name: str, queue: str | None) -> str:

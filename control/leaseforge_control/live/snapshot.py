@@ -11,7 +11,7 @@ from leaseforge.model.jobs import JobState
 from leaseforge_control.incidents.model import Incident, IncidentRecord
 
 ALL_QUEUES = "*"
-"""In a worker's list of queues: all queues."""
+"""In `Snapshot.serving`: the queues that no worker has found yet."""
 
 
 NO_OPERATIONS = OpenOperations()
@@ -71,6 +71,6 @@ def _serving(workers: Sequence[WorkerInfo]) -> Mapping[str, tuple[WorkerInfo, ..
     names = {name for worker in workers if worker.state is WorkerState.RUNNING for name in worker.queues}
     for worker in workers:
         if worker.state is WorkerState.RUNNING:
-            for name in names if ALL_QUEUES in worker.queues else dict.fromkeys(worker.queues):
+            for name in {*names, ALL_QUEUES} if worker.has_all_queues else dict.fromkeys(worker.queues):
                 found.setdefault(name, []).append(worker)
     return {name: tuple(serving) for name, serving in found.items()}

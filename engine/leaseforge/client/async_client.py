@@ -386,10 +386,10 @@ class AsyncClient:
         return await self.run(schedules.get_schedule(name, queue=queue))
 
     async def pause_schedule(
-        self, name: str, /, *, until: datetime | None = None, queue: str | None = None
+        self, name: str, /, *, until: datetime | None = None, queue: str | None = None, reason: str = ""
     ) -> ScheduleInfo:
         """Pauses a schedule until you resume it, or until a time. Due times during the pause get no job."""
-        return await self.run(schedules.pause_schedule(name, queue=queue, until=until))
+        return await self.run(schedules.pause_schedule(name, queue=queue, until=until, reason=reason))
 
     async def resume_schedule(self, name: str, /, *, queue: str | None = None) -> ScheduleInfo:
         """Ends a pause. The schedule continues with its next future due time."""
@@ -430,12 +430,14 @@ class AsyncClient:
         page = await self.run(list_held_keys(queue, offset=offset, limit=limit))
         return list(page.items)
 
-    async def pause(self, queue: str, /, *, key: str | None = None, until: datetime | None = None) -> None:
+    async def pause(
+        self, queue: str, /, *, key: str | None = None, until: datetime | None = None, reason: str = ""
+    ) -> None:
         """Pauses a queue, or its present and future jobs with `key`, until a time if given. Running jobs continue.
 
-        Inside a job, it never shortens an existing pause.
+        The console shows the `reason`. Inside a job, it never shortens an existing pause.
         """
-        await self.run(plans.pause(queue, key, until))
+        await self.run(plans.pause(queue, key, until, reason))
 
     async def resume(self, queue: str, /, *, key: str | None = None) -> None:
         """Ends the pause of a queue, or of one `key`. Resuming the queue leaves its keys paused."""

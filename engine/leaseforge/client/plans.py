@@ -264,10 +264,10 @@ def _try_action(job: JobOrId, action: Callable[..., Plan[ResultCode]]) -> Plan[b
     return True
 
 
-def pause(queue: str, key: str | None, until: datetime | None) -> Plan[ResultCode]:
+def pause(queue: str, key: str | None, until: datetime | None, reason: str) -> Plan[ResultCode]:
     """Pauses a queue or a key. A task that backs off for a minute must not end the pause of an operator."""
     is_in_job = current_context(required=False) is not None
-    return queue_actions.pause_queue(queue, key=key, until=until, may_shorten=not is_in_job)
+    return queue_actions.pause_queue(queue, key=key, until=until, reason=reason, may_shorten=not is_in_job)
 
 
 def set_limits(queue: str, limits: LimitChanges) -> Plan[ResultCode]:

@@ -340,9 +340,11 @@ class Client:
         """Returns a schedule with its last 50 runs. Give `queue` if several have the name. Raises ScheduleNotFound."""
         return self.run(schedules.get_schedule(name, queue=queue))
 
-    def pause_schedule(self, name: str, /, *, until: datetime | None = None, queue: str | None = None) -> ScheduleInfo:
+    def pause_schedule(
+        self, name: str, /, *, until: datetime | None = None, queue: str | None = None, reason: str = ""
+    ) -> ScheduleInfo:
         """Pauses a schedule until you resume it, or until a time. Due times during the pause get no job."""
-        return self.run(schedules.pause_schedule(name, queue=queue, until=until))
+        return self.run(schedules.pause_schedule(name, queue=queue, until=until, reason=reason))
 
     def resume_schedule(self, name: str, /, *, queue: str | None = None) -> ScheduleInfo:
         """Ends a pause. The schedule continues with its next future due time."""
@@ -379,12 +381,12 @@ class Client:
         page = self.run(list_held_keys(queue, offset=offset, limit=limit))
         return list(page.items)
 
-    def pause(self, queue: str, /, *, key: str | None = None, until: datetime | None = None) -> None:
+    def pause(self, queue: str, /, *, key: str | None = None, until: datetime | None = None, reason: str = "") -> None:
         """Pauses a queue, or its present and future jobs with `key`, until a time if given. Running jobs continue.
 
-        Inside a job, it never shortens an existing pause.
+        The console shows the `reason`. Inside a job, it never shortens an existing pause.
         """
-        self.run(plans.pause(queue, key, until))
+        self.run(plans.pause(queue, key, until, reason))
 
     def resume(self, queue: str, /, *, key: str | None = None) -> None:
         """Ends the pause of a queue, or of one `key`. Resuming the queue leaves its keys paused."""

@@ -157,6 +157,13 @@ def check_key(key: str) -> str:
     return key
 
 
+def check_reason(reason: str) -> str:
+    """Returns the reason for a pause without spaces around it. Raises BadInput."""
+    if not isinstance(reason, str) or len(reason) > limits.MAX_REASON:
+        raise BadInput([FieldProblem("reason", f"must be text of at most {limits.MAX_REASON} characters")])
+    return reason.strip().encode(errors="replace").decode()
+
+
 def check_replay(action_id: str, payload: bytes | None) -> None:
     """Raises BadInput or PayloadTooLarge if the action's id or the new payload is invalid."""
     check_action_id(action_id)

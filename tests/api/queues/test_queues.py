@@ -267,10 +267,14 @@ async def test_one_key_is_paused_and_resumed(client: Client, bearer: Bearer) -> 
     await client.post("/api/jobs", json={"type": "a", "queue": "mail", "key": "acme"}, headers=headers)
 
     refused = [await client.post("/api/queues/mail/pause", json={"key": key}, headers=headers) for key in ("", None)]
-    paused = (await client.post("/api/queues/mail/pause", json={"key": "acme"}, headers=headers)).json()
+    paused = (
+        await client.post("/api/queues/mail/pause", json={"key": "acme", "reason": "Hold"}, headers=headers)
+    ).json()
     resumed = (await client.post("/api/queues/mail/resume", json={"key": "acme"}, headers=headers)).json()
 
     assert [response.status_code for response in refused] == [400, 400]
-    assert (paused["paused"], paused["paused_keys"]) == (False, [{"key": "acme", "held": 1, "until": None}])
+    [key] = paused["paused_keys"]
+    assert (paused["paused"], key["key"], key["held"], key["until"]) == (False, "acme", 1, None)
+    assert (key["reason"], bool(key["by"]), bool(key["at"]), paused["pause_reason"]) == ("Hold", True, True, None)
     assert (paused["diagnosis"]["cause"], paused["counts"]["ready"]) == ("key_paused", 0)
     assert (resumed["paused_keys"], resumed["counts"]["ready"]) == ([], 1)

@@ -69,6 +69,7 @@ class WorkerRegistration:
         signatures: Signatures | None = None,
         published: Callable[[], None] = lambda: None,
         release: str = "",
+        has_all_queues: bool = False,
         search_fields: FieldsByType,
         abandoned: Callable[[], Iterable[ClaimedJob]] = tuple,
         answer_stacks: Callable[[Sequence[str]], None] = lambda _job_ids: None,
@@ -83,6 +84,7 @@ class WorkerRegistration:
         self._slots = slots
         self._ttl_ms = round(max(3 * period_s, 3.0) * 1000)
         self._queues = queues
+        self._has_all_queues = has_all_queues
         self._running = running
         self._abandoned = abandoned
         self._answer_stacks = answer_stacks
@@ -162,6 +164,7 @@ class WorkerRegistration:
             version=self._version,
             release=self._release,
             queues=tuple(self._queues()),
+            has_all_queues=self._has_all_queues,
             types=self._types,
             slots=self._slots,
             state=self._state(),

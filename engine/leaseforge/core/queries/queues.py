@@ -61,12 +61,26 @@ class QueueLimits:
 
 @dataclass(frozen=True, slots=True)
 class PausedKey:
-    """A key whose jobs do not start, with the number of its `held` jobs. `by` is the user who paused it, or ''."""
+    """A key whose jobs do not start, with the number of its `held` jobs.
+
+    `by` is the user who paused it, or ''. `at` is None if an earlier release paused it.
+    """
 
     key: str
     held: int
     until: datetime | None
     by: str
+    at: datetime | None = None
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Outbox:
+    """The jobs and messages on their way to other queues. The oldest job for the queue `target` has waited `age_s`."""
+
+    size: int
+    target: str
+    age_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +110,9 @@ class QueueInfo:
     paused_by: str = ""
     paused_keys: tuple[PausedKey, ...] = ()
     """The key with the most held jobs comes first."""
+    paused_at: datetime | None = None
+    pause_reason: str = ""
+    outbox: Outbox | None = None
 
     def find_pause(self, key: str | None) -> PausedKey | None:
         """Returns the pause of a key, or None if it is not paused."""
@@ -110,6 +127,11 @@ class QueueInfo:
     def waiting(self) -> int:
         """Number of the jobs that are due and have not started: ready, held, or claimed ahead."""
         return self.counts[JobState.READY] + self.held + self.claimed_ahead
+
+    @property
+    def delayed(self) -> int:
+        """Number of the jobs that are not due yet: scheduled or retrying, but not held."""
+        return self.counts[JobState.SCHEDULED] + self.counts[JobState.RETRYING] - self.held
 
     @property
     def size(self) -> int:
@@ -186,8 +208,8 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
     def read(raw: Sequence[Any]) -> QueueInfo | None:
         if not raw:
             return None
-        now, pause, sequence, oldest, sizes, counts, limit_values, held, key_pauses = raw
-        until_ms, user = pause or (0, b"")
+        now, pause, sequence, oldest, sizes, counts, limit_values, held, key_pauses, outbox = raw
+        until_ms, user, at_ms, reason = pause or (0, b"", 0, b"")
         return QueueInfo(
             name=name,
             paused=bool(pause),
@@ -201,6 +223,9 @@ def _queue_call(name: str) -> Call[QueueInfo | None]:
             paused_until=_pause_end(until_ms, now),
             paused_by=user.decode(errors="replace"),
             paused_keys=_paused_keys(key_pauses, now),
+            paused_at=_pause_start(at_ms, now),
+            pause_reason=reason.decode(errors="replace"),
+            outbox=Outbox(outbox[0], outbox[1].decode(errors="replace"), (now - outbox[2]) / 1000) if outbox else None,
         )
 
     return script_call("read_queue", name, (), read)
@@ -210,10 +235,21 @@ def _pause_end(until_ms: int, now_ms: int) -> datetime | None:
     return datetime.fromtimestamp(until_ms / 1000, UTC) if 0 < until_ms - now_ms <= MAX_PAUSE_MS else None
 
 
+def _pause_start(at_ms: int, now_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(min(at_ms, now_ms) / 1000, UTC) if at_ms > 0 else None
+
+
 def _paused_keys(rows: Sequence[Any], now_ms: int) -> tuple[PausedKey, ...]:
     keys = (
-        PausedKey(key.decode(errors="replace"), held, _pause_end(until_ms, now_ms), user.decode(errors="replace"))
-        for key, until_ms, user, held in rows
+        PausedKey(
+            key=key.decode(errors="replace"),
+            held=held,
+            until=_pause_end(until_ms, now_ms),
+            by=user.decode(errors="replace"),
+            at=_pause_start(at_ms, now_ms),
+            reason=reason.decode(errors="replace"),
+        )
+        for key, until_ms, user, at_ms, reason, held in rows
     )
     return tuple(sorted(keys, key=lambda paused: (-paused.held, paused.key)))
 

@@ -4,9 +4,9 @@
 -- While keys take turns, any job may be the oldest. The script then also looks at the first 50 jobs and the last one.
 --
 -- keys guard, meta, counts, ready, running, scheduled, retrying, completed, cancelled, dead, deleted
--- returns now, {end or 0, user} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs, {key, end or 0, user, held jobs} of each paused key; or empty
+-- returns now, {end or 0, user, start or 0, reason} if paused or {}, sequence, oldest ready_at or -1, sizes of the eight sets in key order, totals, limits, held jobs, {key, end or 0, user, start or 0, reason, held jobs} of each paused key, {size, target queue, oldest time} of the outbox or {}; or empty
 -- flags no-writes
--- uses queue
+-- uses queue, pauses
 
 local function oldest_ready(K, has_turns)
   local oldest = -1
@@ -41,17 +41,29 @@ local function read_key_pauses()
   local pauses = {}
   for _, pause in ipairs(list_key_pauses(read_meta())) do
     if pause[2] <= 0 or pause[2] > NOW then
-      pause[4] = int_or_zero(redis.pcall('ZCARD', PREFIX .. 'held:' .. pause[1]))
+      pause[4], pause[5] = read_pause_note(read_meta()['pause_note:' .. pause[1]], pause[3])
+      pause[6] = int_or_zero(redis.pcall('ZCARD', PREFIX .. 'held:' .. pause[1]))
       pauses[#pauses + 1] = pause
     end
   end
   return pauses
 end
 
+-- Follows one random entry to its target queue (see lib/outbox.lua). Jobs that cannot leave soon outnumber the others.
+local function sample_outbox()
+  local entry = redis.pcall('HRANDFIELD', PREFIX .. 'outbox', 1, 'WITHVALUES')[2]
+  local is_read, _, target = pcall(struct.unpack, '>I4c0I4c0', entry)
+  if not is_read then
+    return {}
+  end
+  local oldest_us = tonumber(redis.pcall('ZRANGE', PREFIX .. 'outbox:' .. target, 0, 0, 'WITHSCORES')[2] or NOW_US)
+  return { redis.call('HLEN', PREFIX .. 'outbox'), target, math.floor(math.min(oldest_us, NOW_US) / 1000) }
+end
+
 local function read_queue(K, A)
   local meta = redis.call('HMGET', K.meta, 'paused', 'seq', 'max_running', 'rate', 'burst', 'keep_ms', 'keep',
     'dead_keep_ms', 'dead_keep', 'key_limit', 'stuck_after_ms', 'key_rate', 'held', 'turns_from', 'paused_until',
-    'paused_by', 'paused_keys')
+    'paused_by', 'paused_keys', 'pause_note')
   if not meta[2] and redis.call('EXISTS', K.meta) == 0 then
     return {}
   end
@@ -65,7 +77,8 @@ local function read_queue(K, A)
   local oldest = sizes[1] > 0 and oldest_ready(K, meta[14]) or -1
   -- A queue without workers has no sweep that would end its pause.
   local until_ms = int_or_zero(meta[15])
-  local pause = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW) and { until_ms, meta[16] or '' } or {}
+  local is_paused, user = meta[1] == '1' and (until_ms <= 0 or until_ms > NOW), meta[16] or ''
+  local pause = is_paused and { until_ms, user, read_pause_note(meta[18], user) } or {}
   return { NOW, pause, meta[2] or '0', oldest, sizes, redis.call('HGETALL', K.counts), limits,
-    math.max(0, int_or_zero(meta[13])), meta[17] and read_key_pauses() or {} }
+    math.max(0, int_or_zero(meta[13])), meta[17] and read_key_pauses() or {}, sample_outbox() }
 end

@@ -235,7 +235,7 @@ local function claim(K, A)
     quarantine(K, corrupt[i][1], corrupt[i][2])
   end
   if expired then
-    expire_jobs(expired)
+    expire_jobs(K, expired)
   end
   -- Each claim wakes at most one more worker, and only if jobs are left.
   local left = redis.call('ZCARD', K.ready) > 0

@@ -1,22 +1,25 @@
 -- pause: stops claims from a queue
 --
--- Running jobs continue. Enqueue, promotion and recovery continue too. A second pause replaces the end of the first.
+-- Running jobs continue. Enqueue, promotion and recovery continue too. For a second pause see lib/pauses.lua.
 --
 -- keys guard, meta
 -- ARGV[1] until_ms    int  the first sweep after this time resumes the queue; 0: no end
 -- ARGV[2] user        text who pauses it, may be empty
 -- ARGV[3] may_shorten int  0: a pause with a later end, or without one, stays
+-- ARGV[4] reason      text why, may be empty
 -- returns ok, already_done (the earlier pause stays), not_found (no such queue)
 -- flags allow-oom
--- uses queue
+-- uses queue, pauses
 local function pause(K, A)
   if redis.call('EXISTS', K.meta) == 0 then
     return 'not_found'
   end
-  local before = redis.call('HMGET', K.meta, 'paused', 'paused_until')
-  if before[1] == '1' and keeps_pause(before[2], A[1], A[3]) then
+  local meta = read_meta()
+  local old = meta.paused == '1' and { until_ms = meta.paused_until, user = meta.paused_by, note = meta.pause_note }
+  local user, note = merge_pauses(old, { until_ms = A[1], user = A[2], reason = A[4] }, A[3])
+  if not user then
     return 'already_done'
   end
-  redis.call('HSET', K.meta, 'paused', '1', 'paused_until', A[1], 'paused_by', A[2])
+  redis.call('HSET', K.meta, 'paused', '1', 'paused_until', A[1], 'paused_by', user, 'pause_note', note)
   return 'ok'
 end

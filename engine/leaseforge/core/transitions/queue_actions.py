@@ -19,16 +19,18 @@ from leaseforge.model.errors import (
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.queue_limits import LIMIT_NAMES, check_limits
 from leaseforge.model.schedule import to_unix_ms
-from leaseforge.model.validation import check_key, check_queue_name
+from leaseforge.model.validation import check_key, check_queue_name, check_reason
 from leaseforge.store.call import Call, Plan, read_result_code, script_call
 
 _MAX_HOLD_CALLS = 1000
 """A pause looks at the first 200,000 ready jobs, so that it ends within seconds. Claims hold the others."""
 
 
-def pause_call(queue: str, until_ms: int = 0, user: str = "", *, may_shorten: bool = True) -> Call[ResultCode]:
+def pause_call(
+    queue: str, until_ms: int = 0, user: str = "", *, may_shorten: bool = True, reason: str = ""
+) -> Call[ResultCode]:
     """Pauses a queue: ok, already_done or not_found."""
-    args = (("until_ms", until_ms), ("user", user), ("may_shorten", int(may_shorten)))
+    args = (("until_ms", until_ms), ("user", user), ("may_shorten", int(may_shorten)), ("reason", reason))
     return script_call("pause", queue, args, read_result_code)
 
 
@@ -38,11 +40,12 @@ def resume_call(queue: str) -> Call[ResultCode]:
 
 
 def pause_key_call(
-    queue: str, key: str, until_ms: int = 0, user: str = "", *, may_shorten: bool = True
+    queue: str, key: str, until_ms: int = 0, user: str = "", *, may_shorten: bool = True, reason: str = ""
 ) -> Call[ResultCode]:
     """Pauses a key: ok, already_done, not_found, or refused if too many keys are paused."""
     args = (("key", key), ("until_ms", until_ms), ("user", user), ("limit", limits.MAX_PAUSED_KEYS))
-    return script_call("pause_key", queue, (*args, ("may_shorten", int(may_shorten))), read_result_code)
+    options = (("may_shorten", int(may_shorten)), ("reason", reason))
+    return script_call("pause_key", queue, (*args, *options), read_result_code)
 
 
 def hold_paused_call(queue: str, skip: int = 0) -> Call[int]:
@@ -106,25 +109,28 @@ class Purged:
 
 
 def pause_queue(
-    queue: str, *, key: str | None = None, until: datetime | None = None, user: str = "", may_shorten: bool = True
+    queue: str,
+    *,
+    key: str | None = None,
+    until: datetime | None = None,
+    user: str = "",
+    reason: str = "",
+    may_shorten: bool = True,
 ) -> Plan[ResultCode]:
     """Stops claims from a queue or of one of its keys, until a time if given: ok or already_done.
 
     Without `may_shorten`, an existing pause with a later end or no end stays. Raises BadInput, QueueNotFound.
     """
-    until_ms = 0
+    queue, reason, until_ms = check_queue_name(queue), check_reason(reason), 0
     if until is not None:
         until_ms = to_unix_ms(until, "until")
         if not 0 < until_ms - (yield from get_queue(queue)).as_of_ms <= limits.MAX_PAUSE_MS:
             raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
-    if key is not None:
-        return (yield from _pause_key(check_queue_name(queue), check_key(key), until_ms, user, may_shorten=may_shorten))
-    result = yield from pause_call(check_queue_name(queue), until_ms, user, may_shorten=may_shorten)
-    return _check_found(queue, result)
-
-
-def _pause_key(queue: str, key: str, until_ms: int, user: str, *, may_shorten: bool) -> Plan[ResultCode]:
-    result = _check_found(queue, (yield from pause_key_call(queue, key, until_ms, user, may_shorten=may_shorten)))
+    if key is None:
+        result = yield from pause_call(queue, until_ms, user, may_shorten=may_shorten, reason=reason)
+        return _check_found(queue, result)
+    call = pause_key_call(queue, check_key(key), until_ms, user, may_shorten=may_shorten, reason=reason)
+    result = _check_found(queue, (yield from call))
     if result is ResultCode.REFUSED:
         message = f"cannot be paused: {queue} has {limits.MAX_PAUSED_KEYS} paused keys. Resume one, or pause the queue"
         raise BadInput([FieldProblem("key", message)])

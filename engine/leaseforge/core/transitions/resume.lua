@@ -9,7 +9,8 @@ local function resume(K, A)
   if redis.call('EXISTS', K.meta) == 0 then
     return 'not_found'
   end
-  local resumed = redis.call('HDEL', K.meta, 'paused', 'paused_until', 'paused_by') > 0
+  local resumed = redis.call('HDEL', K.meta, 'paused') > 0
+  redis.call('HDEL', K.meta, 'paused_until', 'paused_by', 'pause_note')
   wake_if_claimable(K)
   return resumed and 'ok' or 'already_done'
 end

@@ -62,7 +62,7 @@ local function settle_unsuccessful(K, id, outcome, detail)
     change_state(job, 'cancelled', fields)
     count('cancelled')
   elseif (outcome == 'fail' or outcome == 'snooze') and deadline_of(job.expires_at) <= NOW + (detail.delay or 0) then
-    expire_job(job, fields)
+    expire_job(K, job, fields)
   elseif outcome == 'fail' or outcome == 'snooze' then
     change_state(job, 'retrying', fields, text(NOW + (detail.delay or 0)))
     if outcome == 'fail' then

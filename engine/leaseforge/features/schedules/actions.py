@@ -35,7 +35,7 @@ from leaseforge.model.errors import BadInput, FieldProblem, ScheduleInCode, Sche
 from leaseforge.model.jobs import Durability, NewJob, ResultCode
 from leaseforge.model.limits import MAX_PAGE, MAX_TYPE_BYTES
 from leaseforge.model.schedule import Schedule, due_times, has_same_times, to_unix_ms
-from leaseforge.model.validation import check_action_id, check_job, check_queue_name
+from leaseforge.model.validation import check_action_id, check_job, check_queue_name, check_reason
 from leaseforge.store.call import Arg, Pipeline, Plan
 
 _NAME = re.compile(rf"[A-Za-z0-9._:/-]{{1,{MAX_TYPE_BYTES}}}")
@@ -115,7 +115,7 @@ def declare_schedule(name: str, job: NewJob, when: Schedule, *, is_starting: boo
                     due_ms = next(due_times(when, name, after_ms), None)
         fields: dict[str, Arg] = {"declared_at": own.now_ms}
         if info and queue != job.queue:
-            fields["paused_until"] = to_unix_ms(info.paused_until, "until") if info.paused_until else ""
+            fields |= _pause_fields(info.paused_at, info.paused_until, info.paused_by, info.pause_reason)
             yield from register_queue(job.queue)  # raises for a queue too many, while the schedule still runs
             if (yield from hand_over_call(queue, name, stored)) is not ResultCode.OK:
                 continue
@@ -135,15 +135,23 @@ def _find_declared(name: str, job: NewJob, own: Snapshot) -> Plan[tuple[str, Sna
     return queue, own if queue == job.queue else found[queue]
 
 
-def pause_schedule(name: str, *, queue: str | None = None, until: datetime | None = None) -> Plan[ScheduleInfo]:
-    """Pauses a schedule until it is resumed, or until a time. Runs in the pause are not made up for."""
+def pause_schedule(
+    name: str, *, queue: str | None = None, until: datetime | None = None, user: str = "", reason: str = ""
+) -> Plan[ScheduleInfo]:
+    """Pauses a schedule until it is resumed, or until a time. Runs in the pause are not made up for.
+
+    A second pause keeps the start, and without a reason also the earlier reason and its user.
+    """
+    reason = check_reason(reason)
     until_ms = None if until is None else to_unix_ms(until, "until")
     while True:
         info, stored = yield from _read(name, queue)
         if until_ms is not None and until_ms <= stored.now_ms:
             raise BadInput([FieldProblem("until", "must be in the future")])
         due_ms = None if until_ms is None else next(due_times(info.when, name, until_ms - 1), None)
-        answer = yield from write_call(info.queue, name, info.rev, due_ms, {"paused_until": until_ms or ""})
+        note = (info.paused_by, info.pause_reason) if info.pause_reason and not reason else (user, reason)
+        fields = _pause_fields(info.paused_at if info.is_paused else info.as_of, until, *note)
+        answer = yield from write_call(info.queue, name, info.rev, due_ms, fields)
         if answer is not ResultCode.CONFLICT:
             return (yield from get_schedule(name, queue=info.queue))
 
@@ -155,7 +163,7 @@ def resume_schedule(name: str, *, queue: str | None = None) -> Plan[ScheduleInfo
         if not info.is_paused:
             return info
         due_ms = next(due_times(info.when, name, stored.now_ms), None)
-        if (yield from write_call(info.queue, name, info.rev, due_ms, {"paused_until": ""})) is not ResultCode.CONFLICT:
+        if (yield from write_call(info.queue, name, info.rev, due_ms, _pause_fields())) is not ResultCode.CONFLICT:
             return (yield from get_schedule(name, queue=info.queue))
 
 
@@ -232,6 +240,18 @@ def _define(
     if answer is ResultCode.REFUSED:
         raise BadInput([FieldProblem("queue", f"has {MAX_SCHEDULES:,} schedules: delete one or use another queue")])
     return answer is ResultCode.OK
+
+
+def _pause_fields(
+    at: datetime | None = None, until: datetime | None = None, user: str = "", reason: str = ""
+) -> dict[str, Arg]:
+    """The stored fields of a pause. Without arguments they are empty."""
+    return {
+        "paused_at": to_unix_ms(at, "at") if at else "",
+        "paused_until": to_unix_ms(until, "until") if until else "",
+        "paused_by": user,
+        "pause_reason": reason,
+    }
 
 
 def _due_after_change(name: str, when: Schedule, stored: Snapshot) -> int | None:

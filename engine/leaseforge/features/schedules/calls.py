@@ -63,12 +63,14 @@ def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
     """Reads a schedule with its last `runs` runs."""
 
     def read(raw: Sequence[Any]) -> Snapshot:
-        now_ms, due, (rev, definition, paused_until, declared_at, moved_due), entries = raw
+        now_ms, due, (rev, definition, paused_until, declared_at, moved_due, *note), entries = raw
         if rev is None:
             return Snapshot(now_ms, "")
         due = moved_due or due
         due_ms = None if due in (None, b"inf") else int(float(due))
         try:
+            until = _time(paused_until) if int(paused_until or 0) > now_ms else None
+            paused_at, paused_by, reason = note if until or due_ms is None else (None, None, None)
             job, when = msgspec.msgpack.decode(definition, type=tuple[NewJob[Any], dict[str, Any]])
             info = ScheduleInfo(
                 name=name,
@@ -76,11 +78,14 @@ def read_call(queue: str, name: str, *, runs: int = 50) -> Call[Snapshot]:
                 when=build_schedule(**when),
                 job=job,
                 next_run_at=_time(due_ms),
-                paused_until=_time(paused_until) if int(paused_until or 0) > now_ms else None,
+                paused_until=until,
                 declared_at=_time(declared_at),
                 runs=tuple(_read_run(*entry) for entry in entries),
                 as_of=from_unix_ms(now_ms),
                 rev=rev.decode(),
+                paused_at=_time(paused_at),
+                paused_by=(paused_by or b"").decode(errors="replace"),
+                pause_reason=(reason or b"").decode(errors="replace"),
             )
         except (BadInput, msgspec.MsgspecError, TypeError, ValueError) as error:
             return Snapshot(now_ms, rev.decode(), error=f"cannot read schedule {name} of queue {queue}: {error}")

@@ -66,6 +66,9 @@ class ScheduleInfo:
     runs: tuple[ScheduleRun, ...]
     as_of: datetime
     rev: str = field(repr=False)
+    paused_at: datetime | None = None
+    paused_by: str = ""
+    pause_reason: str = ""
 
     @property
     def source(self) -> Literal["code", "manual"]:

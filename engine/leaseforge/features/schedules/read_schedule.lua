@@ -3,7 +3,7 @@
 -- keys guard, schedules, schedule, runs
 -- ARGV[1] name  text the schedule
 -- ARGV[2] limit int maximum number of runs
--- returns the time in ms, next due time, {rev, definition, paused_until, declared_at, moved_due}, per run {id, run, {state, start, end}}
+-- returns the time in ms, next due time, {rev, definition, paused_until, declared_at, moved_due, paused_at, paused_by, pause_reason}, per run {id, run, {state, start, end}}
 -- flags no-writes
 -- uses records
 local function read_schedule(K, A)
@@ -17,5 +17,6 @@ local function read_schedule(K, A)
     runs[i] = { id, run, job or { false, false, false } }
   end
   return { NOW, redis.call('ZSCORE', K.schedules, A[1]),
-    redis.call('HMGET', K.schedule, 'rev', 'definition', 'paused_until', 'declared_at', 'moved_due'), runs }
+    redis.call('HMGET', K.schedule, 'rev', 'definition', 'paused_until', 'declared_at', 'moved_due', 'paused_at',
+      'paused_by', 'pause_reason'), runs }
 end

@@ -25,7 +25,7 @@ from leaseforge.model.validation import check_queue_name
 from leaseforge.store.call import Arg, Call, Pause, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
 
-SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced")
+SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced", "expired")
 DURATION_CLASSES = 32
 RUN_CLASSES = 4 * DURATION_CLASSES
 """Run times have four classes for each doubling, so that a slowdown of 20% is visible."""
@@ -67,6 +67,7 @@ class Point:
     dead: int
     recovered: int
     fenced: int
+    expired: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ class TypeStatistics:
     dead: int
     wait: tuple[int, ...]
     run: tuple[int, ...]
+    expired: int = 0
 
 
 def step_for(seconds: int) -> BucketSize:
@@ -224,6 +226,7 @@ def _sum(left: TypeStatistics, right: TypeStatistics) -> TypeStatistics:
         dead=left.dead + right.dead,
         wait=tuple(a + b for a, b in zip(left.wait, right.wait, strict=True)),
         run=tuple(a + b for a, b in zip(left.run, right.run, strict=True)),
+        expired=left.expired + right.expired,
     )
 
 
@@ -354,6 +357,7 @@ def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
             dead=fields.get(f"dead:{name}", 0),
             wait=tuple(by_type[name]["wait"]),
             run=tuple(by_type[name]["run"]),
+            expired=fields.get(f"expired:{name}", 0),
         )
         for name in sorted(names)
     ]

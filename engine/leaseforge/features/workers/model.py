@@ -87,6 +87,8 @@ class WorkerReport(msgspec.Struct, frozen=True):
     abandoned_count: int = 0
     can_inspect: bool = False
     signatures: str = ""
+    has_all_queues: bool = False
+    """True if it also takes queues that are newer than this report."""
 
 
 @dataclass(frozen=True, slots=True)

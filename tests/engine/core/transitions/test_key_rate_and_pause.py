@@ -1,6 +1,7 @@
 """A key starts no more jobs than its rate allows, and none while it is paused."""
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import ANY
 
 import pytest
 
@@ -143,7 +144,7 @@ def test_pause_holds_ready_future_and_due_jobs_without_a_claim(live_queue):
 
     info = live_queue.run(get_queue(live_queue.name))
     assert set(live_queue.ready()) == set(others)
-    assert (info.paused, info.held, info.paused_keys) == (False, 452, (PausedKey("acme", 452, None, "ada"),))
+    assert (info.paused, info.held, info.paused_keys) == (False, 452, (PausedKey("acme", 452, None, "ada", ANY),))
     assert live_queue.run(list_held_keys(live_queue.name)).items == (HeldKey("acme", 452, 0, None, paused=True),)
 
 
@@ -189,7 +190,7 @@ def test_sweep_ends_a_pause_at_its_time(live_queue):
     until = datetime.now(UTC).replace(microsecond=0) + timedelta(hours=1)
     live_queue.run(pause_queue(live_queue.name, key="acme", until=until))
     live_queue.sweep()
-    assert live_queue.run(get_queue(live_queue.name)).paused_keys == (PausedKey("acme", 1, until, ""),)
+    assert live_queue.run(get_queue(live_queue.name)).paused_keys == (PausedKey("acme", 1, until, "", ANY),)
 
     live_queue.run(pause_key_call(live_queue.name, "acme", until_ms=live_queue.now_ms() - 1))
     assert live_queue.run(get_queue(live_queue.name)).paused_keys == ()

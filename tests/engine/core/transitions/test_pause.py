@@ -1,5 +1,7 @@
 """pause and resume: whether jobs of a queue can be claimed."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
 
 from leaseforge.core.queries.queues import get_queue
@@ -98,3 +100,52 @@ def test_a_bad_name_is_refused(live_queue: LiveQueue, name: str) -> None:
     for action in (pause_queue, resume_queue):
         with pytest.raises(BadInput, match="queue"):
             live_queue.run(action(name))
+
+
+def read_note(live_queue, key):
+    info = live_queue.run(get_queue(live_queue.name))
+    paused = info.find_pause(key)
+    return (paused.by, paused.reason, paused.at) if key else (info.paused_by, info.pause_reason, info.paused_at)
+
+
+@pytest.mark.parametrize("key", [None, "acme"])
+def test_second_pause_keeps_the_start_and_only_a_new_reason_replaces_the_note(live_queue, key):
+    live_queue.add()
+    tomorrow = datetime.now(UTC) + timedelta(days=1)
+
+    def pause(**options):
+        return live_queue.run(pause_queue(live_queue.name, key=key, **options))
+
+    pause(user="ada", reason=" Legal hold\nCase 7 ")
+    *note, start = read_note(live_queue, key)
+    assert note == ["ada", "Legal hold\nCase 7"]
+    assert abs(datetime.now(UTC) - start) < timedelta(hours=1)
+
+    assert pause(reason="Rate limited", until=tomorrow, may_shorten=False) is ResultCode.ALREADY_DONE
+    assert pause(user="bob", until=tomorrow) is ResultCode.OK
+    assert read_note(live_queue, key) == (*note, start)
+
+    assert pause(user="bob", until=tomorrow, reason="Audit") is ResultCode.OK
+    assert read_note(live_queue, key) == ("bob", "Audit", start)
+
+    live_queue.run(resume_queue(live_queue.name, key=key))
+    assert not [field for field in live_queue.raw.hkeys(live_queue.key("meta")) if b"pause" in field]
+
+
+def test_pause_by_an_earlier_release_does_not_take_over_an_old_note(live_queue):
+    live_queue.add()
+    live_queue.run(pause_queue(live_queue.name, user="ada", reason="Legal hold"))
+
+    live_queue.raw.hset(live_queue.key("meta"), "paused_by", "bob")
+
+    assert read_note(live_queue, None) == ("bob", "", None)
+
+
+@pytest.mark.parametrize("reason", ["x" * 501, None])
+def test_invalid_reason_pauses_nothing(live_queue, reason):
+    live_queue.add()
+
+    with pytest.raises(BadInput, match="at most 500 characters"):
+        live_queue.run(pause_queue(live_queue.name, reason=reason))
+
+    assert not live_queue.run(get_queue(live_queue.name)).paused

@@ -251,12 +251,14 @@ def test_pause_moves_with_its_schedule_and_back(
     timeline: Timeline, live_queue: LiveQueue, until: datetime | None
 ) -> None:
     timeline.declare()
-    timeline.run(actions.pause_schedule(NAME, until=until))
+    start = timeline.run(actions.pause_schedule(NAME, user="ada", reason="Audit")).paused_at
+    timeline.run(actions.pause_schedule(NAME, until=until, user="bob"))
 
     for queue in ("new", live_queue.name):
         timeline.run(declare_in(timeline, queue))
         info = timeline.info()
         assert (info.queue, info.is_paused, info.paused_until) == (queue, True, until)
+        assert (info.paused_by, info.pause_reason, info.paused_at) == ("ada", "Audit", start)
     assert live_queue.raw.pttl(live_queue.key(f"schedule:{NAME}")) == -1
 
 

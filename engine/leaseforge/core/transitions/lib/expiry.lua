@@ -2,15 +2,16 @@
 -- uses state, counters
 
 -- `job` comes from `load_job`. `fields` are written with the change.
-local function expire_job(job, fields)
+local function expire_job(K, job, fields)
   fields.reason = 'expired'
   change_state(job, 'cancelled', fields)
   count('cancelled')
   count('expired')
+  count_type(K, 'expired', job.type)
 end
 
-local function expire_jobs(ids)
+local function expire_jobs(K, ids)
   for _, id in ipairs(ids) do
-    expire_job(load_job(id), {})
+    expire_job(K, load_job(id), {})
   end
 end

@@ -311,7 +311,7 @@ end
 -- Ends the pause of a key. The caller calls `return_held_jobs`.
 local function end_key_pause(K, meta, key)
   meta['paused:' .. key] = nil
-  redis.call('HDEL', K.meta, 'paused:' .. key)
+  redis.call('HDEL', K.meta, 'paused:' .. key, 'pause_note:' .. key)
   if int_or_zero(redis.pcall('HINCRBY', K.meta, 'paused_keys', -1)) <= 0 then
     redis.call('HDEL', K.meta, 'paused_keys')
   end
@@ -322,14 +322,19 @@ local function end_key_pause(K, meta, key)
   end
 end
 
+-- Returns the end of a key's pause or 0, and its user.
+local function split_key_pause(value)
+  local until_ms, user = string.match(value, '^(%d*) ?(.*)$')
+  return int_or_zero(until_ms), user
+end
+
 -- Returns the paused keys, each as a list of the key, the end of its pause or 0, and the user.
 local function list_key_pauses(meta)
   local pauses = {}
   for field, value in pairs(meta) do
     local key = string.match(field, '^paused:(.+)$')
     if key then
-      local until_ms, user = string.match(value, '^(%d*) ?(.*)$')
-      pauses[#pauses + 1] = { key, int_or_zero(until_ms), user }
+      pauses[#pauses + 1] = { key, split_key_pause(value) }
     end
   end
   return pauses

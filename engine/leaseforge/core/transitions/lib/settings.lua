@@ -42,9 +42,3 @@ local function claim_limit(K, want)
   end
   return math.max(0, allowed), false, bucket, rate
 end
-
--- Returns whether a pause of a queue or a key stays as it is at a second request. An end of 0 means no end.
-local function keeps_pause(old_end, new_end, may_shorten)
-  old_end, new_end = deadline_of(old_end), deadline_of(new_end)
-  return old_end == new_end or (may_shorten == '0' and old_end > new_end)
-end

@@ -30,7 +30,11 @@ _MAX_BYTES = {"type": limits.MAX_TYPE_BYTES, "tag": limits.MAX_TAG_BYTES, "opera
 
 _STATE_LABELS = {"failed": "dead", "dlq": "dead", "waiting": "ready", "lease": "running", "leased": "running"}
 _DELAYED = ("scheduled", "retrying")
-SUBSTATES = {kind: {"state": "scheduled", "waits": kind} for kind in ("sleep", "signal", "approval", "children")}
+_WAITS = {kind: {"state": "scheduled", "waits": kind} for kind in ("sleep", "signal", "approval", "children")}
+SUBSTATES = _WAITS | {
+    "held": {"state": "scheduled", "waits": "key"},
+    "expired": {"state": "cancelled", "reason": "expired"},
+}
 """Further values of `state:`, each for a part of one state. A job's record must have these fields."""
 _NAME = r"[^\W\d][\w.-]{0,63}"
 _TERM = re.compile(rf'([-+]?)(?:({_NAME}):)?(?:"((?:[^"\\]|\\.)*)"|([^\s"]*))(?:\s+|\Z)', re.DOTALL)
@@ -182,8 +186,7 @@ class JobQuery:
 def state_fields(value: str) -> dict[str, str]:
     """The fields of the record for a value of `state:`. A kind of wait can name its step: `signal:courier`."""
     kind, _, step = value.partition(":")
-    fields = SUBSTATES.get(kind, {})
-    return fields | {"step": value} if step and "waits" in fields else SUBSTATES.get(value, {"state": value})
+    return _WAITS[kind] | {"step": value} if step and kind in _WAITS else SUBSTATES.get(value, {"state": value})
 
 
 def _base_state(value: str) -> str:

@@ -73,7 +73,7 @@ def test_only_what_makes_sense_is_offered(state: WorkerState, wanted: Command | 
 
 
 def test_queues_that_would_be_left_alone_are_named() -> None:
-    info = sample.worker("*", id="w1")
+    info = sample.worker(id="w1")
 
     assert page_of(info=info).sole_queues == [("mail", 0), ("media", 0)]
     assert page_of(info=info, others=(sample.worker("mail", id="w2"),)).sole_queues == [("media", 0)]

@@ -5,13 +5,16 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from leaseforge import BadInput, IdempotencyConflict, JobFailed, Schedule, named_job
-from leaseforge.core.transitions.job_actions import requeue_job
+from leaseforge.core.transitions.job_actions import cancel_job, requeue_job
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.model import BulkChange
 from leaseforge.features.schedules.actions import run_schedule, save_schedule
+from leaseforge.features.search.find import find_jobs
+from leaseforge.features.statistics.history import get_type_statistics
 from leaseforge.model.jobs import JobState, Members
+from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind, Wait
 from tests.support.audit import audit_all
 from tests.support.bulk_steps import Runner
@@ -42,6 +45,23 @@ def test_claim_cancels_expired_jobs_and_takes_those_behind_them(live_queue):
     assert 0 < claimed.expires_in_ms <= HOUR_MS
     assert live_queue.count("expired") == live_queue.count("cancelled") == 61
     assert str(JobFailed(job)).endswith("is cancelled: it expired")
+
+
+def test_expired_jobs_have_their_own_count_and_filter(live_queue):
+    expired, cancelled, held = live_queue.add(expires_at=PAST), live_queue.add(), live_queue.add(key="a")
+    live_queue.run(cancel_job(cancelled, action_id="one"))
+    live_queue.run(pause_queue(live_queue.name, key="a"))
+    live_queue.add(delay_ms=HOUR_MS)
+    live_queue.claim(5)
+
+    def find(text):
+        return [job.id for job in live_queue.run(find_jobs(parse_query(f"queue:{live_queue.name} {text}"))).items]
+
+    [statistics] = live_queue.run(get_type_statistics(live_queue.name, seconds=120))
+    assert (statistics.expired, statistics.failed, statistics.dead) == (1, 0, 0)
+    assert find("state:Expired") == [expired]
+    assert find("state:cancelled -state:expired") == [cancelled]
+    assert find("state:held") == [held]
 
 
 def test_repeated_claim_also_has_the_time_left(live_queue):

@@ -32,7 +32,7 @@ from leaseforge_cli.api_client.output import (
 )
 from leaseforge_cli.commands.enqueue import DELAY
 from leaseforge_cli.commands.import_jobs import import_jobs
-from leaseforge_cli.commands.steps import from_step_option, signal, steps
+from leaseforge_cli.commands.steps import approve, from_step_option, ids_argument, reject, signal, skip, steps
 
 COLUMNS: Columns = {
     "id": lambda job: job["id"],
@@ -43,13 +43,12 @@ COLUMNS: Columns = {
     "created": lambda job: ago(job["created_at"]),
     "error": lambda job: error_text(job),
 }
-ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
 at_option = click.option(
     "--at", type=SettingType(parse_time), metavar="TIME", help="new due time, by default local time"
 )
 
 
-@click.group(commands=[import_jobs, steps, signal])
+@click.group(commands=[import_jobs, steps, signal, approve, reject, skip])
 def jobs() -> None:
     """List, show, retry, requeue, cancel, delete and import jobs."""
 

@@ -1,6 +1,6 @@
-"""`leaseforge jobs steps` and `leaseforge jobs signal`."""
+"""`leaseforge jobs steps`, and the commands that answer a wait: signal, approve, reject and skip."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -14,19 +14,28 @@ from leaseforge_cli.api_client.output import (
     Columns,
     SettingType,
     ago,
+    confirm,
+    count_of,
     duration,
+    for_each,
     json_option,
     print_fields,
     print_json,
     print_page,
     reason_option,
+    yes_option,
 )
+from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 
 from_step_option = click.option(
     "--from-step",
     type=SettingType(lambda text: int(text) if text.strip().isdecimal() else text),
     metavar="NUMBER|NAME",
     help="run this step and all later ones again",
+)
+ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
+step_option = click.option(
+    "--step", type=click.IntRange(1), metavar="NUMBER", help="answer only this step; default: the open wait"
 )
 
 COLUMNS: Columns = {
@@ -75,6 +84,54 @@ def signal(id: str, name: str, value: str, reason: str | None) -> None:
     click.echo(f"{printable(id)} has the signal")
 
 
+@click.command()
+@ids_argument
+@step_option
+@reason_option
+def approve(ids: tuple[str, ...], step: int | None, reason: str | None) -> int:
+    """Approve what jobs have asked. The task gets your name and the reason."""
+    return _answer(ids, step, "decision", {"approved": True, "reason": reason}, done="is approved")
+
+
+@click.command()
+@ids_argument
+@step_option
+@reason_option
+def reject(ids: tuple[str, ...], step: int | None, reason: str | None) -> int:
+    """Reject what jobs have asked. The task gets your name and the reason."""
+    return _answer(ids, step, "decision", {"approved": False, "reason": reason}, done="is rejected")
+
+
+@click.command()
+@ids_argument
+@step_option
+@reason_option
+@yes_option
+def skip(ids: tuple[str, ...], step: int | None, reason: str | None, yes: bool) -> int:
+    """End the waits of jobs now. Except at a sleep, the task gets StepTimeout."""
+    confirm(f"Skip the wait of {count_of(len(ids), 'job')}?", yes=yes)
+    return _answer(ids, step, "skip", {"reason": reason}, done="no longer waits")
+
+
+def _answer(ids: Sequence[str], step: int | None, verb: str, body: Mapping[str, Any], *, done: str) -> int:
+    with api_client() as client:
+
+        def answer(id_: str) -> None:
+            path = f"jobs/{segment(id_)}/steps"
+            number = step or _find_open_wait(client.get_list(path, limit=MAX_STEPS)["items"])
+            client.post(f"{path}/{number}/{verb}", dict(body))
+
+        # An id that is given twice must not answer the job's next wait.
+        return for_each(list(dict.fromkeys(ids)), answer, done=done)
+
+
+def _find_open_wait(steps: Sequence[Mapping[str, Any]]) -> int:
+    for step in reversed(steps):
+        if step["status"] == "waiting":
+            return int(step["number"])
+    raise CommandFailed("the job waits at no step", ExitCode.CONFLICT)
+
+
 def _took(step: Mapping[str, Any]) -> str:
     end = datetime.fromisoformat(step["ended_at"]) if step["ended_at"] else datetime.now(UTC)
     seconds = max((end - datetime.fromisoformat(step["started_at"])).total_seconds(), 0)
@@ -84,8 +141,10 @@ def _took(step: Mapping[str, Any]) -> str:
 def _detail(step: Mapping[str, Any]) -> str:
     if error := step["error"]:
         return f"{error['kind']}: {error['message']}"
+    if rejection := step.get("rejection"):
+        return f"signal does not fit: {rejection}"
     if decision := step["decision"]:
         return f"{'approved' if decision['approved'] else 'rejected'} by {decision['by'] or 'a program'}"
     if children := step["children"]:
         return f"{sum(child['status'] == 'completed' for child in children)} of {len(children)} completed"
-    return step["question"] or ""
+    return step["question"] or (f"expects {step['value_type']}" if step.get("value_type") else "")

@@ -36,3 +36,33 @@ def test_a_job_is_retried_from_a_number_or_a_name(run, api, verb, step):
 
         assert run("jobs", verb, job.id, "--from-step", step).code == 0
         assert list(steps_of(queue, job.id)) == ["charge"]
+
+
+@pytest.mark.parametrize("verb", ["approve", "reject"])
+def test_approvals_are_found_and_decided(run, api, verb):
+    with LiveQueue(api.redis_url, f"cli.{verb}") as queue:
+        asking, sleeping = start(queue), start(queue)
+        save(queue, asking, "charge")
+        suspend(queue, asking, StepKind.APPROVAL)
+        suspend(queue, sleeping, StepKind.SLEEP)
+        listed = run("jobs", "list", f"queue:{queue.name} state:approval").out
+
+        answered = run("jobs", verb, sleeping.id, asking.id, "--reason", "checked")
+
+        assert (asking.id in listed, sleeping.id in listed) == (True, False)
+        assert (asking.id in answered.out, "has no approval" in answered.err) == (True, True)
+        decision = steps_of(queue, asking.id)["wait"].approval
+        assert (decision.approved, decision.reason) == (verb == "approve", "checked")
+        assert run("jobs", verb, asking.id).code == ExitCode.CONFLICT
+        assert run("jobs", verb, asking.id, "--step", "2", "--reason", "checked").code == 0
+
+
+def test_a_wait_is_skipped_only_after_a_confirmation(run, api):
+    with LiveQueue(api.redis_url, "cli.skipped") as queue:
+        job = start(queue)
+        suspend(queue, job, StepKind.SIGNAL)
+
+        assert run("jobs", "skip", job.id).code != 0
+        assert not steps_of(queue, job.id)["wait"].is_skipped
+        assert run("jobs", "skip", job.id, "--yes").code == 0
+        assert steps_of(queue, job.id)["wait"].is_skipped

@@ -101,6 +101,8 @@ class Signals:
     """The costly input of the rules. The keys of the mappings are queues."""
 
     error_groups: Sequence[ErrorGroup] = ()
+    child_errors: Mapping[ErrorGroup, ErrorGroup] = field(default_factory=dict)
+    """Maps errors of child jobs to the errors that they have caused in their parents."""
     crashed_jobs: Sequence[LostJob] = ()
     waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     rates: Mapping[str, Rate] = field(default_factory=dict)

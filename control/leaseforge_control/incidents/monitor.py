@@ -24,6 +24,7 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.failovers import FailoverWatcher
+from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import Incident, Signals
 from leaseforge_control.incidents.store import find_stored
 from leaseforge_control.live.snapshot import Snapshot
@@ -104,9 +105,11 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         queue.name for queue in snapshot.queues if queue.totals.get("recovered") or queue.totals.get("crashed")
     ]
     crashed = await store.run(read_each(with_crashes, crashed_call, lambda *_: []))
+    error_groups = await store.run(_read_error_groups())
     return Signals(
         crashed_jobs=[job for jobs in crashed for job in jobs],
-        error_groups=await store.run(_read_error_groups()),
+        error_groups=error_groups,
+        child_errors=await store.run(find_child_errors(error_groups)),
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
         usual_wait_s={name: await store.run(_read_usual_wait(name)) for name in slow[:MAX_WAIT_HISTORIES]},

@@ -16,6 +16,7 @@ from leaseforge.store.server_check import CLOCK_SKEW_MS
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.diagnosis import diagnose
+from leaseforge_control.incidents.families import find_top
 from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot import Snapshot
@@ -155,14 +156,21 @@ def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
     by_type: defaultdict[tuple[str, str], list[ErrorGroup]] = defaultdict(list)
     for group in sorted(signals.error_groups, key=lambda group: -group.size):
         if group.kind not in ("poison", "unknown_type"):
-            by_type[group.queue, group.type].append(group)
+            if group not in signals.child_errors:
+                by_type[group.queue, group.type].append(group)
         elif _has_recent_dead_jobs(group, snapshot.now):
             yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group)
     for groups in by_type.values():
         if new := [group for group in groups if group.is_new and _has_recent_dead_jobs(group, snapshot.now)]:
-            yield _name_release(_failed_jobs(new), new, snapshot, signals)
+            yield _name_children(_name_release(_failed_jobs(new), new, snapshot, signals), new, signals)
         else:
             yield from _check_spike(groups, snapshot.now)
+
+
+def _name_children(incident: Incident, groups: Sequence[ErrorGroup], signals: Signals) -> Incident:
+    types = sorted({child.type for child in signals.child_errors if find_top(signals.child_errors, child) in groups})
+    cause = f"{incident.cause} It comes from child jobs ({', '.join(types)}). A retry runs them too."
+    return replace(incident, cause=cause) if types else incident
 
 
 def _has_recent_dead_jobs(group: ErrorGroup, now: datetime) -> bool:

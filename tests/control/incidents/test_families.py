@@ -1,0 +1,53 @@
+"""A child job that makes its parent fail opens one incident."""
+
+import pytest
+
+from leaseforge.core.transitions.worker import Outcome
+from leaseforge_control.incidents.monitor import IncidentMonitor
+from leaseforge_control.live.snapshot_cache import read_snapshot
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import start, start_children
+
+
+@pytest.fixture
+def queue(redis_url):
+    with LiveQueue(redis_url) as opened:
+        yield opened
+
+
+def kill(queue, job_type, **settlement):
+    """Lets the next job fail for good."""
+    failure = {"error_kind": "OSError", "error_message": "no paper", "job_type": job_type}
+    queue.settle(queue.claim_one(), Outcome.FAIL, max_attempts=1, **failure, **settlement)
+
+
+def fail_family(queue):
+    parent = start(queue, type="order")
+    start_children(queue, parent, [queue.name])
+    kill(queue, "child")
+    queue.make_due(parent.id)
+    kill(queue, "order", permanent="step_failed")
+
+
+async def find_causes(store):
+    monitor = IncidentMonitor(store, ttl_s=0, journal_error=str, failovers=None)
+    incidents = (await monitor.check(await read_snapshot(store))).incidents
+    return {each.subject: each.cause for each in incidents if each.kind == "type_failing"}
+
+
+async def test_the_incident_of_the_parent_covers_its_child(store, queue):
+    fail_family(queue)
+    start_children(queue, start(queue, type="order"), [queue.name] * 2)
+    kill(queue, "child")  # its parent still waits for the other child
+
+    assert await find_causes(store) == {
+        "order": "New error in line. It comes from child jobs (child). A retry runs them too."
+    }
+
+
+async def test_an_error_keeps_its_incident_if_a_retry_of_parents_would_leave_a_job(store, queue):
+    fail_family(queue)
+    queue.add(type="child")
+    kill(queue, "child")
+
+    assert set(await find_causes(store)) == {"order", "child"}

@@ -77,6 +77,7 @@ class ProgressBuffer:
             if len(self._lines) == MAX_LOG_LINES:
                 self._drop_oldest()  # makes room for the line below
             self._lines.appendleft(f"({self._dropped:,} lines dropped here: they came too fast)")
+            self._next += self._dropped  # the numbers still show the loss when Redis has trimmed that line
         update = ProgressUpdate(self._next, tuple(self._lines), self._progress)
         self._next += len(update.lines)
         self._lines.clear()

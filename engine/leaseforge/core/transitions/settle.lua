@@ -4,8 +4,9 @@
 -- gets fenced. A token that has settled its job already gets already_done. Both leave the job as it is.
 --
 -- complete   completed; stores follow-ups, and `keep_until` for trim.lua
--- fail       retrying, or dead when no attempts are left or the failure is permanent; a snooze instead for the
---            first `spare` failures that name this limit, with a delay that grows by `spare_step` up to `spare_delay`
+-- fail       retrying, or dead when no attempts are left or the failure is permanent. A failure with `free_retries`,
+--            such as an unknown job type, is snoozed up to that many times. Each snooze is `free_delay` longer than the
+--            last, up to `max_free_delay`. The field `spared` counts them.
 -- snooze     retrying, without counting a failure
 --            Both cancel the job instead if it expires before the retry.
 -- crash      retrying, or dead when the job lost too many leases and processes (lib/crash_budget.lua)
@@ -31,10 +32,10 @@ local ENDED_AS = { fail = 'failed', snooze = 'snoozed', crash = 'crashed', relea
 local function settle_unsuccessful(K, id, outcome, detail)
   local job = load_job(id)
   local fields = { settled = job.token }
-  local spared, failures = int_or_zero(job.spared) + 1, int_or_zero(job.failures) + 1
-  if outcome == 'fail' and detail.spare and spared <= detail.spare then
-    fields.spared = text(spared)
-    outcome, detail.delay = 'snooze', math.min(spared * detail.spare_step, detail.spare_delay)
+  local free_retry, failures = int_or_zero(job.spared) + 1, int_or_zero(job.failures) + 1
+  if outcome == 'fail' and detail.free_retries and free_retry <= detail.free_retries then
+    fields.spared = text(free_retry)
+    outcome, detail.delay = 'snooze', math.min(free_retry * detail.free_delay, detail.max_free_delay)
   end
   add_to_history(job, { o = detail.outcome or ENDED_AS[outcome], k = detail.kind, m = detail.message,
     t = detail.traceback, r = detail.release, a = detail.abandoned })

@@ -63,7 +63,7 @@ local function next_start(meta, key)
   return last and math.max(math.min(last, NOW) + interval, NOW - CATCH_UP_MS) or NOW, interval
 end
 
-local function free_key_at(key, time)
+local function set_key_timer(key, time)
   ignore_damage(redis.pcall('ZADD', PREFIX .. 'freed_keys', text(math.ceil(time)), key))
 end
 
@@ -201,7 +201,7 @@ local function save_keys(keys)
       redis.call('SET', PREFIX .. 'rate:' .. key, string.format('%.3f', rate.last), 'PX', text(rate.interval + 1000))
     end
     if rate.has_held or keys.held[key] then
-      free_key_at(key, rate.start)
+      set_key_timer(key, rate.start)
     end
   end
 end
@@ -243,7 +243,7 @@ local function return_jobs_of_key(K, meta, key, budget, is_busy)
   local held, used = PREFIX .. 'held:' .. key, int_or_zero(redis.pcall('SCARD', PREFIX .. 'slots:' .. key))
   local start, interval = next_start(meta, key)
   if start and start > NOW then
-    free_key_at(key, start)
+    set_key_timer(key, start)
     return budget - 1
   end
   -- From here on no timer is needed: the claim of a returned job sets the next one.
@@ -262,9 +262,10 @@ local function return_jobs_of_key(K, meta, key, budget, is_busy)
         break
       end
       used, start = used + 1, start and start + interval
-      local is_flood = (start and is_busy) or (meta['resumed:' .. key] and not limit and not start)
+      local needs_new_turn = (start and is_busy) or (meta['resumed:' .. key] and not limit and not start)
       redis.call('ZREM', K.scheduled, id)
-      redis.call('ZADD', K.ready, ready_score(priority), is_flood and take_new_turn(K, meta, id, priority, key) or entry)
+      redis.call('ZADD', K.ready, ready_score(priority),
+        needs_new_turn and take_new_turn(K, meta, id, priority, key) or entry)
       redis.call('HSET', record_key(id), 'state', 'ready', 'ready_at', NOW_TEXT)
       redis.call('HDEL', record_key(id), 'waits')
       if start then
@@ -318,7 +319,7 @@ local function end_key_pause(K, meta, key)
   if redis.call('EXISTS', PREFIX .. 'held:' .. key) == 1 then
     meta['resumed:' .. key] = '1'
     redis.call('HSET', K.meta, 'resumed:' .. key, '1')
-    free_key_at(key, NOW)
+    set_key_timer(key, NOW)
   end
 end
 

@@ -2,11 +2,14 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.console import Console
 from e2e.producing import enqueue
 from e2e.product import Product
+
+pytestmark = pytest.mark.slow
 
 
 def test_jobs_are_filtered_previewed_and_acted_on(visit: Callable[..., Console], product: Product, queue: str) -> None:

@@ -3,6 +3,7 @@
 import sys
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import expect
 
 from e2e.producing import wait_for_state
@@ -11,6 +12,8 @@ from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.jobs import JobState
 from leaseforge_cli.dev import shop
 from tests.support import Process
+
+pytestmark = pytest.mark.slow
 
 WORKER = (Path(sys.executable).with_name("leaseforge"), "worker", shop.__name__, "--drain", "1")
 

@@ -64,6 +64,7 @@ def test_repeated_request_enqueues_one_job(
     assert (job.type, job.queue, json.loads(job.payload or b"")) == ("charge", "payments", {"order": ORDER})
 
 
+@pytest.mark.slow
 def test_django_worker_sends_the_welcome_mail(project: Path, redis_url: str, processes: StartProcess) -> None:
     with (project / "mysite/settings.py").open("a") as settings:
         settings.write(DJANGO_SETTINGS)

@@ -42,6 +42,7 @@ def client(redis_url: str) -> Iterator[Client]:
 
 
 @pytest.mark.linux
+@pytest.mark.slow
 def test_a_worker_counts_in_a_child_process_and_kills_what_is_no_longer_wanted(client: Client, redis_url: str) -> None:
     before = children()
     with Worker([count_primes], redis_url=redis_url, lease=2.0):

@@ -82,6 +82,7 @@ class Simulation:
 
 
 @pytest.mark.parametrize("rounds", [15, pytest.param(500, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])])
+@pytest.mark.slow
 def test_then_runs_once_after_all_members_with_their_counts(redis_url: str, rounds: int) -> None:
     with ExitStack() as stack:
         queues = [stack.enter_context(LiveQueue(redis_url, name)) for name in ("home", "mail", "print")]

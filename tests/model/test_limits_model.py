@@ -140,6 +140,7 @@ def state_of(record):
 
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 60))])
+@pytest.mark.slow
 def test_engine_follows_the_model(redis_url, seed):
     with LiveQueue(redis_url) as live_queue:
         scenario = Scenario(live_queue, seed)

@@ -300,6 +300,7 @@ def test_only_the_server_may_ask_about_redis(urls: Mapping[str, str], user: str)
                 client.eval(f"return redis.call({', '.join(repr(word) for word in words)})", 0)
 
 
+@pytest.mark.slow
 async def test_a_gateway_checks_tokens_and_enqueues(serve: Serve, urls: Mapping[str, str], admin: Any) -> None:
     server = serve(REDIS_URL=urls[SERVER])
     with server.client() as http:

@@ -17,6 +17,7 @@ def crawl(ctx: Context, depth: int) -> Members | None:
     return ctx.members
 
 
+@pytest.mark.slow
 def test_nested_batches_wait_for_the_members_that_tasks_add(redis_url: str) -> None:
     with Client(redis_url) as client:
         outer = client.batch([crawl.job(0)], then=crawl.job(0, queue="links"), within=3600)

@@ -121,6 +121,7 @@ def test_copy_of_an_error_has_its_frames_and_causes_but_no_secrets():
 
 
 @pytest.mark.parametrize("log_events", [False, True], ids=["default", "with events from logging"])
+@pytest.mark.slow
 async def test_sentry_gets_one_event_for_each_dead_job(store, redis_url, processes, tmp_path: Path, log_events):
     (tmp_path / "shop.py").write_text(SHOP)
     # Child processes do not import this module.

@@ -123,6 +123,7 @@ async def test_attempts_that_are_slowed_down_cannot_fill_the_trail(
     assert len(await trail(client, admin, "action=login&limit=100")) == statuses.count(401)
 
 
+@pytest.mark.slow
 async def test_a_viewers_refused_requests_push_no_other_entries_out_of_the_trail(
     store: Store, admin: dict[str, str], bearer: Bearer
 ) -> None:

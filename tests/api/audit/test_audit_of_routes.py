@@ -73,6 +73,7 @@ async def test_what_an_administrator_does_is_a_pair_of_entries(
 
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
+@pytest.mark.slow
 async def test_what_a_role_may_not_do_is_a_pair_of_entries_too(
     route: Route, client: Client, store: Store, sessions: Sessions, bearer: Bearer
 ) -> None:
@@ -136,6 +137,7 @@ async def test_a_stranger_whose_body_is_refused_cannot_write_into_the_trail(
 
 
 @pytest.mark.parametrize("route", CLOSED, ids=str)
+@pytest.mark.slow
 async def test_strangers_cannot_write_into_the_trail(route: Route, client: Client, store: Store) -> None:
     await client.request(route.method, route.path, headers={"Sec-Fetch-Site": "same-origin"})
 

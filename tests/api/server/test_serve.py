@@ -92,6 +92,7 @@ def test_a_server_serves_and_stops_on_sigterm_although_a_stream_is_open(
         assert secret not in server.output()
 
 
+@pytest.mark.slow
 def test_a_server_that_cannot_start_says_so_in_one_line(processes: Callable[..., Process]) -> None:
     away = f"redis://:hunter2@127.0.0.1:{free_port()}/0"
     server = processes([LEASEFORGE, "server"], env=environment(REDIS_URL=away))

@@ -118,6 +118,7 @@ def test_parent_and_child_of_a_fork_both_enqueue(redis_url: str) -> None:
     assert default_client().count_jobs("type:note").total == 6
 
 
+@pytest.mark.slow
 def test_a_task_enqueues_to_the_redis_of_its_worker(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LEASEFORGE_REDIS_URL", "not a URL")
     tasks = [

@@ -88,6 +88,7 @@ def ran(program: str, **env: str) -> str:
     return done.stdout.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_our_packages_import_nothing_of_opentelemetry() -> None:
     assert json.loads(ran(IMPORTS)) == []
 

@@ -186,7 +186,7 @@ class WorkerComparison(ComparisonBase):
                 total, waiting, _ = answer
                 assert total == len(model.outbox)
                 assert {entry.job[0] for entry in waiting} <= model.outbox.keys()
-            case "enqueue":
+            case "enqueue_forwarded":
                 target = step.keys[0][1].removeprefix("lf:{").partition("}")[0]
                 jobs = [self._requests[str(job_id)][1] for job_id in step.rest[::6]]
                 # On its way to another queue a follow-up's id is its idempotency key, unless it has one.

@@ -66,13 +66,18 @@ if TYPE_CHECKING:
         TooManySignals as TooManySignals,
     )
     from leaseforge.tasks.app import App as App
-    from leaseforge.tasks.context import Context as Context, Interrupted as Interrupted
+    from leaseforge.tasks.context import (
+        Context as Context,
+        Interrupted as Interrupted,
+        InterruptedByTimeout as InterruptedByTimeout,
+    )
     from leaseforge.tasks.current import current_context as current_context
     from leaseforge.tasks.decorator import task as task
     from leaseforge.tasks.definition import FunctionTask as FunctionTask, Task as Task
     from leaseforge.tasks.enqueuer import JobHandle as JobHandle
     from leaseforge.tasks.errors import PermanentFailure as PermanentFailure, TaskError as TaskError
     from leaseforge.tasks.middleware import Middleware as Middleware
+    from leaseforge.tasks.source import TaskSource as TaskSource
     from leaseforge.tasks.steps import AsyncSteps as AsyncSteps, Steps as Steps
     from leaseforge_worker.program import Worker as Worker
 
@@ -127,13 +132,14 @@ _EXPORTS = {
         "TooManySignals",
     ),
     "leaseforge.tasks.app": ("App",),
-    "leaseforge.tasks.context": ("Context", "Interrupted"),
+    "leaseforge.tasks.context": ("Context", "Interrupted", "InterruptedByTimeout"),
     "leaseforge.tasks.current": ("current_context",),
     "leaseforge.tasks.decorator": ("task",),
     "leaseforge.tasks.definition": ("FunctionTask", "Task"),
     "leaseforge.tasks.enqueuer": ("JobHandle",),
     "leaseforge.tasks.errors": ("PermanentFailure", "TaskError"),
     "leaseforge.tasks.middleware": ("Middleware",),
+    "leaseforge.tasks.source": ("TaskSource",),
     "leaseforge.tasks.steps": ("AsyncSteps", "Steps"),
     "leaseforge_worker.program": ("Worker",),
 }

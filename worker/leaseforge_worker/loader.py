@@ -17,6 +17,7 @@ from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.source import TaskSource
 from leaseforge_worker import compat
 
 _DJANGO_MODULES = ("leaseforge.django.project", "leaseforge.django.tasks")
@@ -30,38 +31,44 @@ class LoadError(LeaseforgeError):
 def load_tasks(targets: Sequence[str], *, app: str | None = None, folder: Path | None = None) -> Registry:
     """Imports each target and returns its tasks, with their App. Raises LoadError.
 
-    A target is `module` (all tasks in the module and its classes) or `module:attribute` (a task or a list of
-    tasks). The App is the one in these modules, or the one that `app` names in the same form. Modules are searched in
-    `folder` first, by default the current folder, like `python -m` does.
+    A target is `module` (all tasks in the module and its classes) or `module:attribute` (a task, a list of
+    tasks or a TaskSource). The App is the one in these modules, or the one that `app` names in the same form. Modules
+    are searched in `folder` first, by default the current folder, like `python -m` does.
     """
     add_to_import_path(folder or Path.cwd())
     apps = {} if app is None else _named_apps(app)
     tasks: list[AnyTask] = []
     class_tasks: list[AnyTask] = []
+    sources: list[TaskSource] = []
     modules = []
     for target in targets:
         module_name, _, attribute = target.partition(":")
         module = _import(module_name, target)
-        tasks += _tasks_of(module, attribute, target)
+        found = _sources_of(module, attribute)
+        sources += found
+        tasks += [] if found and attribute else _tasks_of(module, attribute, target)
         class_tasks += [] if attribute else _class_tasks_of(module)
         apps |= _apps_of(module)
         modules.append(module)
     tasks += _without_name_conflicts(class_tasks, tasks)
-    if targets and not tasks:
-        raise LoadError(f"no tasks in {', '.join(targets)}: also name the modules that have the tasks")
     if len(apps) > 1:
         raise LoadError(f"a worker has one App, but found {' and '.join(apps.values())}: keep one and import it")
     if not apps:
         tasks = compat.apply_module_middleware(tasks, modules)
     try:
         check_runtime()
-        registry = Registry(tasks, app=next(iter(apps), None))
+        registry = Registry([*tasks, *sources], app=next(iter(apps), None))
         registry.task_references()
     except TaskError as error:
         raise LoadError(str(error)) from error
+    if targets and not registry:
+        raise LoadError(f"no tasks in {', '.join(targets)}: also name the modules that have the tasks")
+    if sources and "django.apps" in sys.modules and sys.modules["django.apps"].apps.ready:
+        registry.setup_modules.append("leaseforge.django.tasks")  # a source may have set up Django
     for module in modules:
-        if module.__name__ in _DJANGO_MODULES:
+        if module.__name__ in _DJANGO_MODULES or _sources_of(module):
             registry.setup_modules.append(module.__name__)
+        if module.__name__ in _DJANGO_MODULES:
             registry.declared_queues += getattr(module, "QUEUES", ())
     return registry
 
@@ -135,11 +142,18 @@ def _tasks_of(module: ModuleType, attribute: str, target: str) -> list[AnyTask]:
         return tasks
     tasks = [value for value in vars(module).values() if isinstance(value, Task)]
     _warn_about_hidden_tasks(module)
-    if not tasks and not _class_tasks_of(module) and not _apps_of(module) and not compat.middleware_of(module):
+    if not (
+        tasks or _sources_of(module) or _class_tasks_of(module) or _apps_of(module) or compat.middleware_of(module)
+    ):
         if module.__name__ in _DJANGO_MODULES:
             raise LoadError("no tasks found: define them in tasks.py of an app in INSTALLED_APPS")
         raise LoadError(f"module '{module.__name__}' has no tasks: put @task before the functions that run jobs")
     return tasks
+
+
+def _sources_of(module: ModuleType, attribute: str = "") -> list[TaskSource]:
+    values = [_get_attribute(module, attribute)] if attribute else vars(module).values()
+    return [value for value in values if issubclass(type(value), TaskSource)]
 
 
 def _class_tasks_of(module: ModuleType) -> list[AnyTask]:

@@ -21,6 +21,7 @@ from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.source import TaskSource
 from leaseforge_worker.loader import check_runtime
 from leaseforge_worker.settings import program_settings
 from leaseforge_worker.worker import BaseWorker
@@ -45,7 +46,7 @@ class Worker(BaseWorker):
 
     def __init__(
         self,
-        tasks: Iterable[AnyTask],
+        tasks: Iterable[AnyTask | TaskSource],
         *,
         app: App | None = None,
         redis_url: str | None = None,

@@ -10,6 +10,7 @@ from django.utils.module_loading import autodiscover_modules
 from leaseforge.django.aliases import HAS_TASKS_FRAMEWORK
 from leaseforge.tasks.app import App
 from leaseforge.tasks.definition import AnyTask, Task
+from leaseforge.tasks.source import TaskSource
 
 
 def import_task_modules() -> None:
@@ -29,9 +30,9 @@ def find_django_tasks() -> dict[str, AnyTask]:
 
 
 def find_own_objects() -> dict[str, object]:
-    """Returns the Leaseforge tasks and Apps of all imported modules, and the classes of modules named `tasks`."""
+    """Returns the tasks, sources and Apps of all imported modules, and the classes of modules named `tasks`."""
     classes = {name: cls for name, cls in _variables(type).items() if "tasks" in name.split("/")[:-1]}
-    return classes | _variables(Task, App)
+    return classes | _variables(Task, TaskSource, App)
 
 
 def _variables(*kinds: type) -> dict[str, Any]:

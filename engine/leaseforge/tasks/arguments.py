@@ -20,6 +20,9 @@ from leaseforge.tasks.round_trip import SIMPLE_TYPES, turns_bytes_into_text
 from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation, lenient_signature
 
 Arguments = dict[str, Any]
+META_FIELD = "$meta"
+"""A field of the payload that is no argument. Libraries keep their data about the call in it."""
+_META_KEY = payloads.encode_json(META_FIELD)
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _OPTIONS = (*JobOptions.__annotations__, "countdown", "eta")
 """With the two of Celery that callers pass most often."""
@@ -195,7 +198,12 @@ class ArgumentsCodec(Codec):
             values = msgspec.structs.asdict(decode_struct(b"{}" if payload in EMPTY_PAYLOADS else payload))
             return {name: value for name, value in values.items() if value is not UNSET}
 
-        return decode if self._var_kwargs is None else self._with_other_fields(decode, self._var_kwargs)
+        decode_all = decode if self._var_kwargs is None else self._with_other_fields(decode, self._var_kwargs)
+        return lambda payload: decode_all(_without_meta(payload) if _META_KEY in payload else payload)
+
+    def unknown_fields(self, payload: bytes) -> set[str]:
+        """See Codec."""
+        return super().unknown_fields(payload) - {META_FIELD}
 
     def _field(self, parameter: Parameter) -> tuple[str, Any, Any] | None:
         """Returns the name, type and default of a field. An optional parameter that JSON cannot fill gets none."""
@@ -240,6 +248,10 @@ class ArgumentsCodec(Codec):
             return {**arguments, **decode_value(payloads.encode_json(others))}
 
         return decode_all
+
+
+def _without_meta(payload: bytes) -> bytes:
+    return payloads.encode_json({name: value for name, value in split_object(payload).items() if name != META_FIELD})
 
 
 def _is_shown_in_forms(name: str, default: object) -> bool:

@@ -45,12 +45,22 @@ class Interrupted(BaseException):
 
     reason: str = "cancelled"
 
+    def __new__(cls, reason: str | None = None) -> "Interrupted":
+        """Chooses the subclass for a timeout."""
+        return super().__new__(InterruptedByTimeout if reason == "timeout" else cls)
+
     def __init__(self, reason: str | None = None) -> None:
         self.reason = reason or self.reason
         super().__init__(_INTERRUPTIONS.get(self.reason, self.reason))
 
     def __reduce__(self) -> tuple[type["Interrupted"], tuple[str]]:
         return Interrupted, (self.reason,)
+
+
+class InterruptedByTimeout(Interrupted):
+    """`Interrupted` with the reason timeout."""
+
+    reason = "timeout"
 
 
 class RunState(Protocol):

@@ -46,6 +46,7 @@ def task(
     key: str | Callable[..., object] | None = None,
     unique: str | Callable[..., object] | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
+    retry_timeouts: bool = True,
     search: Sequence[str] = (),
     schedule: Schedule | None = None,
     middleware: Sequence[Middleware] = (),
@@ -80,7 +81,8 @@ def task(
     Everyone who may list jobs sees these values.
 
     A task that goes on for 2 s after a timeout, a cancellation or a lost lease gets `Interrupted`. With
-    `interrupt=False` it does not: its job is settled while the code still runs.
+    `interrupt=False` it does not: its job is settled while the code still runs. With `retry_timeouts=False`, a
+    timeout makes the job dead, unless the task then raises `Retry(after=...)`.
 
     `isolate=True` runs the task in a child process. Use it for code that can crash, leak memory or hold the GIL. The
     task must be at the top level of an importable module. `memory_mb` limits the memory that an attempt may add
@@ -126,6 +128,7 @@ def task(
             search=search,
             schedule=schedule,
             interrupt=interrupt,
+            retry_timeouts=retry_timeouts,
             retry_on=_parse_retry_on(task_name, retry_on),
             middleware=check_middleware(f"task '{task_name}'", middleware),
             isolation=_parse_isolation(task_name, isolate=isolate, memory_mb=memory_mb, cpu_s=cpu_s),

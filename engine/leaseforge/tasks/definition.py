@@ -63,6 +63,7 @@ class Task(Generic[In, Out]):
         interrupt: bool = True,
         job_options: Mapping[str, Any] | None = None,
         unique: str | Callable[..., object] | None = None,
+        retry_timeouts: bool = True,
     ) -> None:
         self.function: Final = function
         self.name: Final[str] = to_plain(name)
@@ -75,9 +76,11 @@ class Task(Generic[In, Out]):
         self.retry_on: Final = retry_on
         self.middleware: Final = tuple(middleware)
         self.isolation: Final = isolation
-        if not isinstance(interrupt, bool):
-            raise TaskError(f"task '{name}': interrupt must be True or False, not {interrupt!r}")
+        for option, value in (("interrupt", interrupt), ("retry_timeouts", retry_timeouts)):
+            if not isinstance(value, bool):
+                raise TaskError(f"task '{name}': {option} must be True or False, not {value!r}")
         self.interrupt: Final = interrupt
+        self.retry_timeouts: Final = retry_timeouts
         self.is_async: Final = inspect.iscoroutinefunction(function)
         self.job_options: Final = job_options or {}
         """Options that are stored with each job that this object creates."""

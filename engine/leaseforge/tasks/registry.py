@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from leaseforge.model.jobs import NewJob
+from leaseforge.model.schedule import Schedule
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.current import running_attempt
@@ -11,12 +13,13 @@ from leaseforge.tasks.django_connections import with_async_connections, with_con
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import TaskNotImportable, TaskReference, task_reference
 from leaseforge.tasks.middleware import Handler, async_hooks, wrap_handler
+from leaseforge.tasks.source import TaskSource
 
 
 class Registry:
     """The tasks of a worker by name, and its App."""
 
-    def __init__(self, tasks: Iterable[AnyTask] = (), *, app: App | None = None) -> None:
+    def __init__(self, tasks: Iterable[AnyTask | TaskSource] = (), *, app: App | None = None) -> None:
         self.app: Final[App] = app or App()
         self._tasks: dict[str, AnyTask] = {}
         self._handlers: dict[str, Handler] = {}
@@ -26,10 +29,13 @@ class Registry:
         """Modules that a child process imports before the tasks."""
         self.declared_queues: list[str] = []
         """Queues that a worker serves by default, besides those of the tasks."""
+        self.declared_schedules: dict[str, tuple[NewJob, Schedule]] = {}
+        """Schedules by name, besides those of the tasks."""
+        self._sources: list[TaskSource] = []
         problems = []
         for task in tasks:
             try:
-                self.add(task)
+                self._load(task)
             except TaskError as error:
                 problems.append(error)
         if problems:
@@ -68,6 +74,20 @@ class Registry:
 
         self._handlers[task.name] = with_async_connections(run) if task.is_async else with_connections(run)
         self._tasks[task.name] = task
+
+    def _load(self, item: AnyTask | TaskSource) -> None:
+        if not isinstance(item, TaskSource):
+            self.add(item)
+        elif not any(item is known for known in self._sources):
+            self._add_source(item)
+
+    def _add_source(self, source: TaskSource) -> None:
+        self._sources.append(source)
+        for task in source.load_tasks():
+            self._load(task)
+        schedules = source.load_schedules()
+        self.declared_schedules |= schedules
+        self.declared_queues += [*(job.queue for job, _ in schedules.values()), *source.load_queues()]
 
     def get(self, name: str) -> AnyTask | None:
         """Returns the task for jobs of this type, or None."""

@@ -6,6 +6,7 @@ from leaseforge import Context, Schedule, Worker, task
 from leaseforge.features.schedules.actions import get_schedule, save_schedule
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loops.scheduler import RETRY_S, Scheduler
 from tests.support import eventually_sync
 from tests.support.live_queue import LiveQueue
@@ -34,7 +35,7 @@ async def test_damaged_schedule_stops_no_other_and_is_tried_again_later(redis_ur
             line.raw.zadd(line.key("schedules"), {name: line.now_ms()})
         line.raw.hset(line.key("schedule:damaged"), "definition", "?")
         async with connect(redis_url) as store:
-            scheduler = Scheduler(store, [], clock=lambda: now)
+            scheduler = Scheduler(store, Registry(), clock=lambda: now)
 
             assert await scheduler.fire(line.name, ["damaged", "good"])
             assert len(line.ready()) == 1

@@ -2,7 +2,7 @@
 
 import random
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import structlog
 
@@ -12,7 +12,7 @@ from leaseforge.features.schedules.model import DECLARE_EVERY
 from leaseforge.model.errors import BadInput, JournalFull, ScriptFault, StoreError, StoreFull, TooManyQueues
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
-from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.monitoring.clock import Clock
 
 log = structlog.get_logger()
@@ -28,10 +28,11 @@ _REFUSALS = (BadInput, JournalFull, ScriptFault, StoreFull, TooManyQueues)
 class Scheduler:
     """An error of one schedule is logged and does not stop the others. Both methods raise StoreUnavailable."""
 
-    def __init__(self, store: Store, tasks: Iterable[AnyTask], *, clock: Clock = time.monotonic) -> None:
+    def __init__(self, store: Store, tasks: Registry, *, clock: Clock = time.monotonic) -> None:
         self._store = store
         self._clock = clock
         self._declared = {(task.queue, task.name): (task.job(), task.schedule) for task in tasks if task.schedule}
+        self._declared |= {(job.queue, name): (job, when) for name, (job, when) in tasks.declared_schedules.items()}
         self._not_stored = set(self._declared)
         self._declare_at = clock()
         self._retry_at: dict[tuple[str, str], float] = {}

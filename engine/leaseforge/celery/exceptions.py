@@ -1,0 +1,73 @@
+"""The exceptions of Celery's API."""
+
+from datetime import UTC, datetime
+from typing import Any
+
+import leaseforge
+
+SoftTimeLimitExceeded = leaseforge.InterruptedByTimeout
+"""Raised in a task 2 s after its time limit. Unlike in Celery, `except Exception` does not catch it."""
+OperationalError = leaseforge.StoreUnavailable
+
+
+class CeleryError(Exception):
+    """Base class of these exceptions."""
+
+
+class NotSupported(CeleryError, leaseforge.TaskError):
+    """The program uses a part of Celery that has no translation. The message names it and its replacement."""
+
+
+class EncodeError(CeleryError, TypeError):
+    """An argument or a result cannot be written as JSON."""
+
+
+class Retry(CeleryError, leaseforge.Retry):
+    """Raised by `Task.retry`. `when` is the delay in seconds, or a time."""
+
+    def __init__(self, message: str | None = None, exc: Any = None, when: float | datetime | None = None) -> None:
+        self.message, self.exc, self.when = message, exc, when
+        reason = f"Retry at {when}" if isinstance(when, datetime) else f"Retry in {when or 0}s"
+        after = (as_aware(when) - datetime.now(UTC)).total_seconds() if isinstance(when, datetime) else when or 0
+        super().__init__(message or (f"{reason}: {exc!r}" if exc else reason), after=after)
+
+
+class Ignore(CeleryError):
+    """Raise it to end a task without a result. The state from `update_state` stays."""
+
+
+class Reject(CeleryError):
+    """Raise it to fail the job without hooks, or with `requeue` to run it again at once."""
+
+    def __init__(self, reason: object = None, requeue: bool = False) -> None:
+        super().__init__(reason, requeue)
+        self.reason, self.requeue = reason, requeue
+
+
+class TaskError(CeleryError):
+    """Base class of the errors about one task."""
+
+
+class MaxRetriesExceededError(TaskError):
+    """`Task.retry` was called without `exc`, and no retry is left."""
+
+    def __init__(self, *args: object, task_args: Any = (), task_kwargs: Any = None) -> None:
+        super().__init__(*args)
+        self.task_args, self.task_kwargs = task_args, task_kwargs or {}
+
+
+class TimeoutError(TaskError):
+    """The result was not ready in time."""
+
+
+class TimeLimitExceeded(TaskError):
+    """The result of a task that ran longer than its time limit."""
+
+
+class TaskRevokedError(TaskError):
+    """The result of a job that was cancelled or has expired."""
+
+
+def as_aware(time: datetime) -> datetime:
+    """Celery reads a time without a zone as UTC."""
+    return time if time.tzinfo else time.replace(tzinfo=UTC)

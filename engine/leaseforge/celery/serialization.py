@@ -1,0 +1,160 @@
+"""Stores calls and results as plain JSON. The field `$meta` has what it takes to restore them as Celery does.
+
+    {"order": 7, "due": "2030-01-31", "$meta": {"types": [["date", "due"]], "args": 1}}
+
+`types` has the type and the path of each value that is stored as text. `args` counts the arguments that were passed by
+position.
+"""
+
+import inspect
+import math
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import date, datetime, time
+from decimal import Decimal
+from inspect import Parameter
+from typing import Any
+from uuid import UUID
+
+import msgspec
+
+from leaseforge.celery.exceptions import EncodeError
+
+META = "$meta"
+PLAIN_TYPES = frozenset({str, int, bool, type(None)})
+
+_TEXT_TYPES: dict[str, tuple[type, Callable[[Any], str], Callable[[str], object]]] = {
+    "datetime": (datetime, datetime.isoformat, datetime.fromisoformat),  # before date, which is its base class
+    "date": (date, date.isoformat, date.fromisoformat),
+    "time": (time, time.isoformat, time.fromisoformat),
+    "decimal": (Decimal, str, Decimal),
+    "uuid": (UUID, str, UUID),
+    "bytes": (bytes, lambda value: b64encode(value).decode(), b64decode),
+    "float": (float, float.__repr__, float),  # NaN and the infinities
+}
+
+
+def to_json(value: Any, types: list[list[Any]], path: tuple[Any, ...] = ()) -> Any:
+    """Returns a value with JSON types only, and adds those that became text to `types`. Raises EncodeError."""
+    if (
+        type(value) in PLAIN_TYPES
+        or isinstance(value, str | int)
+        or (isinstance(value, float) and math.isfinite(value))
+    ):
+        return value
+    if isinstance(value, dict):
+        items = ((_to_key(key), item) for key, item in value.items())
+        return {key: to_json(item, types, (*path, key)) for key, item in items}
+    if isinstance(value, list | tuple):
+        return [to_json(item, types, (*path, index)) for index, item in enumerate(value)]
+    for name, (cls, to_text, _) in _TEXT_TYPES.items():
+        if isinstance(value, cls):
+            types.append([name, *path])
+            return to_text(value)
+    if hasattr(type(value), "__json__"):
+        return to_json(value.__json__(), types, path)
+    if any(base.__name__ == "Promise" for base in type(value).__mro__):  # Django's lazy text
+        return str(value)
+    raise EncodeError(f"Object of type {type(value).__name__} is not JSON serializable: pass an id or JSON values")
+
+
+def _to_key(key: object) -> str:
+    if isinstance(key, str):
+        return str.__str__(key)
+    if isinstance(key, int | float | None):
+        return msgspec.json.encode(key).decode()
+    raise EncodeError(f"keys must be str, int, float, bool or None, not {type(key).__name__}")
+
+
+def add_meta(fields: Mapping[str, Any], **meta: Any) -> dict[str, Any]:
+    """Returns the fields as JSON values, with the field `$meta` if it has content. Raises EncodeError."""
+    types: list[list[Any]] = []
+    stored: dict[str, Any] = to_json(fields, types)
+    if types:
+        meta["types"] = types
+    if meta:
+        stored[META] = meta
+    return stored
+
+
+def take_meta(fields: dict[str, Any]) -> dict[str, Any]:
+    """Removes the field `$meta` and returns it. Restores the types of the other fields."""
+    meta = fields.pop(META, None)
+    if not isinstance(meta, dict):
+        return {}
+    for name, *path in meta.get("types", ()):
+        with suppress(LookupError, TypeError, ValueError, ArithmeticError):  # an operator may have edited the value
+            parent: Any = fields
+            for key in path[:-1]:
+                parent = parent[key]
+            parent[path[-1]] = _TEXT_TYPES[name][2](parent[path[-1]])
+    return meta
+
+
+def pack_result(value: object, **meta: Any) -> Any:
+    """Returns a result as it is stored: unchanged if it is plain JSON. Raises EncodeError."""
+    stored = add_meta({"value": value}, **meta)
+    return stored if META in stored else stored["value"]
+
+
+def unpack_result(stored: Any) -> tuple[Any, dict[str, Any]]:
+    """Returns the value and the `meta` that `pack_result` got."""
+    if not isinstance(stored, dict) or stored.keys() != {"value", META}:
+        return stored, {}
+    meta = take_meta(stored)
+    return stored["value"], meta
+
+
+class Parameters:
+    """Converts between the call of a task and its arguments by name, as `leaseforge.task` stores them.
+
+    Celery checks a call against the outermost decorator, which may add or take arguments. So a decorated function
+    takes any arguments.
+    """
+
+    def __init__(self, run: Callable[..., Any], *, is_checked: bool) -> None:
+        parameters = inspect.signature(run).parameters.values()
+        self._positional = [p for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
+        self._names = [p.name for p in self._positional]
+        self.is_open = not is_checked or hasattr(run, "__wrapped__")
+        self._var_args = next((p.name for p in parameters if p.kind is p.VAR_POSITIONAL), "")
+        stored = [
+            Parameter(p.name, Parameter.KEYWORD_ONLY, default=self._default(p))
+            for p in parameters
+            if p.kind is not p.VAR_KEYWORD
+        ]
+        if self.is_open or len(stored) < len(parameters):
+            stored.append(Parameter("_others", Parameter.VAR_KEYWORD))
+            self._var_args = self._var_args or ("$args" if self.is_open else "")
+        self.signature = inspect.Signature(stored)
+        """The stored fields, without annotations."""
+
+    def _default(self, parameter: Parameter) -> Any:
+        is_optional = self.is_open or parameter.kind is parameter.VAR_POSITIONAL
+        return None if is_optional and parameter.default is parameter.empty else parameter.default
+
+    def name_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        """Raises TypeError. The task itself finds missing and unknown names."""
+        arguments = dict(zip(self._names, args, strict=False))
+        if len(args) > len(self._names):
+            if not self._var_args:
+                raise TypeError(f"takes {len(self._names)} positional arguments but {len(args)} were given")
+            arguments[self._var_args] = args[len(self._names) :]
+        if twice := arguments.keys() & kwargs.keys():
+            raise TypeError(f"got multiple values for argument {min(twice)!r}")
+        arguments.update(kwargs)
+        return arguments
+
+    def split(self, arguments: dict[str, Any], count: int | None) -> tuple[list[Any], dict[str, Any]]:
+        """Returns args and kwargs. Without the `count` of the call, required arguments go by position."""
+        more = arguments.pop(self._var_args, None) or []
+        args = []
+        for index, parameter in enumerate(self._positional):
+            is_positional = parameter.default is parameter.empty if count is None else index < count
+            if parameter.name not in arguments or not (
+                is_positional or more or parameter.kind is parameter.POSITIONAL_ONLY
+            ):
+                break
+            args.append(arguments.pop(parameter.name))
+        return [*args, *more], arguments

@@ -1,0 +1,140 @@
+"""`app.conf`: Celery's settings, and the routes that they define."""
+
+import re
+from collections.abc import Callable, Mapping
+from datetime import timedelta
+from fnmatch import fnmatchcase
+from functools import cache, partial
+from pkgutil import resolve_name
+from typing import Any
+
+from leaseforge.celery import unsupported
+
+_DEFAULTS: dict[str, Any] = {
+    "task_default_queue": "celery",
+    "result_expires": timedelta(days=1),
+    **dict.fromkeys(("task_serializer", "result_serializer"), "json"),
+    **dict.fromkeys(("imports", "include"), ()),
+    **dict.fromkeys(("task_always_eager", "task_eager_propagates", "task_ignore_result", "task_track_started"), False),
+    **dict.fromkeys(("task_time_limit", "task_soft_time_limit", "task_default_priority", "task_routes", "task_queues")),
+    **dict.fromkeys(("broker_url", "result_backend", "timezone", "beat_schedule")),
+    "enable_utc": True,
+}
+_OLD_PREFIXES = {"task": "CELERY_", "beat": "CELERYBEAT_", "worker": "CELERYD_", "broker": "BROKER_"}
+_OLD_NAMES = {
+    "task_eager_propagates": "CELERY_EAGER_PROPAGATES_EXCEPTIONS",
+    "task_serializer": "CELERY_TASK_SERIALIZER",
+    "task_time_limit": "CELERYD_TASK_TIME_LIMIT",
+    "task_soft_time_limit": "CELERYD_TASK_SOFT_TIME_LIMIT",
+    "result_expires": "CELERY_TASK_RESULT_EXPIRES",
+}
+_MISSING: Any = object()
+
+
+class Settings:
+    """Values that the program has set, then those of `config_from_object`, then the defaults.
+
+    The object is read at each use, so that Django's `override_settings` works.
+    """
+
+    def __init__(self) -> None:
+        self._source: Any = None
+        self._namespace = ""
+        self._changes: dict[str, Any] = {}
+
+    def read_from(self, source: object, namespace: str | None) -> None:
+        """`source` is an object, a mapping, or an import path that is imported at first use."""
+        self._source, self._namespace = source, (namespace or "").rstrip("_")
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Returns a setting, also if it was given under its name from before Celery 4."""
+        spellings, source = _spellings(name, self._namespace), self._load_source()
+        for spelling in spellings:
+            if spelling in self._changes:
+                return self._changes[spelling]
+        if source is not None:
+            read = source.get if issubclass(type(source), Mapping) else partial(getattr, source)
+            for spelling in spellings:
+                if (value := read(spelling, _MISSING)) is not _MISSING:
+                    return value
+        if name == "beat_schedule":  # programs add entries to it
+            return self._changes.setdefault(name, {})
+        return self.get("TIME_ZONE") if name == "timezone" else _DEFAULTS.get(name, default)
+
+    def update(self, values: Mapping[str, Any] | None = None, /, **more: Any) -> None:
+        """Sets several settings."""
+        for name, value in {**(values or {}), **more}.items():
+            self[name] = value
+
+    def check(self) -> None:
+        """Raises NotSupported with all settings that would change behaviour in Celery and have no effect here."""
+        unsupported.check_values("the settings", self.get, unsupported.SETTINGS)
+
+    def _load_source(self) -> Any:
+        if type(self._source) is str:
+            self._source = resolve_name(self._source)
+        return self._source
+
+    def __getitem__(self, name: str) -> Any:
+        if (value := self.get(name, _MISSING)) is _MISSING:
+            raise KeyError(name)
+        return value
+
+    def __setitem__(self, name: str, value: object) -> None:
+        prefix = f"{self._namespace}_"
+        self._changes[name.removeprefix(prefix).lower() if name.startswith(prefix) else name] = value
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_") or (value := self.get(name, _MISSING)) is _MISSING:
+            raise AttributeError(name)
+        return value
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name.startswith("_"):
+            object.__setattr__(self, name, value)
+        else:
+            self[name] = value
+
+    def __delattr__(self, name: str) -> None:
+        self._changes.pop(name, None)
+
+
+@cache
+def _spellings(name: str, namespace: str) -> tuple[str, ...]:
+    area, _, rest = name.partition("_")
+    old = _OLD_PREFIXES[area] + rest.upper() if area in _OLD_PREFIXES else f"CELERY_{name.upper()}"
+    prefixed = [f"{namespace}_{name.upper() if namespace.isupper() else name}"] if namespace else []
+    return tuple(dict.fromkeys((*prefixed, name, _OLD_NAMES.get(name, old))))
+
+
+Router = Callable[..., Any]
+
+
+def read_routers(routes: Any) -> list[Router | Mapping[Any, Any]]:
+    """Returns the setting `task_routes` as a list of functions and tables."""
+    routers = routes if isinstance(routes, list | tuple) else [routes] if routes else []
+    return [
+        resolve_name(router) if isinstance(router, str) else router if callable(router) else dict(router)
+        for router in routers
+    ]
+
+
+def find_route(routers: list[Router | Mapping[Any, Any]], name: str, *call: Any, task: object = None) -> dict[str, Any]:
+    """Returns the options of the first route for a task. `call` is its args, kwargs and options."""
+    for router in routers:
+        route = router(name, *call, task=task) if callable(router) else _look_up(router, name)
+        if route is not None:
+            options = {"queue": route} if isinstance(route, str) else dict(route)
+            if "queue" in options:  # the others tell a broker how to reach that queue
+                return {key: value for key, value in options.items() if key not in ("exchange", "routing_key")}
+            return options
+    return {}
+
+
+def _look_up(table: Mapping[Any, Any], name: str) -> Any:
+    if name in table:
+        return table[name]
+    for pattern, route in table.items():
+        if pattern.match(name) if isinstance(pattern, re.Pattern) else fnmatchcase(name, pattern):
+            return route
+    return None

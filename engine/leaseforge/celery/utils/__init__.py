@@ -1,0 +1,1 @@
+"""The helpers that applications import from `celery.utils`."""

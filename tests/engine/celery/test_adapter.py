@@ -1,0 +1,368 @@
+"""What `leaseforge.celery` adds to Celery's behaviour, and what it refuses. See also test_behaviour.py."""
+
+import importlib
+import json
+import sys
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+import leaseforge
+from leaseforge import Client, Steps, TaskError, Worker
+from leaseforge.celery import AsyncResult, Celery, Task, crontab, current, group, shared_task
+from leaseforge.celery import app as app_module
+from leaseforge.celery.exceptions import EncodeError, NotSupported, Reject
+from leaseforge.client import eager_mode
+from leaseforge.client.default import redirect_to
+from leaseforge.tasks.registry import Registry
+from leaseforge.testing import run_task
+from tests.support import eventually_sync
+
+
+@pytest.fixture(autouse=True)
+def app(monkeypatch):
+    monkeypatch.setattr(app_module, "_shared", [])
+    monkeypatch.setattr(current, "app", None)
+    return Celery("shop")
+
+
+@pytest.fixture
+def client(redis_url):
+    with redirect_to(redis_url), Client() as client:
+        yield client
+
+
+@pytest.fixture
+def invoice(app):
+    @app.task(name="invoice")
+    def invoice(order, due=None, *lines):
+        return repr((order, due, lines))
+
+    return invoice
+
+
+def run_jobs(*tasks, **options):
+    Worker(tasks, **options).run_until_idle(skip_delays=True)
+
+
+def test_payload_is_plain_json_by_name(client, invoice):
+    plain, marked = invoice.delay(7), invoice.delay(7, date(2030, 1, 2), Decimal("1.5"))
+
+    assert client.job(plain.id).payload == b'{"order":7}'
+    assert json.loads(client.job(marked.id).payload) == {
+        "order": 7,
+        "due": "2030-01-02",
+        "lines": ["1.5"],
+        "$meta": {"types": [["date", "due"], ["decimal", "lines", 0]]},
+    }
+
+
+def test_jobs_of_other_producers_and_edited_jobs_run(app, client, invoice):
+    edited = {"order": 7, "due": "soon", "$meta": {"types": [["date", "due"], ["uuid", "gone"]]}}
+    jobs = [client.enqueue("invoice", payload, queue="celery") for payload in ({"order": 7}, edited, {"wrong": 1})]
+
+    run_jobs(app)
+
+    assert [client.result(job) for job in jobs[:2]] == ["(7, None, ())", "(7, 'soon', ())"]
+    assert client.job(jobs[2]).reason == "bad_payload"
+
+
+def test_waiting_job_runs_after_its_task_is_converted(app, client):
+    @app.task(name="invoice", bind=True)
+    def before(self, order, due, pdf): ...
+
+    @leaseforge.task(name="invoice", queue="celery")
+    def converted(order: int, due: date, pdf: bytes, **others) -> str:
+        return repr((order, due, pdf, others))
+
+    result = before.apply_async((7, date(2030, 1, 2), b"\xff"), headers={"tenant": "acme"})
+    run_jobs(converted)
+
+    assert result.get() == repr((7, date(2030, 1, 2), b"\xff", {}))
+
+
+def test_task_and_call_take_our_options(app, client):
+    @app.task(unique=lambda order: order, search=["order"], key="shop")
+    def ship(order): ...
+
+    first, second = ship.apply_async([7], tags=["rush"]), ship.delay(order=7)
+
+    [job] = client.jobs("order:7")
+    assert (first.id, second.id, job.key, job.tags) == (job.id, job.id, "shop", ("rush",))
+
+
+@pytest.mark.parametrize("is_eager", [False, True])
+def test_steps_replace_a_chord(app, client, is_eager):
+    app.conf.task_always_eager = is_eager
+
+    @app.task
+    def double(number):
+        return 2 * number
+
+    @app.task
+    def total():
+        return sum(Steps().map("double", [double.s(number).job() for number in range(3)]))
+
+    result = total.delay()
+    run_jobs(app)
+
+    assert result.get() == 6
+
+
+def test_eager_mode_of_leaseforge_applies_too(invoice, monkeypatch):
+    monkeypatch.setattr(eager_mode, "mode", True)
+
+    result = invoice.delay(7)
+
+    assert (result.get(), AsyncResult(result.id).state) == ("(7, None, ())", "SUCCESS")
+
+
+def test_jobs_of_a_worker_ignore_the_eager_setting(app, client, invoice):
+    @app.task
+    def parent():
+        return invoice.apply_async([7], queue="elsewhere").id
+
+    result = parent.delay()
+    app.conf.task_always_eager = True
+    run_jobs(app)
+
+    assert client.job(client.result(result.id)).state == "ready"
+
+
+def test_result_that_is_not_json_fails_the_job_only_with_a_backend(app, client):
+    @app.task
+    def load():
+        return object()
+
+    without = load.delay()
+    run_jobs(app)
+    app.conf.result_backend = "redis://"
+    with_backend = load.delay()
+    run_jobs(app)
+
+    assert without.get() is None
+    assert isinstance(with_backend.result, EncodeError)
+
+
+def test_retry_runs_even_if_the_task_catches_it_and_ours_has_the_same_limit(app, client):
+    @app.task(bind=True, max_retries=1)
+    def swallows(self):
+        try:
+            self.retry()
+        except Exception:
+            return self.request.retries
+
+    @app.task(max_retries=2)
+    def ours():
+        raise leaseforge.Retry()
+
+    @app.task
+    def rejects():
+        if leaseforge.current_context().attempt == 1:
+            raise Reject(requeue=True)
+
+    results = [swallows.delay(), ours.delay(), rejects.delay()]
+    run_jobs(app)
+
+    assert [(result.state, client.job(result.id).attempts) for result in results] == [
+        ("SUCCESS", 2),
+        ("FAILURE", 3),
+        ("SUCCESS", 2),
+    ]
+
+
+def test_backoff_doubles_up_to_its_limit(app):
+    @app.task(autoretry_for=(OSError,), retry_backoff=3, retry_backoff_max=20, retry_jitter=False, max_retries=None)
+    def call():
+        raise OSError
+
+    assert [run_task(call.s().job(), failures=failures).retry_in for failures in range(4)] == [3, 6, 12, 20]
+
+
+def test_shared_task_follows_the_application_that_is_created_later():
+    @shared_task
+    def where():
+        return "task"
+
+    class InContext(Task):
+        def __call__(self, *args, **kwargs):
+            return f"context({self.run(*args, **kwargs)})"
+
+    assert where() == "task"
+    Celery(task_cls=InContext, task_always_eager=True)
+
+    assert (where.delay().get(), isinstance(where, InContext)) == ("context(task)", True)
+    assert mock.create_autospec(where).delay(1) is not None
+
+
+@pytest.mark.parametrize(
+    ("source", "namespace"),
+    [
+        (SimpleNamespace(CELERY_TASK_DEFAULT_QUEUE="jobs", CELERY_BROKER_POOL_LIMIT=3), "CELERY"),
+        (SimpleNamespace(CELERY_DEFAULT_QUEUE="jobs"), None),
+        ({"task_default_queue": "jobs"}, None),
+        ({"task_routes": ([("inv*", {"queue": "jobs", "routing_key": "x"})],)}, None),
+        (
+            {"task_routes": [lambda name, args, kwargs, options, task: {"queue": "jobs"} if args[0] == 7 else None]},
+            None,
+        ),
+    ],
+)
+def test_settings_choose_the_queue(app, invoice, source, namespace):
+    app.config_from_object(source, namespace=namespace)
+
+    assert invoice.s(7).job().queue == "jobs"
+
+
+@pytest.mark.parametrize(("broker", "priority"), [("redis://cache", -3), ("amqp://rabbit", 3)])
+def test_priority_keeps_the_order_of_the_old_broker(app, invoice, broker, priority):
+    app.conf.broker_url = broker
+
+    assert invoice.s(7).set(priority=3).job().priority == priority
+
+
+def test_send_task_enqueues_a_task_of_another_program_by_keywords(app, client):
+    job = client.job(app.send_task("billing.charge", kwargs={"order": 7}, queue="billing").id)
+
+    assert (job.type, job.queue, job.payload) == ("billing.charge", "billing", b'{"order":7}')
+    with pytest.raises(NotSupported, match="import the task, or pass kwargs"):
+        app.send_task("billing.charge", [7])
+
+
+def test_worker_declares_the_beat_entries_in_the_time_zone_of_the_settings(app, client, invoice):
+    app.config_from_object(SimpleNamespace(TIME_ZONE="America/Los_Angeles"), namespace="CELERY")
+    options = {"queue": "night", "expires": 60}
+    app.conf.beat_schedule["at night"] = {"task": "invoice", "schedule": crontab(0, 3), "args": [1], "options": options}
+    app.add_periodic_task(timedelta(hours=1), invoice.s(2), name="hourly")
+
+    with Worker([app]):
+        hourly, nightly = eventually_sync(lambda: len(found := client.schedules()) == 2 and found)
+        run = client.run_schedule("at-night")
+        assert client.result(run.job_id, timeout=30) == "(1, None, ())"
+
+    assert (nightly.when.cron, nightly.when.timezone, nightly.source) == ("0 3 * * *", "America/Los_Angeles", "code")
+    assert (nightly.job.expires_ms, hourly.when.every, hourly.job.payload) == (60_000, 3600, b'{"order":2}')
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"day_of_month": "1-7", "day_of_week": "mon"},
+        {"day_of_month": "15-21", "day_of_week": "tue,sun"},
+        {"day_of_month": "1,15", "day_of_week": "mon-fri"},
+        {"day_of_month": "13", "day_of_week": "sat,sun"},
+        {"day_of_month": "*/2", "day_of_week": "fri-mon"},
+        {"day_of_month": "2-30/7", "month_of_year": "*/2"},
+        {"day_of_week": "*/2"},
+    ],
+)
+def test_crontab_needs_both_the_day_and_the_weekday(fields):
+    when, start = crontab(0, 12, **fields), datetime(2030, 1, 1, 12, tzinfo=UTC)
+    days = [start + timedelta(days=number) for number in range(1, 2000)]
+
+    runs = leaseforge.Schedule(when.to_cron()).next_runs(10, after=start)
+
+    matching = [day for day in days if day.day in when.day_of_month and day.isoweekday() % 7 in when.day_of_week]
+    assert runs == [day for day in matching if day.month in when.month_of_year][:10]
+
+
+def with_settings(app, **settings):
+    app.conf.update(settings)
+    Registry([app])
+
+
+@pytest.mark.parametrize(
+    ("use", "message"),
+    [
+        (lambda app, task: leaseforge.celery.chord, r"chord: .*Steps\(\).map"),
+        (lambda app, task: task.s(1) | task.s(), r"chain: .*Steps\(\).call"),
+        (lambda app, task: group(task.s(1)) | task.s(), "chord"),
+        (lambda app, task: task.s(1).link_error, "link_error: use on_failure"),
+        (lambda app, task: task.apply_async([1], link=task.s()), "link=.* in a call"),
+        (lambda app, task: task.apply_async([1], serializer="pickle"), "serializer='pickle'"),
+        (lambda app, task: task.apply_async([1], MessageGroupId="a"), "MessageGroupId='a' in a call: use headers"),
+        (lambda app, task: importlib.import_module("leaseforge.celery.signals").task_failure, "middleware"),
+        (lambda app, task: app.control.inspect, "inspect: use the console"),
+        (lambda app, task: app.on_after_configure, "call your function directly"),
+        (lambda app, task: app.task(rate_limit="1/s")(lambda: 0).delay(), "rate_limit='1/s' .*set_limits"),
+        (
+            lambda app, task: with_settings(app, task_serializer="pickle", worker_concurrency=2),
+            "(?s)pickle.*WORKER_CON",
+        ),
+        (
+            lambda app, task: with_settings(app, beat_schedule={"a": {"task": "b", "schedule": "x"}}),
+            r"\['a'\].*crontab",
+        ),
+        (lambda app, task: crontab(day_of_month=13, day_of_week="fri").to_cron(), "check the weekday in the task"),
+    ],
+)
+def test_the_rest_is_refused_with_its_replacement(app, invoice, use, message):
+    with pytest.raises(TaskError, match=message):
+        use(app, invoice)
+
+
+def test_retry_with_other_arguments_is_refused(app):
+    @app.task(bind=True)
+    def page(self, number):
+        self.retry(args=[number + 1])
+
+    with pytest.raises(NotSupported, match="retry with other args"):
+        page.apply([1]).get()
+
+
+SITE = {
+    "site_settings.py": """
+SECRET_KEY = "test"
+INSTALLED_APPS = ["store"]
+CELERY_TASK_DEFAULT_QUEUE = "site"
+""",
+    "site_celery.py": """
+import os, sys
+from leaseforge.celery import Celery
+sys.modules["celery"] = None
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "site_settings")
+app = Celery("site")
+app.config_from_object("django.conf:settings", namespace="CELERY")
+app.autodiscover_tasks()
+""",
+    "store/__init__.py": "",
+    "store/tasks.py": """
+import os
+import leaseforge
+from django.apps import apps
+from leaseforge.celery import shared_task
+
+apps.check_apps_ready()
+
+@shared_task(bind=True, isolate=True)
+def isolated(self):
+    return [os.getppid(), self.app.main]
+
+@shared_task
+def threaded():
+    return [os.getpid(), "site"]
+
+@leaseforge.task(queue="site")
+def converted():
+    return [os.getpid(), "site"]
+""",
+}
+
+
+@pytest.mark.slow
+def test_worker_sets_up_django_and_runs_discovered_tasks_without_celery(client, redis_url, processes, tmp_path):
+    (tmp_path / "store").mkdir()
+    for name, source in SITE.items():
+        (tmp_path / name).write_text(source)
+    jobs = [
+        client.enqueue(name, queue="site") for name in ("store.tasks.isolated", "store.tasks.threaded", "converted")
+    ]
+
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    worker = processes([sys.executable, "-m", "leaseforge_cli", "worker", "site_celery:app"], cwd=tmp_path, env=env)
+
+    worker.wait_for_output("worker_started")
+    assert [client.result(job, timeout=60) for job in jobs] == [[worker.pid, "site"]] * 3

@@ -132,8 +132,8 @@ def due_times(when: Schedule, name: str, after_ms: int) -> Iterator[int]:
         start = from_unix_ms(start_ms).astimezone(_zone(when.timezone))
         times = (round(due.timestamp() * 1000) for due in CronSim(when.cron or "", start))
     else:
-        step = to_ms(when.every)
-        times = count_from(start_ms // step * step, step)
+        interval_ms = to_ms(when.every)
+        times = count_from(start_ms // interval_ms * interval_ms, interval_ms)
     # In the hour that repeats in autumn, cronsim can return a time of the first pass.
     return (ms + jitter_ms for ms in times if ms > start_ms)
 

@@ -16,22 +16,22 @@ class ReplayLog:
     def __init__(self, write: Callable[[str], None], *, is_replaying: bool) -> None:
         self._write = write
         self._is_replaying = is_replaying
-        self._held: deque[str] = deque(maxlen=_MAX_LINES)
+        self._buffer: deque[str] = deque(maxlen=_MAX_LINES)
 
     def add(self, line: str) -> None:
         """Writes or holds a line."""
         if self._is_replaying:
-            self._held.append(line)
+            self._buffer.append(line)
         else:
             self._write(line)
 
     def pass_stored_step(self, *, is_newest: bool) -> None:
         """Drops the held lines. The newest step ends the replay."""
-        self._held.clear()
+        self._buffer.clear()
         self._is_replaying &= not is_newest
 
     def end_replay(self) -> None:
         """Writes the held lines, because the task has reached a new step or its end."""
         self._is_replaying = False
-        while self._held:
-            self._write(self._held.popleft())
+        while self._buffer:
+            self._write(self._buffer.popleft())

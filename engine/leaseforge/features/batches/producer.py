@@ -81,9 +81,9 @@ class _Producer:
         self._sent: Counter[str] = Counter()
         self._conflict: IdempotencyConflict | None = None
 
-    def begin(self, step: Literal["begin", "resume"] = "begin") -> Plan[bool]:
+    def begin(self, action: Literal["begin", "resume"] = "begin") -> Plan[bool]:
         """Returns whether there is work left to do. Raises BatchOver."""
-        answer = yield from producer_call(self._batch, self._id, step)
+        answer = yield from producer_call(self._batch, self._id, action)
         if answer is ResultCode.CONFLICT:
             raise BatchOver(self._batch_id)
         return answer is ResultCode.OK
@@ -124,9 +124,9 @@ def add_members_call(batch: str, producer_id: str, offset: int, jobs: Sequence[N
     return replace(call, script=SCRIPTS.load("add_members"), args=args)
 
 
-def producer_call(batch: str, producer_id: str, step: Literal["begin", "resume", "finish"]) -> Call[ResultCode]:
+def producer_call(batch: str, producer_id: str, action: Literal["begin", "resume", "finish"]) -> Call[ResultCode]:
     """Notes that a producer begins or finishes adding members."""
-    args = (("batch", batch), ("producer", producer_id), ("step", step))
+    args = (("batch", batch), ("producer", producer_id), ("action", action))
     return script_call("set_batch_producer", home_of(batch), args, read_result_code)
 
 

@@ -5,18 +5,18 @@
 -- keys guard
 -- ARGV[1] batch    text name of the batch
 -- ARGV[2] producer text id of the producer
--- ARGV[3] step     text begin, resume (only if it has begun before) or finish
+-- ARGV[3] action   text begin, resume (only if it has begun before) or finish
 -- returns ok, already_done, not_found (the producer has not begun), conflict (the batch is over)
 -- flags allow-oom
 -- uses queue
 local function set_batch_producer(K, A)
-  local name, field, step = A[1], 'producer:' .. A[2], A[3]
+  local name, field, action = A[1], 'producer:' .. A[2], A[3]
   local status = redis.call('HGET', batch_key(name), field)
   if status == 'done' then
     return 'already_done'
-  elseif not status and step ~= 'begin' then
+  elseif not status and action ~= 'begin' then
     return 'not_found'
-  elseif step == 'finish' then
+  elseif action == 'finish' then
     redis.call('HSET', batch_key(name), field, 'done')
     count_member(name, 'open', nil)
   elseif waiting_state(name) ~= 'scheduled' then

@@ -113,16 +113,16 @@ def _scan(
 def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tuple[list[Match], Position | None]]:
     """Returns the first `limit` matches of all sets, and the position to continue after, or None at the end."""
     size = sum(scanner.job_set.size for scanner in scanners)
-    steps = {scanner: 2 + limit * scanner.job_set.size // size for scanner in scanners}
+    counts = {scanner: 2 + limit * scanner.job_set.size // size for scanner in scanners}
     while True:
-        replies = yield from Pipeline([scanner.next_call(count) for scanner, count in steps.items()])
-        for scanner, reply in zip(steps, replies, strict=True):
+        replies = yield from Pipeline([scanner.next_call(count) for scanner, count in counts.items()])
+        for scanner, reply in zip(counts, replies, strict=True):
             scanner.advance(reply)
 
         # A job with two of the tags has the same position in both sets.
         unique = {(match.position, match.job_set.queue): match for scanner in scanners for match in scanner.matches}
         unfinished = [scanner for scanner in scanners if scanner.has_more]
-        # All sets were read up to here, so no later step can find an earlier match.
+        # All sets were read up to here, so no later round can find an earlier match.
         reached = min((scanner.position for scanner in unfinished), default=None)
         matches = [unique[key] for key in sorted(unique) if reached is None or key[0] <= reached]
         if len(matches) > limit:
@@ -133,8 +133,8 @@ def _merge(scanners: Sequence[SetScanner], limit: int, budget: int) -> Plan[tupl
 
         # Sets that are far ahead wait: the next page would have to read their entries again.
         horizon = sorted(scanner.position for scanner in unfinished)[:8][-1]
-        behind = [scanner for scanner in unfinished if scanner.step_start <= horizon]
-        steps = {scanner: min(3 * scanner.searched, limits.CHUNK, 1 + left // len(behind)) for scanner in behind}
+        behind = [scanner for scanner in unfinished if scanner.round_start <= horizon]
+        counts = {scanner: min(3 * scanner.searched, limits.CHUNK, 1 + left // len(behind)) for scanner in behind}
 
 
 def _read_jobs(matches: Sequence[Match], matcher: bytes) -> Plan[tuple[Job, ...]]:

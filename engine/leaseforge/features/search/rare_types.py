@@ -12,8 +12,8 @@ from leaseforge.store.call import Call, Pipeline, Plan, script_call
 
 MAX_COLLECTED = 2_000_000
 """Entries that one page may check for their type. Each takes Redis about two microseconds."""
-_STEP = 1000
-_STEPS_AT_ONCE = 10
+_JOBS_PER_CALL = 1000
+_CALLS_AT_ONCE = 10
 """Other clients of Redis may have to wait for all calls of a round trip."""
 _Position = tuple[bytes, bytes]
 
@@ -37,25 +37,25 @@ def narrow_to_types(sets: Sequence[JobSet], types: Sequence[str]) -> Plan[Sequen
     """Returns the subsets with the jobs of these types, or `sets` if Redis does not let this user write them."""
     wanted = [(job_set, job_type) for job_set in sets for job_type in types]
     calls = {key: collect_type_call(*key) for key in wanted}
-    step, checked, sizes = dict(calls), 0, {}
-    while step:
-        for key, progress in zip(step, (yield from Pipeline(list(step.values()))), strict=True):
+    next_calls, checked, sizes = dict(calls), 0, {}
+    while next_calls:
+        for key, progress in zip(next_calls, (yield from Pipeline(list(next_calls.values()))), strict=True):
             if progress is None or checked > 2 * MAX_COLLECTED:
                 return sets
             if progress.position is None:
                 sizes[key] = progress.size
                 del calls[key]
             else:
-                calls[key] = collect_type_call(*key, _STEP, progress.position)
-        step = dict(islice(calls.items(), _STEPS_AT_ONCE))
-        checked += len(step) * _STEP
+                calls[key] = collect_type_call(*key, _JOBS_PER_CALL, progress.position)
+        next_calls = dict(islice(calls.items(), _CALLS_AT_ONCE))
+        checked += len(next_calls) * _JOBS_PER_CALL
     return [replace(job_set, size=size, only_type=job_type) for (job_set, job_type), size in sizes.items() if size]
 
 
 def collect_type_call(
     job_set: JobSet, job_type: str, limit: int = 0, after: _Position = (b"", b"")
 ) -> Call[Progress | None]:
-    """One step of collect_type.lua. The reply is None if the subset cannot be written."""
+    """One call of collect_type.lua. The reply is None if the subset cannot be written."""
 
     def read(raw: Sequence[Any] | None) -> Progress | None:
         return Progress(raw[0], (raw[1], raw[2]) if raw[1:] else None) if raw else None

@@ -1,4 +1,4 @@
-"""Reads one set of jobs in steps, in the order of its list."""
+"""Reads one set of jobs in rounds, in the order of its list."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -35,7 +35,7 @@ class Match:
 
 
 class SetScanner:
-    """Collects the matches of a set after a score and a member. Its last step read from `step_start` to `position`."""
+    """Collects the matches of a set after a score and a member. The last round read `round_start` to `position`."""
 
     def __init__(self, job_set: JobSet, matcher: bytes, after: tuple[float, bytes] | None = None) -> None:
         self.job_set = job_set
@@ -43,7 +43,7 @@ class SetScanner:
         self._is_descending = job_set.name not in _ASCENDING
         low, high = job_set.scores
         start = self._locate(high + 1 if self._is_descending else low, b"")
-        self.step_start = self.position = max(start, self._locate(*after)) if after else start
+        self.round_start = self.position = max(start, self._locate(*after)) if after else start
         self._has_position = after is not None or isfinite(start.score)
         self.matches: list[Match] = []
         self.searched = 0
@@ -61,12 +61,12 @@ class SetScanner:
         return script_call("scan_set", self.job_set.queue, args, list, set=self.job_set.key)
 
     def advance(self, reply: Sequence[Any]) -> None:
-        """Adds the matches of a step and moves to its end."""
+        """Adds the matches of a round and moves to its end."""
         searched, has_more, first, last, rows = reply
         self.searched += searched
         self.matches += [Match(self.job_set, self._locate(row[0], row[1]), *row[1:]) for row in rows]
         if searched:
-            self.step_start, self.position, self._has_position = self._locate(*first), self._locate(*last), True
+            self.round_start, self.position, self._has_position = self._locate(*first), self._locate(*last), True
         low, high = self.job_set.scores
         self.has_more = bool(has_more) and low <= self.position.score <= high
 
@@ -75,7 +75,7 @@ class SetScanner:
         if self._is_descending:
             return Position((-score, short.translate(_INVERTED) + b"\xff"), score, short)
         if short != member:
-            # The cut member sorts before the whole one, which every further step would read again.
+            # The cut member sorts before the whole one, which every further round would read again.
             if short := short.rstrip(b"\xff"):
                 short = short[:-1] + bytes([short[-1] + 1])
             else:

@@ -17,7 +17,7 @@ from tests.support.live_queue import LiveQueue
 @pytest.fixture(autouse=True)
 def _small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MAX_SEARCHED", 20)
-    monkeypatch.setattr("leaseforge.features.search.rare_types._STEP", 30)
+    monkeypatch.setattr("leaseforge.features.search.rare_types._JOBS_PER_CALL", 30)
 
 
 def bury(queue: LiveQueue, count: int = 3, others: int = 400, **fields: Any) -> list[str]:

@@ -3,10 +3,10 @@
 from click.testing import CliRunner
 
 from bench.scale.migration import main
-from leaseforge.features.migrations.runner import STEPS
+from leaseforge.features.migrations.runner import CONVERSIONS
 
 
 def test_every_step_is_measured_on_more_than_one_page_of_jobs():
     ended = CliRunner().invoke(main, ["--jobs=1500"], catch_exceptions=False)
 
-    assert all(step.description in ended.output for step in STEPS)
+    assert all(conversion.description in ended.output for conversion in CONVERSIONS)

@@ -15,13 +15,13 @@ from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
 from leaseforge_worker.jobs import outcomes
 from leaseforge_worker.jobs.job import ClaimedJob
-from tests.worker.builders import Clock, claimed, held
+from tests.worker.builders import Clock, claimed, claimed_job
 
 TRACE = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"
 
 
 def attempt(**facts: Any) -> tuple[Context, ClaimedJob]:
-    job = held(Clock(), claimed(**facts))
+    job = claimed_job(Clock(), claimed(**facts))
     return Context(job.claim, job), job
 
 

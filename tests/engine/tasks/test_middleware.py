@@ -12,7 +12,7 @@ from leaseforge import App, Context, Middleware, task
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
-from tests.worker.builders import Clock, claimed, held
+from tests.worker.builders import Clock, claimed, claimed_job
 
 Notes = list[str]
 
@@ -78,7 +78,7 @@ def handler_of(kind: str, notes: Notes, *, fails: bool = False) -> Callable[...,
 
 
 def context() -> Context:
-    job = held(Clock(), claimed())
+    job = claimed_job(Clock(), claimed())
     return Context(job.claim, job)
 
 

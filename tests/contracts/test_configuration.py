@@ -19,7 +19,7 @@ import leaseforge_control
 import leaseforge_worker
 from leaseforge.model.config import Setting, declared_settings
 from leaseforge_cli.exit_codes import ExitCode
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "reference/configuration.md"
 PACKAGES = (

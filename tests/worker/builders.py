@@ -8,7 +8,6 @@ from typing import Any
 from leaseforge.core.transitions.worker import ExchangeResult
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import JobState, Options, ResultCode
-from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.store.call import Call
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
@@ -17,6 +16,7 @@ from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.attempt import Attempts
 from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.settings import WorkerSettings
 
 _serial = itertools.count(1)
 
@@ -94,14 +94,13 @@ class ManualAttempts(Attempts):
 
     def __init__(self, slots: Slots, on_run: Callable[[ClaimedJob], None]) -> None:
         super().__init__(
+            WorkerSettings(),
             Registry([]),
-            RetryPolicy(),
             slots=slots,
             submit_step=lambda *_request: None,
             settlements=SettlementQueues(ClaimedJobs()),
             slots_exhausted=lambda: None,
             monitor=Monitor(),
-            stop_timeout_s=30,
         )
         self.on_run = on_run
 

@@ -4,7 +4,6 @@ from typing import Any
 
 from leaseforge.core.transitions.worker import Settlement
 from leaseforge.model.jobs import Options
-from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing.memory_steps import MemorySteps
@@ -12,9 +11,10 @@ from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.settings import WorkerSettings
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock, claimed, claimed_job
 
@@ -37,9 +37,8 @@ class Runner:
         self,
         *tasks: AnyTask,
         slots: int = 4,
-        defaults: RetryPolicy | None = None,
         registry: Registry | None = None,
-        stop_timeout_s: float = 30.0,
+        **settings: Any,
     ) -> None:
         self.clock = Clock()
         settlements = RecordedSettlements()
@@ -48,10 +47,9 @@ class Runner:
         monitor = Monitor(self.clock, types=frozenset(one.name for one in tasks))
         self.metrics = monitor.metrics
         self.attempts = Attempts(
+            WorkerSettings(**settings),
             registry or Registry(tasks),
-            defaults or RetryPolicy(),
             slots=Slots(count=slots, batch_size=1, selection=QueueSelection(("default",)), claimed_jobs=ClaimedJobs()),
-            stop_timeout_s=stop_timeout_s,
             submit_step=lambda _job, request, deliver: MemorySteps({}).answer(request, deliver),
             settlements=settlements,
             slots_exhausted=self._count_exhausted,

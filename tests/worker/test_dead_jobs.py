@@ -225,7 +225,7 @@ def test_a_dead_job_is_reported_although_the_first_reply_was_lost():
 
     with capture_logs() as logs:
         answer = exchanged(states=[None], settled=[ResultCode.ALREADY_DONE])
-        JobRecorder(Monitor().metrics).settled([job], [job.settlement], answer)
+        JobRecorder(Monitor()).settled([job], [job.settlement], answer)
 
     assert [(line["event"], line["job_id"]) for line in logs] == [("job_dead", job.claim.id)]
 

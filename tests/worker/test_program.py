@@ -19,8 +19,8 @@ from leaseforge.store.sync_store import connect_sync
 from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.background import BackgroundRunner
+from leaseforge_worker.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.running import stopping
-from leaseforge_worker.running.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.settings import WorkerSettings, program_settings
 from leaseforge_worker.worker import OK, BaseWorker
 from tests.support import eventually_sync, free_port

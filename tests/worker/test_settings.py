@@ -5,7 +5,7 @@ import pytest
 from leaseforge.model.config import read_settings
 from leaseforge.model.errors import SettingsError
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.runtime.event_loop import WorkerEventLoop
 from leaseforge_worker.settings import WorkerSettings
 

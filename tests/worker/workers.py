@@ -15,7 +15,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.registry import Registry
-from leaseforge_worker.running.queue_order import parse_queues
+from leaseforge_worker.queue_order import parse_queues
 from leaseforge_worker.settings import WorkerSettings
 from leaseforge_worker.worker import BaseWorker
 from tests.support.waiting import eventually

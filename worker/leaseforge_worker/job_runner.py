@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -25,9 +24,6 @@ from leaseforge_worker.running.other_workers import OtherWorkers
 from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.settings import WorkerSettings
-
-if TYPE_CHECKING:
-    from leaseforge_worker.jobs.tracing import JobTraces
 
 log = structlog.get_logger()
 
@@ -53,8 +49,6 @@ class JobRunner:
         slots_exhausted: Callable[[], None],
         recycle: Callable[[str], None],
         monitor: Monitor,
-        verbose: bool,
-        traces: "JobTraces | None",
     ) -> None:
         self.claimed_jobs = ClaimedJobs()
         self._settlements = SettlementQueues(self.claimed_jobs)
@@ -79,20 +73,16 @@ class JobRunner:
             monitor=monitor,
         )
         self.attempts = Attempts(
+            settings,
             tasks,
-            settings.policy,
             state=state,
             slots=self.slots,
             settlements=self._settlements,
-            release=settings.release,
             recycler=self.recycler,
             slots_exhausted=slots_exhausted,
             monitor=monitor,
-            stop_timeout_s=settings.stop_timeout_s,
             submit_step=self._steps.submit,
             other_workers=OtherWorkers(store, monitor.clock),
-            verbose=verbose,
-            traces=traces,
         )
         self.progress = ProgressReporter(
             store=store,
@@ -109,9 +99,7 @@ class JobRunner:
         self._forwarder = forwarder
         self._monitor = monitor
         self._metrics = monitor.metrics
-        self.recorder = JobRecorder(
-            monitor.metrics, verbose=verbose, log_tracebacks=settings.log_tracebacks, traces=traces
-        )
+        self.recorder = JobRecorder(monitor, log_tracebacks=settings.log_tracebacks)
 
     @property
     def unsettled(self) -> int:
@@ -137,10 +125,6 @@ class JobRunner:
             first_sweep=sweep_call(queue, backoff_base_ms=policy.backoff_base_ms, backoff_cap_ms=policy.backoff_cap_ms),
         )
         return claim_loop
-
-    def wake(self, queue: str) -> None:
-        """The wake token of a queue was taken."""
-        self.claim_loops[queue].wake()
 
     def stop_cancelled(self, job: ClaimedJob) -> None:
         """Stops a job that an operator cancelled."""

@@ -11,7 +11,7 @@ from leaseforge.model.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEM
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
-from leaseforge_worker.running.queue_order import QueueSelection, parse_queues
+from leaseforge_worker.queue_order import QueueSelection, parse_queues
 
 
 def process_address(address: tuple[str, int] | None, number: int) -> tuple[str, int] | None:

@@ -16,7 +16,6 @@ from leaseforge.model.errors import BadInput, FieldProblem, LeaseforgeError
 from leaseforge.model.job_options import named_job
 from leaseforge.model.job_request import NO_PAYLOAD
 from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJob, Progress
-from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.steps import Step
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
@@ -33,10 +32,11 @@ from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import POSTPONED
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.attempt import Attempts
-from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.event_loop import WorkerEventLoop
+from leaseforge_worker.settings import WorkerSettings
 
 P = ParamSpec("P")
 
@@ -232,11 +232,10 @@ async def _run_attempt(claimed_job: ClaimedJob, registry: Registry, state: objec
     # Nothing sends progress here, so either event marks the end of the attempt.
     ended = settlements.wakeups[queue] = settlements.progress_due
     attempts = Attempts(
+        WorkerSettings(stop_timeout_s=_STOP_TIMEOUT_S),
         registry,
-        RetryPolicy(),
         state=state,
         slots=Slots(count=1, batch_size=1, selection=QueueSelection((queue,)), claimed_jobs=claimed_jobs),
-        stop_timeout_s=_STOP_TIMEOUT_S,
         submit_step=submit_step,
         settlements=settlements,
         slots_exhausted=lambda: None,

@@ -19,7 +19,7 @@ from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
 from tests.support.waiting import PATIENCE_S, eventually
@@ -69,7 +69,7 @@ class ClaimHarness:
             claimed_jobs=self.jobs,
             attempts=self.attempts,
             settlements=self.settlements,
-            recorder=JobRecorder(self.monitor.metrics),
+            recorder=JobRecorder(self.monitor),
             monitor=self.monitor,
             forward=self.forwarded.append,
             first_sweep=first_sweep,

@@ -8,6 +8,7 @@ import pytest
 
 from leaseforge.core.transitions.worker import SweepResult
 from leaseforge.features.workers.model import Registered, WorkerState
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.settlements import SettlementQueues
@@ -17,8 +18,9 @@ from leaseforge_worker.loops.progress_reporter import ProgressReporter
 from leaseforge_worker.loops.registration import WorkerRegistration
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
+from leaseforge_worker.settings import WorkerSettings
 from tests.worker.builders import Clock
 
 MINUTES_10 = 600.0
@@ -72,19 +74,15 @@ class IdleWorker:
         self.redis = EmptyRedis(self.clock, workers)
         self.monitor = Monitor(self.clock)
         self._registration = WorkerRegistration(
+            WorkerSettings(lease_s=LEASE_MS / 1000),
+            Registry([]),
             store=Blocking(self.redis),
             run_id="w1",
-            version="1",
-            types=("echo",),
-            slots=16,
-            period_s=LEASE_MS / 3000,
             queues=lambda: ["default"],
             running=lambda: [],
             state=lambda: WorkerState.RUNNING,
             command=lambda command: None,
             monitor=self.monitor,
-            payloads={},
-            search_fields={},
         )
 
     async def pass_ten_minutes(self) -> dict[str, int]:
@@ -113,13 +111,11 @@ class IdleWorker:
 
     def _sweep(self) -> Callable[[], Awaitable[float]]:
         return QueueSweeper(
+            WorkerSettings(lease_s=LEASE_MS / 1000),
             store=self.redis,
             queues=lambda: ["default"],
             consumers=lambda: self._registration.consumers,
             forward=lambda queue: None,
-            lease_ms=LEASE_MS,
-            backoff_base_ms=1_000,
-            backoff_cap_ms=60_000,
             after_beat=lambda: None,
             monitor=self.monitor,
         ).run_once

@@ -8,7 +8,7 @@ from leaseforge.model.errors import StoreUnavailable
 from leaseforge_worker.claiming.wait import WakeupWaiter
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
 from tests.support.waiting import eventually

@@ -92,7 +92,7 @@ async def test_handlers_run_one_after_the_other_in_a_process_of_their_own(runnin
         False,
         False,
     )
-    assert runner.attempts.children == 1
+    assert runner.attempts.child_processes == 1
 
 
 @pytest.mark.slow
@@ -104,7 +104,7 @@ async def test_as_many_children_as_jobs_at_once_and_nothing_open_but_their_own(r
         pids = {pid for number in range(3) for pid in await noted(tmp_path / str(number))}
         open_there = {os.readlink(path) for pid in pids for path in Path(f"/proc/{pid}/fd").iterdir()}  # noqa: PTH115
 
-    assert (len(pids), runner.attempts.children) == (3, 3)
+    assert (len(pids), runner.attempts.child_processes) == (3, 3)
     assert str(tmp_path / "secret") not in open_there
     assert sum(what.startswith("socket:") for what in open_there) == 3
     for job in jobs:
@@ -118,12 +118,12 @@ async def test_few_children_start_at_a_time_and_serve_all_that_wait(running: Run
     runner = running(tasks.who, slots=10)
 
     jobs = [runner.start("who") for _ in range(10)]
-    assert runner.attempts.children == pool.START_AT_ONCE
+    assert runner.attempts.child_processes == pool.START_AT_ONCE
     settlements = [await runner.end(job) for job in jobs]
 
     found = [json.loads(settlement.result) for settlement in settlements if settlement is not None]
     assert {one["job"] for one in found} == {job.claim.id for job in jobs}
-    assert len({one["pid"] for one in found}) <= runner.attempts.children <= 10
+    assert len({one["pid"] for one in found}) <= runner.attempts.child_processes <= 10
 
 
 async def test_a_payload_and_a_result_of_the_largest_size_pass(shared: Runner) -> None:
@@ -131,7 +131,7 @@ async def test_a_payload_and_a_result_of_the_largest_size_pass(shared: Runner) -
     body = os.urandom(MAX_RESULT_BYTES)
     assert (await shared.settlement("echo", body)).result == body
     assert (await shared.settlement("big", str(MAX_RESULT_BYTES + 1).encode())).error_kind == "result_too_large"
-    assert shared.attempts.children == 1
+    assert shared.attempts.child_processes == 1
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ async def test_the_death_of_a_child_is_a_crash_of_its_job_alone(running: Run, tm
         assert (settlement.outcome, settlement.error_kind) == (Outcome.CRASH, kind)
         assert "child process" in settlement.error_message
         assert 0 < settlement.delay_ms <= 20_000
-        assert runner.attempts.children == 1
+        assert runner.attempts.child_processes == 1
         assert not beside.ended
 
     assert (await result(runner, "who"))["runs"] == 1
@@ -285,7 +285,7 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
     assert (settlement.error_kind, settlement.timed_out) == ("timeout", True)
     assert ("Interrupted: the task ran longer than its timeout" in settlement.traceback) == (name == "deaf")
     await eventually(lambda: not is_alive(pid))
-    assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.children) == (0, 0, 0)
+    assert (runner.attempts.stopper.abandoned, runner.slots_exhausted, runner.attempts.child_processes) == (0, 0, 0)
 
 
 @pytest.mark.slow
@@ -301,7 +301,7 @@ async def test_a_job_whose_child_is_still_starting_has_not_begun(running: Run, t
     assert settlement is not None
     assert settlement.outcome is Outcome.RELEASE
     assert (await result(runner, "who"))["runs"] == 1
-    assert runner.attempts.children == 1
+    assert runner.attempts.child_processes == 1
     assert not (tmp_path / "began").exists()
 
 
@@ -421,7 +421,7 @@ async def test_a_child_that_has_nothing_to_do_goes(running: Run, monkeypatch: py
     runner = running(tasks.who)
     pid = (await result(runner, "who"))["pid"]
 
-    await eventually(lambda: runner.attempts.children == 0)
+    await eventually(lambda: runner.attempts.child_processes == 0)
     await eventually(lambda: not is_alive(pid))
     assert (await result(runner, "who"))["pid"] != pid
 
@@ -432,7 +432,7 @@ async def test_an_idle_child_that_somebody_kills_is_replaced(running: Run) -> No
     pid = (await result(runner, "who"))["pid"]
 
     os.kill(pid, signal.SIGKILL)
-    await eventually(lambda: runner.attempts.children == 0)
+    await eventually(lambda: runner.attempts.child_processes == 0)
 
     assert (await result(runner, "who"))["runs"] == 1
 

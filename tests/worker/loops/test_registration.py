@@ -2,11 +2,14 @@
 
 from typing import Any
 
+from leaseforge import task
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.workers.model import Registered, WorkerState
 from leaseforge.model.errors import StoreUnavailable
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.loops.registration import WorkerRegistration
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.settings import WorkerSettings
 from tests.support.live_queue import LiveQueue
 from tests.worker.builders import ScriptedSyncStore
 
@@ -14,29 +17,27 @@ NOTHING = Registered("", "", {"default": 3})
 QUIET = Registered("1", "quiet", {"default": 3})
 
 
+@task(name="echo", search=["order"])
+def echo(order: int) -> None: ...
+
+
 class RegistrationHarness:
     """A worker's registration over a scripted store, and the commands it was given."""
 
-    def __init__(
-        self, *answers: Any, payloads: dict[str, bytes] | None = None, fields: Any = None, store: Any = None
-    ) -> None:
+    def __init__(self, *answers: Any, tasks: Any = (), store: Any = None) -> None:
         self.store = ScriptedSyncStore(*answers)
         self.commands: list[str] = []
         self.monitor = Monitor()
         self.registration = WorkerRegistration(
+            WorkerSettings(),
+            Registry(tasks),
             store=store or self.store,
             run_id="w1",
-            version="1",
-            types=("echo",),
-            slots=2,
-            period_s=1.0,
             queues=lambda: ["default"],
             running=lambda: [],
             state=lambda: WorkerState.RUNNING,
             command=self.commands.append,
             monitor=self.monitor,
-            payloads=payloads or {},
-            search_fields=fields or {},
         )
 
     def report(self, times: int = 1) -> None:
@@ -83,14 +84,16 @@ def test_a_command_with_a_new_id_runs_again() -> None:
     assert harness.commands == ["quiet", "resume", "quiet"]
 
 
-def test_payload_schemas_are_published_once_after_the_first_successful_report() -> None:
+def test_task_details_are_published_once_after_the_first_successful_report() -> None:
     away = StoreUnavailable("away")
-    harness = RegistrationHarness(away, NOTHING, away, NOTHING, 1, NOTHING, payloads={"echo": b"{}"})
+    harness = RegistrationHarness(away, NOTHING, away, NOTHING, 1, 1, 1, 1, NOTHING, tasks=[echo])
 
     harness.report(4)
 
-    told = [call.rest for call in harness.store.calls if call.script.name == "publish_task_info"]
-    assert told == [("echo", b"{}"), ("echo", b"{}")]
+    refused, *published = [call for call in harness.store.calls if call.script.name != "register_worker"]
+    assert refused is published[0]
+    assert ("echo", Registry([echo]).forms()["echo"]) in [call.rest for call in published]
+    assert len(set(map(id, published))) == 4  # search fields, payload schemas, defaults and signatures
     assert not harness.monitor.redis_status.degraded
     assert not harness.store.answers
 
@@ -107,7 +110,7 @@ def test_an_outage_only_skips_a_report() -> None:
 
 def test_search_fields_come_back_after_redis_lost_its_data(redis_url: str) -> None:
     with LiveQueue(redis_url) as line:
-        harness = RegistrationHarness(fields={"echo": ["order"]}, store=line)
+        harness = RegistrationHarness(tasks=[echo], store=line)
         harness.report()
         line.raw.flushdb()
 

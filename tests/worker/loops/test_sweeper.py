@@ -10,6 +10,7 @@ from leaseforge.core.transitions.worker import SweepResult
 from leaseforge.model.errors import ScriptFault, StoreUnavailable
 from leaseforge_worker.loops.sweeper import QueueSweeper
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.settings import WorkerSettings
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock, ScriptedStore
 
@@ -39,13 +40,11 @@ class SweeperHarness:
         self.forwarded: list[str] = []
         self.monitor = Monitor(self.clock)
         self.sweeper = QueueSweeper(
+            WorkerSettings(lease_s=lease_ms / 1000),
             store=self.store,
             queues=lambda: self.queues,
             consumers=lambda: dict.fromkeys(self.queues, workers),
             forward=lambda queue: self.forwarded.append(queue),
-            lease_ms=lease_ms,
-            backoff_base_ms=1_000,
-            backoff_cap_ms=60_000,
             monitor=self.monitor,
             after_beat=self._beat,
             draw=lambda: draw,

@@ -12,9 +12,9 @@ GAUGES = Gauges(
     slots=4,
     running=2,
     buffered=1,
-    held=3,
+    claimed=3,
     abandoned=0,
-    children=0,
+    child_processes=0,
     degraded=True,
     lease_s=10.0,
 )

@@ -11,7 +11,6 @@ import pytest
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Options
 from leaseforge.model.limits import MAX_RESULT_BYTES
-from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.definition import AnyTask
@@ -220,8 +219,7 @@ async def test_completion_carries_keep_result_of_the_job_or_else_the_task(runnin
 
 
 async def test_the_pause_grows_with_the_failures_before(running: Callable[..., Runner]) -> None:
-    defaults = RetryPolicy(backoff_base_ms=1_000_000, backoff_cap_ms=8_000_000)
-    runner = running(defaults=defaults)
+    runner = running(retry_delay_s=1_000, max_retry_delay_s=8_000)
 
     pauses = [(await runner.settlement("none", failures=3)).delay_ms for _ in range(30)]
 

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.running import slots as slots_module
-from leaseforge_worker.running.queue_order import QueueSelection
 from leaseforge_worker.running.slots import Slots
 from tests.support.waiting import eventually
 from tests.worker.builders import Clock, ManualAttempts, claimed_job

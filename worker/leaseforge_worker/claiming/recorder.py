@@ -1,7 +1,7 @@
 """Counts, logs and traces claims and settlements."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -13,10 +13,7 @@ from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
 from leaseforge_worker.jobs.job import ClaimedJob
-from leaseforge_worker.monitoring.metrics import WorkerMetrics
-
-if TYPE_CHECKING:
-    from leaseforge_worker.jobs.tracing import JobTraces
+from leaseforge_worker.monitoring.monitor import Monitor
 
 log = structlog.get_logger()
 
@@ -30,24 +27,14 @@ _DEBUG_EVENTS = {
 
 
 class JobRecorder:
-    """Writes the metrics, log lines and traces of claimed and settled jobs.
+    """Writes the metrics, log lines and traces of claimed and settled jobs."""
 
-    `verbose`: whether debug lines are logged. Their fields are not even collected otherwise.
-    """
-
-    def __init__(
-        self,
-        metrics: WorkerMetrics,
-        *,
-        verbose: bool = False,
-        log_tracebacks: bool = False,
-        traces: "JobTraces | None" = None,
-    ) -> None:
-        self.metrics = metrics
+    def __init__(self, monitor: Monitor, *, log_tracebacks: bool = False) -> None:
+        self.metrics = monitor.metrics
         self.dead_jobs = DeadJobReporter()
-        self._verbose = verbose
+        self._is_verbose = monitor.is_verbose
         self._log_tracebacks = log_tracebacks
-        self._traces = traces
+        self._traces = monitor.traces
 
     def moved(self, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
         """Redis recovered or promoted traced jobs during a call."""
@@ -69,7 +56,7 @@ class JobRecorder:
         self.metrics.claimed += len(jobs)
         if self._traces is not None:
             self._traces.claimed(jobs, since_ns=since_ns)
-        if self._verbose:
+        if self._is_verbose:
             for job in jobs:
                 log.debug(log_events.JOB_CLAIMED, attempt=job.claim.attempt, **job.log_fields)
 
@@ -82,7 +69,7 @@ class JobRecorder:
                 self.metrics.ended(state)
                 if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
                     self._log_failure(job, settlement, state)
-                if self._verbose and state in _DEBUG_EVENTS:
+                if self._is_verbose and state in _DEBUG_EVENTS:
                     _log_end(job, settlement, state)
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1

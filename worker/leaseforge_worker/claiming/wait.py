@@ -5,11 +5,11 @@ from collections.abc import Callable
 
 from leaseforge.model.errors import StoreError
 from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.store.async_store import Store
 from leaseforge_worker.claiming.loop import LONGEST_PAUSE_S
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.slots import Slots
 from leaseforge_worker.runtime.periodic import end_tasks
-from leaseforge_worker.stores import LoopStore
 
 WAIT_S = 2.0
 
@@ -21,7 +21,7 @@ class WakeupWaiter:
     wherever claimable jobs have none.
     """
 
-    def __init__(self, *, store: LoopStore, slots: Slots, wake: Callable[[str], None], monitor: Monitor) -> None:
+    def __init__(self, *, store: Store, slots: Slots, wake: Callable[[str], None], monitor: Monitor) -> None:
         self._store = store
         self._slots = slots
         self._wake = wake

@@ -18,7 +18,6 @@ from leaseforge.model.jobs import NewJob
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_worker.jobs.buffers import FollowUps, ProgressBuffer
 from leaseforge_worker.jobs.error_copies import ErrorCopy
-from leaseforge_worker.monitoring.clock import Clock
 
 if TYPE_CHECKING:
     from leaseforge.tasks.step_runner import StepRunner
@@ -55,7 +54,7 @@ class ClaimedJob(msgspec.Struct, eq=False):
     claim: Claim
     confirmed_at: float
     lease_s: float
-    clock: Clock = time.monotonic
+    clock: Callable[[], float] = time.monotonic
     claimed_at: float = 0.0
     """The local time just before the claim was sent."""
     waiting_since: float = 0.0

@@ -12,11 +12,11 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.model.limits import CHUNK
 from leaseforge.model.retry_delays import RetryDelays
 from leaseforge.observability import log_events
+from leaseforge.store.sync_store import SyncStore
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.outcomes import Failure
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.stores import ThreadStore
 
 log = structlog.get_logger()
 
@@ -40,7 +40,7 @@ class LeaseRenewer:
     def __init__(
         self,
         *,
-        store: ThreadStore,
+        store: SyncStore,
         claimed_jobs: ClaimedJobs,
         lease_ms: int,
         stop_fenced: Callable[[ClaimedJob], None],

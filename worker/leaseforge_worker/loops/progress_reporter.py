@@ -9,13 +9,13 @@ from leaseforge.core.transitions.worker import log_call, progress_call
 from leaseforge.model.errors import ScriptFault, StoreError
 from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
+from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
 from leaseforge_worker.compat import log_error_with_old_name
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.runtime.periodic import PeriodicLoop
-from leaseforge_worker.stores import LoopStore
 
 log = structlog.get_logger()
 
@@ -35,7 +35,7 @@ class ProgressReporter:
     def __init__(
         self,
         *,
-        store: LoopStore,
+        store: Store,
         running: Callable[[], Iterable[ClaimedJob]],
         settlements: SettlementQueues,
         stop_cancelled: Callable[[ClaimedJob], None],

@@ -5,8 +5,8 @@ from collections.abc import Callable, Sequence
 
 from leaseforge.core.queries.queues import list_queue_names
 from leaseforge.model.errors import StoreError
+from leaseforge.store.async_store import Store
 from leaseforge_worker.monitoring.monitor import Monitor
-from leaseforge_worker.stores import LoopStore
 
 EVERY_S = 2.0
 
@@ -17,7 +17,7 @@ class QueueDiscovery:
     def __init__(
         self,
         *,
-        store: LoopStore,
+        store: Store,
         found: Callable[[Sequence[str]], None],
         monitor: Monitor,
     ) -> None:

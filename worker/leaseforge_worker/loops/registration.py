@@ -6,27 +6,28 @@ import secrets
 import socket
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from importlib.metadata import version
 
 import structlog
 
-from leaseforge.core.queries.search_fields import FieldsByType, publish_search_fields
+from leaseforge.core.queries.search_fields import publish_search_fields
 from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import deregister_worker, register_worker
 from leaseforge.features.workers.task_info import (
-    Signatures,
     digest_signatures,
     publish_payload_schemas,
     publish_signatures,
     publish_task_defaults,
 )
 from leaseforge.model.errors import StoreError, StoreUnavailable
-from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability import log_events
+from leaseforge.store.sync_store import SyncStore
+from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.running.recycling import rss_bytes
-from leaseforge_worker.stores import ThreadStore
+from leaseforge_worker.settings import WorkerSettings
 
 log = structlog.get_logger()
 
@@ -44,33 +45,26 @@ class WorkerRegistration:
     """The entry of one worker in the registry.
 
     `run_once` is called in the renewal thread after each renewal, so that a worker with a blocked event loop still
-    counts as alive. `payloads`, `defaults`, `signatures` and `search_fields` are published after the first report, and
-    again after Redis has lost its data. `published` is called once, when other workers can see all this.
+    counts as alive. The payload schemas, defaults, signatures and search fields of the tasks are published after the
+    first report, and again after Redis has lost its data.
+    `published` is called once, when other workers can see all this.
     `command` is called with quiet, resume or stop when an operator sends this command, `answer_stacks` with the
     ids of the jobs whose stacks an operator wants.
     """
 
     def __init__(
         self,
+        settings: WorkerSettings,
+        tasks: Registry,
         *,
-        store: ThreadStore,
+        store: SyncStore,
         run_id: str,
-        version: str,
-        types: Sequence[str],
-        slots: int,
-        period_s: float,
         queues: Callable[[], Sequence[str]],
         running: Callable[[], Iterable[ClaimedJob]],
         state: Callable[[], WorkerState],
         command: Callable[[str], None],
         monitor: Monitor,
-        payloads: Mapping[str, bytes],
-        defaults: Mapping[str, RetryPolicy] | None = None,
-        signatures: Signatures | None = None,
         published: Callable[[], None] = lambda: None,
-        release: str = "",
-        has_all_queues: bool = False,
-        search_fields: FieldsByType,
         abandoned: Callable[[], Iterable[ClaimedJob]] = tuple,
         answer_stacks: Callable[[Sequence[str]], None] = lambda _job_ids: None,
     ) -> None:
@@ -78,13 +72,11 @@ class WorkerRegistration:
         """Number of live workers of each queue, with this one, at the last report."""
         self._store = store
         self._run_id = run_id
-        self._version = version
-        self._release = release
-        self._types = tuple(types)
-        self._slots = slots
-        self._ttl_ms = round(max(3 * period_s, 3.0) * 1000)
+        self._version = version("leaseforge")
+        self._settings = settings
+        self._types = tuple(tasks.names())
+        self._ttl_ms = round(max(settings.lease_s, 3.0) * 1000)
         self._queues = queues
-        self._has_all_queues = has_all_queues
         self._running = running
         self._abandoned = abandoned
         self._answer_stacks = answer_stacks
@@ -93,10 +85,11 @@ class WorkerRegistration:
         self._redis_status = monitor.redis_status
         self._metrics = monitor.metrics
         self._clock = monitor.clock
+        search_fields, signatures = tasks.search_fields(), tasks.signatures()
         self._publications = [publish_search_fields(search_fields)] if search_fields else []
-        if payloads:
+        if payloads := tasks.forms():
             self._publications.append(publish_payload_schemas(payloads))
-        if defaults:
+        if defaults := {task.name: settings.policy.with_options(task.options) for task in tasks}:
             self._publications.append(publish_task_defaults(defaults))
         if signatures:
             self._publications.append(publish_signatures(signatures))
@@ -162,11 +155,11 @@ class WorkerRegistration:
             host=self._host,
             pid=os.getpid(),
             version=self._version,
-            release=self._release,
+            release=self._settings.release,
             queues=tuple(self._queues()),
-            has_all_queues=self._has_all_queues,
+            has_all_queues=self._settings.queues.every,
             types=self._types,
-            slots=self._slots,
+            slots=self._settings.concurrency,
             state=self._state(),
             rss_bytes=rss_bytes(),
             started_ms=self._started_ms,

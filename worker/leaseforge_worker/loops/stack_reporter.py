@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from leaseforge.features.workers.stacks import save_stack_call
 from leaseforge.model.errors import StoreError
+from leaseforge.store.sync_store import SyncStore
 from leaseforge_worker.jobs.job import ClaimedJob
-from leaseforge_worker.stores import ThreadStore
 
 
 class StackReporter:
@@ -16,7 +16,7 @@ class StackReporter:
     def __init__(
         self,
         *,
-        store: ThreadStore,
+        store: SyncStore,
         run_id: str,
         jobs: Callable[[], Iterable[ClaimedJob]],
         format_stack: Callable[[ClaimedJob], str],

@@ -84,9 +84,9 @@ class Gauges:
     lease_s: float
     running: int = 0
     buffered: int = 0
-    held: int = 0
+    claimed: int = 0
     abandoned: int = 0
-    children: int = 0
+    child_processes: int = 0
     queues: tuple[str, ...] = ()
 
 
@@ -113,9 +113,9 @@ def _now(now: Gauges) -> Iterator[Metric]:
     yield gauge("leaseforge_worker_slots", "Jobs this process can run at once", now.slots)
     yield gauge("leaseforge_active_workers", "Slots of this process that run a job now", now.running)
     yield gauge("leaseforge_worker_buffered_jobs", "Jobs claimed ahead that wait for a slot", now.buffered)
-    yield gauge("leaseforge_worker_held_jobs", "Claimed jobs of this process that are not settled", now.held)
+    yield gauge("leaseforge_worker_held_jobs", "Claimed jobs of this process that are not settled", now.claimed)
     yield gauge("leaseforge_worker_abandoned_attempts", "Abandoned attempts that still run", now.abandoned)
-    yield gauge("leaseforge_worker_child_processes", "Child processes for isolated tasks", now.children)
+    yield gauge("leaseforge_worker_child_processes", "Child processes for isolated tasks", now.child_processes)
     yield gauge("leaseforge_worker_degraded", "1 while Redis cannot be reached", int(now.degraded))
     yield gauge("leaseforge_worker_lease_seconds", "Duration of a lease", now.lease_s)
     served = GaugeMetricFamily("leaseforge_worker_queue_info", "1 for each queue this process serves", labels=["queue"])

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import copy_context
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -38,9 +38,7 @@ from leaseforge_worker.running.threads import HandlerThreads, ThreadEnd
 from leaseforge_worker.runtime import forks, stacks
 from leaseforge_worker.runtime.event_loop import in_event_loop
 from leaseforge_worker.runtime.to_thread import running_job
-
-if TYPE_CHECKING:
-    from leaseforge_worker.jobs.tracing import JobTraces
+from leaseforge_worker.settings import WorkerSettings
 
 log = structlog.get_logger()
 
@@ -50,33 +48,29 @@ _with_options = lru_cache(256)(RetryPolicy.with_options)
 class Attempts:
     """Runs the jobs that `slots` has admitted, and adds each ended attempt to `settlements` exactly once.
 
-    `stopper` ends attempts early, and gets `slots_exhausted` and `stop_timeout_s`.
+    `stopper` ends attempts early, and gets `slots_exhausted`.
     `other_workers` may know a type or an argument that this worker lacks. `submit_step` loads and saves steps.
     """
 
     def __init__(
         self,
+        settings: WorkerSettings,
         tasks: Registry,
-        defaults: RetryPolicy,
         *,
         slots: Slots,
         settlements: SettlementQueues,
         slots_exhausted: Callable[[], None],
         monitor: Monitor,
-        stop_timeout_s: float,
         submit_step: Callable[[ClaimedJob, StepRequest, Deliver], None],
         other_workers: OtherWorkers | None = None,
         state: object = NO_STATE,
         recycler: Recycler | None = None,
-        release: str = "",
-        verbose: bool = False,
-        traces: "JobTraces | None" = None,
     ) -> None:
         loop = asyncio.get_running_loop()
         self._tasks = tasks
         self._search_fields = tasks.search_fields()
         self._state = state
-        self._defaults = defaults
+        self._defaults = defaults = settings.policy
         self._policies = {task.name: defaults.with_options(task.options) for task in tasks}
         self._slots = slots
         self._settlements = settlements
@@ -85,9 +79,9 @@ class Attempts:
         self._metrics = monitor.metrics
         self._other_workers = other_workers
         self._clock = monitor.clock
-        self._release = release
-        self._verbose = verbose
-        self._traces = traces
+        self._release = settings.release
+        self._is_verbose = monitor.is_verbose
+        self._traces = monitor.traces
         self._loop = loop
         self._loop_thread_id = threading.get_ident()
         self._fork_depth = forks.depth
@@ -104,7 +98,7 @@ class Attempts:
             started=self._begin,
             ended=self._from_child_process,
             send_step=self._send_step,
-            is_tracing=traces is not None,
+            is_tracing=monitor.traces is not None,
         )
         self.stopper = Stopper(
             tasks,
@@ -113,12 +107,12 @@ class Attempts:
             end=self._end,
             slot_count=slots.count,
             slots_exhausted=slots_exhausted,
-            stop_timeout_s=stop_timeout_s,
+            stop_timeout_s=settings.stop_timeout_s,
             clock=monitor.clock,
         )
 
     @property
-    def children(self) -> int:
+    def child_processes(self) -> int:
         """Number of child processes for isolated tasks, at most one for each slot."""
         return len(self._child_processes)
 
@@ -231,7 +225,7 @@ class Attempts:
         if job.policy is not None and job.policy.timeout_ms is not None:
             job.deadline = job.started_at + job.policy.timeout_ms / 1000
             self.stopper.deadlines.watch(job)
-        if self._verbose:
+        if self._is_verbose:
             log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
 
     # Steps

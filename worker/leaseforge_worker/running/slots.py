@@ -12,7 +12,7 @@ from leaseforge.observability import log_events
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.clock import Clock
-from leaseforge_worker.running.queue_order import QueueSelection
+from leaseforge_worker.queue_order import QueueSelection
 from leaseforge_worker.runtime.event_loop import TIMER_TOLERANCE_S
 
 log = structlog.get_logger()

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from leaseforge_worker.jobs.claimed_jobs import ClaimedJobs
-from leaseforge_worker.running.queue_order import QueueSelection, parse_queues
+from leaseforge_worker.queue_order import QueueSelection, parse_queues
 from leaseforge_worker.running.slots import Slots
 
 

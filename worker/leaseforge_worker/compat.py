@@ -1,20 +1,19 @@
-"""Keeps workers of the first release (c396510e) working: their classes, middleware, metrics and log events."""
+"""Keeps workers of the first release (c396510e) working: their class and their middleware.
+
+`monitoring/compat.py` has the old names of metrics and log events.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from types import ModuleType
-from typing import Any, Self
+from typing import Self
 
 from leaseforge.compat import warn
 from leaseforge.compat.names import with_middleware
-from leaseforge.observability import log_events
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
-
-OLD_CALLS = {"progress": "words"}
-"""The old names of the metrics `leaseforge_redis_<call>_seconds`."""
-_OLD_EVENTS = {log_events.PROGRESS_REFUSED: "words_refused", log_events.WORKER_STUCK: "worker_worn_out"}
+from leaseforge_worker.settings import program_settings
 
 
 def middleware_of(module: ModuleType) -> list[Middleware]:
@@ -32,21 +31,13 @@ def apply_module_middleware(tasks: Sequence[AnyTask], modules: Iterable[ModuleTy
     return [with_middleware(task, tuple(shared.values())) for task in tasks]
 
 
-def log_error_with_old_name(log: Any, event: str, **fields: object) -> None:
-    """Logs a renamed event under both names, so that old alert rules still fire."""
-    log.error(event, **fields)
-    log.error(_OLD_EVENTS[event], **fields)
-
-
 @cache
-def find_worker_class(name: str) -> type:
+def find_worker_class(base: type, name: str) -> type:
     """The `__getattr__` of `leaseforge_worker.worker`, for its old class `Worker`."""
     if name != "Worker":
         raise AttributeError(f"module 'leaseforge_worker.worker' has no attribute {name!r}")
-    from leaseforge_worker.settings import program_settings  # the loader does not need a whole worker
-    from leaseforge_worker.worker import BaseWorker
 
-    class Worker(BaseWorker):
+    class Worker(base):  # type: ignore[misc]  # `worker.py` imports this module, so it passes its class
         @classmethod
         def of(
             cls,

@@ -19,8 +19,9 @@ from leaseforge import (
 )
 from leaseforge.features.bulk.model import BulkCounts
 from leaseforge.model.config import read_settings
-from leaseforge_worker import compat, worker
+from leaseforge_worker import worker
 from leaseforge_worker.loader import load_tasks
+from leaseforge_worker.monitoring import compat
 from leaseforge_worker.settings import WorkerSettings
 from tests.support.leaseforge_processes import LEASEFORGE
 

@@ -11,9 +11,9 @@ from leaseforge.model.jobs import ResultCode
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call
-from leaseforge_worker.compat import log_error_with_old_name
 from leaseforge_worker.jobs.job import ClaimedJob, Stop
 from leaseforge_worker.jobs.settlements import SettlementQueues
+from leaseforge_worker.monitoring.compat import log_error_with_old_name
 from leaseforge_worker.monitoring.monitor import Monitor
 from leaseforge_worker.runtime.periodic import PeriodicLoop
 

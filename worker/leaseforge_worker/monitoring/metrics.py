@@ -21,7 +21,7 @@ from leaseforge.observability.metrics import (
     process_metrics,
     render_metrics,
 )
-from leaseforge_worker.compat import OLD_CALLS
+from leaseforge_worker.monitoring.compat import OLD_CALLS
 
 CALLS = {
     "claim": "Calls to Redis that claimed jobs; a call that also settled jobs counts in both",

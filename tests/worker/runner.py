@@ -66,9 +66,9 @@ class Runner:
 
     async def expire(self, job: ClaimedJob) -> None:
         """Moves the clock to the job's next deadline, and waits until the worker has acted on it."""
-        deadline = self.clock.now = job.deadline
+        deadline = self.clock.now = job.stopping.deadline
         self.attempts.stopper.deadlines._sweep()
-        await eventually(lambda: job.ended or job.deadline != deadline)
+        await eventually(lambda: job.ended or job.stopping.deadline != deadline)
 
     async def end(self, job: ClaimedJob) -> Settlement | None:
         await eventually(lambda: job in self.ended, within_s=60)  # child processes start slowly on a busy machine

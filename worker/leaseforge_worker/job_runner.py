@@ -128,7 +128,7 @@ class JobRunner:
 
     def stop_cancelled(self, job: ClaimedJob) -> None:
         """Stops a job that an operator cancelled."""
-        if job.ended or job.stop is not None:
+        if job.ended or job.stopping.reason is not None:
             return
         if self.slots.remove(job):
             self._settle_unstarted(job, Settlement(job.claim.id, job.claim.token, Outcome.CANCELLED))
@@ -137,7 +137,7 @@ class JobRunner:
 
     def stop_fenced(self, job: ClaimedJob, at: str = "renew") -> None:
         """Stops a job that another worker has claimed. Its result here does not count."""
-        if job.ended or job.stop is Stop.FENCED:
+        if job.ended or job.stopping.reason is Stop.FENCED:
             return  # Redis also refuses the settlement of an ended attempt
         self._metrics.fenced += 1
         log.warning(log_events.JOB_FENCED, at=at, **job.log_fields)

@@ -129,7 +129,7 @@ async def run_task_async(
             claim = msgspec.structs.replace(claim, has_steps=bool(memory.steps))
             claimed_job = ClaimedJob(claim, confirmed_at=time.monotonic(), lease_s=lease_s)
             if cancelled:
-                claimed_job.stop = Stop.CANCELLED
+                claimed_job.stopping.reason = Stop.CANCELLED
             await _run_attempt(claimed_job, registry, state, memory)
             _copy_progress(claimed_job.progress, progress)
             warn_of_changed_types(claimed_job.steps)
@@ -142,7 +142,7 @@ async def run_task_async(
 def _continues(claimed_job: ClaimedJob, memory: MemorySteps) -> bool:
     """Returns whether the attempt ended at a step, so that the task must start again. Ends its wait."""
     steps = claimed_job.steps
-    if steps is None or claimed_job.stop is not None:
+    if steps is None or claimed_job.stopping.reason is not None:
         return False
     if not isinstance(steps.end, Suspension):
         return claimed_job.end is POSTPONED or (steps.end is None and steps.is_stopped)

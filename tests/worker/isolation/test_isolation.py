@@ -275,7 +275,7 @@ async def test_one_that_does_not_listen_shows_its_stack_and_is_interrupted_or_ki
 
     await eventually(shows_stack, within_s=60)
     await runner.expire(job)
-    assert (job.stop, job.ended) == (Stop.TIMEOUT, False)
+    assert (job.stopping.reason, job.ended) == (Stop.TIMEOUT, False)
     await runner.expire(job)
     if name != "deaf":
         await runner.expire(job)

@@ -188,7 +188,7 @@ async def test_a_cancelled_or_fenced_reply_stops_the_attempt() -> None:
     await harness.reporter.run_once()
     assert harness.lost == [job]
 
-    job.stop = Stop.FENCED
+    job.stopping.reason = Stop.FENCED
     job.add_log_line("c")
     harness.clock.now += EVERY_S
     await harness.reporter.run_once()

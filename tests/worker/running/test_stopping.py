@@ -96,7 +96,7 @@ async def test_a_thread_that_goes_on_is_interrupted_and_settled_after_its_cleanu
     job = runner.start("spins")
     await eventually(started.is_set)
     runner.attempts.stopper.stop(job, stop)
-    assert (job.cancelled, job.interrupted) == (True, False)
+    assert (job.cancelled, job.stopping.is_interrupted) == (True, False)
     await runner.expire(job)
     await eventually(lambda: reasons)
     assert (reasons, job.ended) == ([reason], False)
@@ -104,7 +104,7 @@ async def test_a_thread_that_goes_on_is_interrupted_and_settled_after_its_cleanu
     settlement = await runner.end(job)
 
     assert (settlement and settlement.outcome) == outcome
-    assert not job.abandoned
+    assert not job.stopping.is_abandoned
 
 
 async def test_a_thread_that_returns_after_its_timeout_has_timed_out(running):
@@ -299,7 +299,7 @@ async def test_losing_the_lease_overrides_every_other_reason(running: Callable[.
     runner.attempts.stopper.stop(job, Stop.RELEASED)
 
     assert await runner.end(job) is None
-    assert job.stop is Stop.FENCED
+    assert job.stopping.reason is Stop.FENCED
 
 
 async def test_an_error_while_stopping_does_not_charge_the_job(running: Callable[..., Runner]) -> None:

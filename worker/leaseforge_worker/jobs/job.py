@@ -44,8 +44,26 @@ class Stop(StrEnum):
     """The worker stops and returns the job to its queue."""
 
 
+class StopState(msgspec.Struct, eq=False):
+    """Why and when an attempt must stop, and the threads that still run its code. Several threads write it."""
+
+    reason: Stop | None = None
+    pending_reason: Stop | None = None
+    """Set by the renewal thread, before the event loop sets `reason`."""
+    deadline: float = 0.0
+    """The timeout at first. After a stop request, the time to interrupt or to abandon the attempt."""
+    is_interrupted: bool = False
+    """True if the handler did not stop when asked, and was interrupted. Its result does not count."""
+    is_abandoned: bool = False
+    thread_id: int = 0
+    """The thread of a `def` handler."""
+    is_thread_done: bool = False
+    thread_calls: dict[Future[Any], list[int]] | None = None
+    """The unfinished `to_thread` calls of a coroutine handler, each with its thread once it has started."""
+
+
 class ClaimedJob(msgspec.Struct, eq=False):
-    """One claimed job. Written by the event loop, and a few fields by other threads.
+    """One claimed job. The event loop writes it. Other threads write `stopping` and a few more fields.
 
     `confirmed_at` is the local monotonic time just before the claim or the last successful renewal was sent. The lease
     lasts at least `lease_s` from there.
@@ -60,23 +78,12 @@ class ClaimedJob(msgspec.Struct, eq=False):
     waiting_since: float = 0.0
     started_at: float = 0.0
     ended_at: float = 0.0
-    deadline: float = 0.0
     entered: bool = False
     """True if a coroutine handler took its first step."""
     isolated: bool = False
     """True if it runs in a child process."""
     ended: bool = False
-    abandoned: bool = False
-    interrupted: bool = False
-    """True if the handler did not stop when asked, and was interrupted. Its result does not count."""
-    thread_id: int = 0
-    """The thread of a `def` handler."""
-    thread_done: bool = False
-    thread_calls: dict[Future[Any], list[int]] | None = None
-    """The unfinished `to_thread` calls of a coroutine handler, each with its thread once it has started."""
-    stop: Stop | None = None
-    pending_stop: Stop | None = None
-    """Set by the renewal thread, before the event loop sets `stop`."""
+    stopping: StopState = msgspec.field(default_factory=StopState)
     task: asyncio.Task[None] | None = None
     attempt: Iterator[None] | None = None
     """`Attempts._run_attempt`, paused while the handler runs."""
@@ -118,7 +125,7 @@ class ClaimedJob(msgspec.Struct, eq=False):
     @property
     def cancelled(self) -> bool:
         """True if the handler has been asked to stop."""
-        return self.stop is not None
+        return self.stopping.reason is not None
 
     @property
     def lease_at_risk(self) -> bool:

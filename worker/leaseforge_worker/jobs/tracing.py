@@ -122,7 +122,7 @@ class JobTraces:
             return
         settlement = job.settlement
         if settlement is None:
-            failed(span, str(job.stop or Stop.FENCED), "")
+            failed(span, str(job.stopping.reason or Stop.FENCED), "")
         elif settlement.outcome in _ANSWERS:
             failed(span, settlement.error_kind, settlement.error_message)
         elif settlement.outcome is not Outcome.COMPLETE:

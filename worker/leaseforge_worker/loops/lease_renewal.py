@@ -191,10 +191,10 @@ class LeaseRenewer:
                 job.confirmed_at = sent_at
             elif answer is ResultCode.CANCELLED:
                 job.confirmed_at = sent_at
-                job.pending_stop = Stop.CANCELLED
+                job.stopping.pending_reason = Stop.CANCELLED
                 self._stop_cancelled(job)
             elif answer is ResultCode.FENCED:
-                job.pending_stop = Stop.FENCED
+                job.stopping.pending_reason = Stop.FENCED
                 self._stop_fenced(job)
 
     def _explain(self, queue: str, chunk: list[ClaimedJob], delay: Failure) -> None:

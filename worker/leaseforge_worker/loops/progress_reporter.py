@@ -65,7 +65,9 @@ class ProgressReporter:
         senders = dict.fromkeys(self._ended)
         if is_due:
             self._loop.schedule_in(EVERY_S)
-            reporting = (job for job in self._running() if job.has_unsent_progress and job.stop is not Stop.FENCED)
+            reporting = (
+                job for job in self._running() if job.has_unsent_progress and job.stopping.reason is not Stop.FENCED
+            )
             senders |= dict.fromkeys(reporting)
         by_queue: dict[str, list[ClaimedJob]] = {}
         for job in senders:

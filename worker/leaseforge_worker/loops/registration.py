@@ -148,7 +148,9 @@ class WorkerRegistration:
 
     def report(self) -> WorkerReport:
         """Describes the current state of this worker."""
-        running = sorted(self._running(), key=lambda job: job.stop is None)  # those that must stop come first
+        running = sorted(
+            self._running(), key=lambda job: job.stopping.reason is None
+        )  # those that must stop come first
         abandoned = list(self._abandoned())
         return WorkerReport(
             id=self._run_id,
@@ -183,7 +185,7 @@ class WorkerRegistration:
                 type=job.claim.type,
                 fence=job.claim.fence,
                 started_ms=int((wall - (now - (job.started_at or now))) * 1000),
-                stop=job.stop or "",
+                stop=job.stopping.reason or "",
             )
             for job in jobs[:_MAX_REPORTED_JOBS]
         )

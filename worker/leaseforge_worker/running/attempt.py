@@ -153,7 +153,7 @@ class Attempts:
                 traces.started(job)
             if is_late:
                 # The next claim cancels it, by the clock of Redis.
-                job.stop, job.end = Stop.RELEASED, outcomes.STOPPED
+                job.stopping.reason, job.end = Stop.RELEASED, outcomes.STOPPED
             elif task is None:
                 job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._worker_variables.copy())
             elif task.isolation is not None:
@@ -203,9 +203,9 @@ class Attempts:
             job.error = job.variables = None  # frees the task's variables
         if traces is not None:
             traces.ended(job)
-        if job.deadline:
+        if job.stopping.deadline:
             self.stopper.deadlines.forget(job)
-        if job.thread_calls:
+        if job.stopping.thread_calls:
             self.stopper.with_thread_calls.add(job)
         if job.started_at:
             job.ended_at = self._clock()
@@ -223,7 +223,7 @@ class Attempts:
         job.started_at = self._clock()
         self._metrics.waited(job.claim.queue, time.time() - job.claim.ready_at_ms / 1000)
         if job.policy is not None and job.policy.timeout_ms is not None:
-            job.deadline = job.started_at + job.policy.timeout_ms / 1000
+            job.stopping.deadline = job.started_at + job.policy.timeout_ms / 1000
             self.stopper.deadlines.watch(job)
         if self._is_verbose:
             log.debug(log_events.JOB_STARTED, attempt=job.claim.attempt, **job.log_fields)
@@ -240,13 +240,13 @@ class Attempts:
             job,
             task,
             max_attempts=job.policy.max_attempts,
-            thread_id=job.thread_id or self._loop_thread_id,
+            thread_id=job.stopping.thread_id or self._loop_thread_id,
             send=partial(self._send_step, job),
         )
 
     def _send_step(self, job: ClaimedJob, request: StepRequest, deliver: Deliver) -> None:
         """Callable from any thread. A step that ends after a stop request counts if a handler's result would."""
-        if job.ended or (job.stop is not None and outcomes.must_discard_result(job)):
+        if job.ended or (job.stopping.reason is not None and outcomes.must_discard_result(job)):
             deliver(StepReply(ResultCode.FENCED))
         elif threading.get_ident() == self._loop_thread_id:
             self._submit_step(job, request, deliver)
@@ -257,7 +257,7 @@ class Attempts:
 
     def _end(self, job: ClaimedJob, end: bytes | outcomes.Failure) -> None:
         """The handler has ended. A stopped attempt ends only with its last `to_thread` call."""
-        if job.stop is not None and (calls := list(job.thread_calls or ())):
+        if job.stopping.reason is not None and (calls := list(job.stopping.thread_calls or ())):
             calls[0].add_done_callback(lambda _call: self._end_soon(job, end))
         elif job.ended:
             self.stopper.abandoned_jobs.discard(job)
@@ -328,9 +328,9 @@ class Attempts:
                 job.variables = self._variables.create(job.claim)
                 job.variables.run(sentry.import_scope, end.sentry_scope)
         job.has_crashed = isinstance(end, Crashed)
-        if job.has_crashed and job.stop is None:
+        if job.has_crashed and job.stopping.reason is None:
             log.warning(log_events.CHILD_DIED, kind=end.failure.kind, **job.log_fields)
-        if end.failure.permanent == outcomes.BAD_PAYLOAD and job.stop is None:
+        if end.failure.permanent == outcomes.BAD_PAYLOAD and job.stopping.reason is None:
             self._reject_payload(job, end.failure)
         else:
             job.resume(end.failure)

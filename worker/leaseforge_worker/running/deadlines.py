@@ -7,7 +7,7 @@ from leaseforge_worker.jobs.job import ClaimedJob
 
 
 class Deadlines:
-    """Calls `expired` for each watched job whose `deadline` (monotonic time) has passed.
+    """Calls `expired` for each watched job whose deadline (monotonic time) has passed.
 
     There is one timer, set for the earliest deadline, because a timer for each job costs more than most handlers.
     """
@@ -25,8 +25,8 @@ class Deadlines:
     def watch(self, job: ClaimedJob) -> None:
         """Watches a job, or replaces its deadline."""
         self._watched[job] = None
-        if job.deadline < self._due:
-            self._set(job.deadline, job.clock())
+        if job.stopping.deadline < self._due:
+            self._set(job.stopping.deadline, job.clock())
 
     def forget(self, job: ClaimedJob) -> None:
         """Stops watching a job. The timer stays, because resetting it each time costs more than one useless call."""
@@ -47,9 +47,9 @@ class Deadlines:
     def _sweep(self) -> None:
         self._due = float("inf")
         self._timer = None
-        for job in [job for job in self._watched if job.deadline <= job.clock()]:
+        for job in [job for job in self._watched if job.stopping.deadline <= job.clock()]:
             self._watched.pop(job, None)
             self._expired(job)
         if self._watched:
-            earliest = min(self._watched, key=lambda job: job.deadline)
-            self._set(earliest.deadline, earliest.clock())
+            earliest = min(self._watched, key=lambda job: job.stopping.deadline)
+            self._set(earliest.stopping.deadline, earliest.clock())

@@ -18,9 +18,9 @@ def format_job(job: ClaimedJob, loop_thread_id: int) -> str:
     parts = []
     if (task := job.task) is not None:
         parts.append(format_coroutine(task, loop_thread_id))
-    elif job.thread_id and not job.thread_done:
-        parts.append(format_thread(job.thread_id, "Thread"))
-    thread_ids = [thread_id for ids in list((job.thread_calls or {}).values()) for thread_id in ids]
+    elif job.stopping.thread_id and not job.stopping.is_thread_done:
+        parts.append(format_thread(job.stopping.thread_id, "Thread"))
+    thread_ids = [thread_id for ids in list((job.stopping.thread_calls or {}).values()) for thread_id in ids]
     parts += [format_thread(thread_id, "Thread of asyncio.to_thread") for thread_id in thread_ids[:_MAX_THREADS]]
     return "\n".join(filter(None, parts))
 

@@ -39,7 +39,7 @@ class ToThreadPool(ThreadPoolExecutor):
             return fn(*args, **kwargs)
 
         future = super().submit(copy_context().run, _call_function)
-        calls = job.thread_calls = {} if job.thread_calls is None else job.thread_calls
+        calls = job.stopping.thread_calls = {} if job.stopping.thread_calls is None else job.stopping.thread_calls
         calls[future] = thread_ids
         future.add_done_callback(calls.pop)
         return future

@@ -2,7 +2,7 @@
 
 from leaseforge.store.permissions import (
     JOB_KEYS,
-    JOB_STEPS,
+    JOB_TRANSITIONS,
     Permissions,
     library_commands,
     library_scripts,
@@ -16,7 +16,9 @@ from leaseforge_auth.scripts import SCRIPTS
 def server_permissions() -> Permissions:
     """Everything about jobs and accounts. Servers of the previous release need XREAD to start."""
     commands = library_commands(ENGINE_SCRIPTS) | library_commands(SCRIPTS) | {"xread"}
-    return Permissions((JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE_SCRIPTS, SCRIPTS), JOB_STEPS)
+    return Permissions(
+        (JOB_KEYS, f"{keys.PREFIX}*"), commands, library_scripts(ENGINE_SCRIPTS, SCRIPTS), JOB_TRANSITIONS
+    )
 
 
 def gateway_permissions() -> Permissions:

@@ -10,7 +10,7 @@ from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
 from leaseforge.store.server_report import SendCommand
 
 JOB_KEYS = "lf:*"
-JOB_STEPS = ("enqueue", "claim", "settle", "delete")
+JOB_TRANSITIONS = ("enqueue", "claim", "settle", "delete")
 _NOTIFICATION_RULES = (f"&{waiter_channel('*')}", "+publish", "+subscribe")
 # Commands that the stores send outside of scripts.
 _STORE_COMMANDS = frozenset({"eval", "evalsha", "info", "type"})
@@ -41,7 +41,7 @@ class Permissions:
 
 def worker_permissions() -> Permissions:
     """Everything about jobs, and waiting for them."""
-    return Permissions((JOB_KEYS,), library_commands(SCRIPTS) | {"blpop"}, library_scripts(SCRIPTS), JOB_STEPS)
+    return Permissions((JOB_KEYS,), library_commands(SCRIPTS) | {"blpop"}, library_scripts(SCRIPTS), JOB_TRANSITIONS)
 
 
 def producer_permissions() -> Permissions:

@@ -29,7 +29,7 @@ from leaseforge.tasks.middleware import Middleware, check_middleware
 from leaseforge.tasks.signatures import check_not_method, context_parameter, looks_like_data, read_signature
 
 _TASK_NAME = re.compile(r"[A-Za-z0-9._:/-]+", re.ASCII)
-_HELD_BY_TASK = {"key_limit", *vars(Options)}
+_NOT_STORED_WITH_JOBS = {"key_limit", *vars(Options)}
 """Other shared options are stored with each job. Workers apply `Options` also to jobs enqueued by name."""
 
 
@@ -124,7 +124,7 @@ def task(
             key=key,
             unique=unique,
             key_limit=example.key_limit,
-            job_options={option: value for option, value in shared.items() if option not in _HELD_BY_TASK},
+            job_options={option: value for option, value in shared.items() if option not in _NOT_STORED_WITH_JOBS},
             search=search,
             schedule=schedule,
             interrupt=interrupt,

@@ -202,11 +202,11 @@ class Task(Generic[In, Out]):
             merged["unique"] = self.name  # completed below, from the decoded payload
         job = job_from_options(self.name, payload, merged, self.queue, self.priority)
         self.codec.prepare()
-        whole = job.payload
+        full_payload = job.payload
         if self.codec.has_models:
-            job.payload = self.codec.without_unset_fields(payload, whole)
-            if job.idempotency_key is not None and job.payload != whole:
-                job.full_payload = whole
+            job.payload = self.codec.without_unset_fields(payload, full_payload)
+            if job.idempotency_key is not None and job.payload != full_payload:
+                job.full_payload = full_payload
         try:
             decoded = self.codec.decode(job.payload)
         except BadPayload as error:
@@ -221,7 +221,7 @@ class Task(Generic[In, Out]):
         if key is not None or key_limit is not None:
             job.key, job.key_limit = key, key_limit
             check_job(job)
-        job.task, job.search = self.original, search_tags(whole, self.search)
+        job.task, job.search = self.original, search_tags(full_payload, self.search)
         return job
 
     def _unique_key(self, payload: object) -> str:

@@ -74,7 +74,7 @@ class JobRecorder:
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
-            elif job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_spared:
+            elif job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_free_retry:
                 self._log_failure(job, settlement, JobState.DEAD)  # the first reply, which had the state, was lost
             job.error = job.variables = None  # they refer to the job
 
@@ -91,7 +91,7 @@ class JobRecorder:
         if state is JobState.DEAD:
             self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
             log.error(log_events.JOB_DEAD, **log_fields)
-        elif settlement.is_spared or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
+        elif settlement.is_free_retry or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
             # Redis decides the delay, or the job expires before its retry.
             log.warning(log_events.JOB_FAILED, **log_fields)
         elif state is not JobState.CANCELLED:

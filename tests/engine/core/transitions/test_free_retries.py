@@ -9,10 +9,12 @@ def test_a_job_is_spared_a_hundred_failures_and_then_fails_as_usual(live_queue):
 
     for number in range(100):
         live_queue.settle(
-            live_queue.claim_one(), Outcome.FAIL, error_kind="unknown_type", max_attempts=1, is_spared=True
+            live_queue.claim_one(), Outcome.FAIL, error_kind="unknown_type", max_attempts=1, is_free_retry=True
         )
         assert live_queue.raw.hget(live_queue.record_key(job_id), "failures") is None
         live_queue.run(promote_call(live_queue.name, job_id, action_id=str(number)))
-    live_queue.settle(live_queue.claim_one(), Outcome.FAIL, error_kind="unknown_type", max_attempts=1, is_spared=True)
+    live_queue.settle(
+        live_queue.claim_one(), Outcome.FAIL, error_kind="unknown_type", max_attempts=1, is_free_retry=True
+    )
 
     assert live_queue.state(job_id) == "dead"

@@ -4,7 +4,7 @@ from leaseforge.core.transitions.job_actions import promote_call
 from leaseforge.core.transitions.worker import Outcome
 
 
-def test_a_job_is_spared_a_hundred_failures_and_then_fails_as_usual(live_queue):
+def test_a_job_gets_a_hundred_free_retries_and_then_fails_as_usual(live_queue):
     job_id = live_queue.add()
 
     for number in range(100):

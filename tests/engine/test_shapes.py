@@ -3,7 +3,13 @@
 import pytest
 
 from leaseforge.core.transitions.worker import Outcome
-from leaseforge.features.statistics.history import BucketSize, TypeStatistics, get_type_statistics, quantile
+from leaseforge.features.statistics.history import (
+    BucketSize,
+    TypeStatistics,
+    get_type_statistics,
+    quantile,
+    read_type_fields,
+)
 from leaseforge.model.errors import BadInput
 from tests.support.live_queue import LiveQueue
 
@@ -42,7 +48,8 @@ def test_a_span_is_added_up_from_the_buckets_that_fit_it(
     [mail] = live_queue.run(get_type_statistics(live_queue.name, seconds=seconds))
 
     assert (mail.type, mail.completed, mail.failed) == ("mail", weight * buckets, 0)
-    assert (mail.wait[3], mail.run[15], sum(mail.wait)) == (2 * weight * buckets, weight * buckets, mail.wait[3])
+    assert (sum(mail.wait[9:13]), mail.run[15]) == (2 * weight * buckets, weight * buckets)
+    assert sum(mail.wait) == 2 * weight * buckets
 
 
 def test_what_happens_now_is_seen_at_once_in_a_short_span(live_queue: LiveQueue) -> None:
@@ -74,6 +81,23 @@ def test_durations_up_to_days_are_counted_in_their_class(live_queue: LiveQueue, 
         p50 = quantile(classes, 0.5)
         assert p50 is not None
         assert seconds / 2 <= p50 / 1000 <= 2 * seconds
+
+
+@pytest.mark.parametrize("wait_s", [140, 180, 3 * 3600])
+def test_long_wait_is_estimated_within_a_fifth(live_queue: LiveQueue, wait_s: int) -> None:
+    for _ in range(20):
+        live_queue.raw.hincrby(live_queue.record_key(live_queue.add()), "ready_at", -1000 * wait_s)
+        live_queue.claim_one()
+
+    [shape] = live_queue.run(get_type_statistics(live_queue.name, seconds=120))
+
+    assert quantile(shape.wait, 0.95) == pytest.approx(1000 * wait_s, rel=0.2)
+
+
+def test_waits_of_earlier_releases_count_beside_new_ones() -> None:
+    [shape] = read_type_fields({"wait:18:mail": 7, "wait:70:mail": 100, "wait:0:mail": 1})
+
+    assert (shape.wait[0], shape.wait[69:73], sum(shape.wait)) == (1, (2, 102, 2, 1), 108)
 
 
 def test_a_queue_where_nothing_happened_has_no_shapes(live_queue: LiveQueue) -> None:

@@ -26,9 +26,10 @@ from leaseforge.store.call import Arg, Call, Pause, Pipeline, Plan, script_call
 from leaseforge.store.leader import elect_leader
 
 SERIES = ("enqueued", "completed", "failed", "retried", "dead", "recovered", "fenced", "expired")
-DURATION_CLASSES = 32
-RUN_CLASSES = 4 * DURATION_CLASSES
-"""Run times have four classes for each doubling, so that a slowdown of 20% is visible."""
+DURATION_CLASSES = 128
+"""Four classes for each doubling, so that a slowdown of 20% is visible."""
+_WIDE_WAIT_CLASSES = 32
+"""Stored waits below this class have one class for each doubling. Earlier releases store all waits that way."""
 DAY_S = 86_400
 WEEK_S = 7 * DAY_S
 
@@ -80,7 +81,7 @@ class Throughput:
 
 @dataclass(frozen=True, slots=True)
 class TypeStatistics:
-    """Counts of one job type. The class `wait[c]` ends at 2^c ms, and `run[c]` at 2^(c/4) ms."""
+    """Counts of one job type. The classes `wait[c]` and `run[c]` end at 2^(c/4) ms."""
 
     type: str
     completed: int
@@ -243,14 +244,14 @@ def quantile(classes: Sequence[int], fraction: float) -> float | None:
     total = sum(classes)
     if not total:
         return None
-    growth: float = 2**0.25 if len(classes) == RUN_CLASSES else 2.0
+    growth: float = 2**0.25
     target, seen = max(math.ceil(fraction * total), 1), 0
     for index, size in compress(enumerate(classes), classes):
         if seen + size >= target:
             low = 0.0 if index == 0 else growth ** (index - 1)
             return low + (growth**index - low) * (target - seen - 0.5) / size
         seen += size
-    return 2.0 ** (DURATION_CLASSES - 1)
+    return growth ** (DURATION_CLASSES - 1)
 
 
 def roll_up_all(*, holder: str, missed_s: int = 30) -> Plan[bool]:
@@ -338,7 +339,7 @@ def _store_call(step: BucketSize, sums: Mapping[tuple[int, str], int | bytes]) -
 def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
     """Turns the fields of a bucket into statistics, sorted by type."""
     by_type: dict[str, dict[str, list[int]]] = defaultdict(
-        lambda: {"wait": [0] * DURATION_CLASSES, "run": [0] * RUN_CLASSES}
+        lambda: {"wait": [0] * DURATION_CLASSES, "run": [0] * DURATION_CLASSES}
     )
     names = set()
     for field, value in fields.items():
@@ -346,8 +347,13 @@ def read_type_fields(fields: Mapping[str, int]) -> list[TypeStatistics]:
         if kind in ("wait", "run"):
             number, _, name = name.partition(":")
             classes = by_type[name][kind]
-            if number.isdecimal() and int(number) < len(classes):
-                classes[int(number)] = value
+            index = int(number) if number.isdecimal() else DURATION_CLASSES
+            if kind == "wait" and 0 < index < _WIDE_WAIT_CLASSES:
+                # Spreads the count evenly over four classes. The middle ones get the remainder first.
+                for offset, rounding in enumerate((1, 3, 2, 0), -3):
+                    classes[4 * index + offset] += (value + rounding) // 4
+            elif index < DURATION_CLASSES:
+                classes[index] += value
         names.add(name)
     return [
         TypeStatistics(

@@ -65,14 +65,14 @@ local function add_start(starts, job_type, time)
   end
 end
 
--- Counts the durations from `times` until now by class, and returns their number. Class c ends at 2^c ms for waits and
--- at 2^(c/4) ms for runs. The last has no end.
+-- Counts the durations from `times` until now by class, and returns their number. Class c ends at 2^(c/4) ms. The
+-- last has no end. Waits under 1,024 ms take fewer fields: their class c, at most 10, ends at 2^c ms.
 local function count_durations(K, kind, job_type, times)
-  local classes, total, last = {}, 0, kind == 'run' and 127 or 31
+  local classes, total, last = {}, 0, 127
   for time, n in pairs(times) do
     local ms, class = NOW - (tonumber(time) or NOW), 0
     if ms >= 1 then
-      local _, exponent = math.frexp(kind == 'run' and ms * ms * ms * ms or ms)
+      local _, exponent = math.frexp((kind == 'run' or ms >= 1024) and ms * ms * ms * ms or ms)
       class = exponent < last and exponent or last
     end
     classes[class], total = (classes[class] or 0) + n, total + n

@@ -1,34 +1,42 @@
 """Splits valid JSON text into tokens and prints them with one member a line. Numbers keep their digits."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
 import msgspec
 
 _TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\[\],:]|[^\s{}\[\],:"]+')
+_NEXT_BRACKET = re.compile(r'(?:[^"{}\[\]]++|"(?:[^"\\]++|\\.)*+")*+(.)')
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
     """A JSON token. `name` is the key of its object member, or empty."""
 
-    kind: Literal["open", "close", "name", "value", "mark"]
+    kind: Literal["open", "close", "name", "value", "mark", "skipped"]
     text: str
     start: int
     end: int
     name: str = ""
 
 
-def tokens(text: str) -> Iterator[Token]:
-    """Yields the tokens in order. Commas and colons have the kind `mark`."""
+def tokens(text: str, *, should_skip: Callable[[str, int], bool] | None = None) -> Iterator[Token]:
+    """Yields the tokens in order. Commas and colons have the kind `mark`.
+
+    `should_skip` gets the name and the depth of each container. A skipped one is one token, with its first bracket.
+    """
     in_object: list[bool] = []
     name = ""
     wants_name = False
-    for found in _TOKEN.finditer(text):
+    end = 0
+    while found := _TOKEN.search(text, end):
         word, start, end = found[0], found.start(), found.end()
-        if word in ("{", "["):
+        if word in ("{", "[") and should_skip and should_skip(name, len(in_object)):
+            end = _find_container_end(text, start)
+            yield Token("skipped", word, start, end, name)
+        elif word in ("{", "["):
             yield Token("open", word, start, end, name)
             in_object.append(word == "{")
             name, wants_name = "", word == "{"
@@ -45,6 +53,15 @@ def tokens(text: str) -> Iterator[Token]:
             yield Token("name", word, start, end, name)
         else:
             yield Token("value", word, start, end, name)
+
+
+def _find_container_end(text: str, start: int) -> int:
+    depth = 0
+    for found in _NEXT_BRACKET.finditer(text, start):
+        depth += 1 if found[1] in "{[" else -1
+        if not depth:
+            return found.end()
+    return len(text)
 
 
 def print_lines(stream: Iterable[Token]) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Formats payloads and results for display: indented, truncated and with secrets masked.
 
 The content is untrusted. Numbers keep their digits. Printing stops at the size limit, so large payloads are cheap.
-Only a masked or very deep container is read to its end.
+Of a masked or very deep container, only the brackets are read.
 """
 
 import json
@@ -26,7 +26,6 @@ _MAX_SCALAR = 200
 _MAX_INLINE_CHARS = 72
 _MAX_INLINE_MEMBERS = 6
 _MASKED_MEMBER = f': "{MASK}"'
-_DEPTH_CHANGE = {"open": 1, "close": -1}
 _TRUNCATED = "truncated"
 _UNSAFE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f"
@@ -126,23 +125,17 @@ def _show_json(content: bytes, *, reveal: bool) -> Shown:
 
 def _shown_tokens(text: str, *, reveal: bool) -> Iterator[Token]:
     """Masks secrets, and shortens long scalars and deep containers."""
-    stream, depth = tokens(text), 0
-    for token in stream:
-        if token.kind in ("open", "value") and not reveal and is_hidden(token.name, token.text[:2]):
-            _skip_value(token, stream)
-            yield replace(token, kind="value", text=f'"{MASK}"')
-        elif token.kind == "open" and depth >= MAX_DEPTH:
-            _skip_value(token, stream)
-            yield replace(token, kind="value", text="{…}" if token.text == "{" else "[…]")
+
+    def should_skip(name: str, depth: int) -> bool:
+        return depth >= MAX_DEPTH or (not reveal and is_hidden(name, "["))
+
+    for token in tokens(text, should_skip=should_skip):
+        if token.kind in ("skipped", "value") and not reveal and is_hidden(token.name, token.text[:2]):
+            yield replace(token, text=f'"{MASK}"')
+        elif token.kind == "skipped":
+            yield replace(token, text="{…}" if token.text == "{" else "[…]")
         else:
-            depth += _DEPTH_CHANGE.get(token.kind, 0)
             yield replace(token, text=_scalar(token.text))
-
-
-def _skip_value(first: Token, stream: Iterator[Token]) -> None:
-    depth = int(first.kind == "open")
-    while depth:
-        depth += _DEPTH_CHANGE.get(next(stream).kind, 0)
 
 
 def _join_short_containers(lines: Iterable[str]) -> Iterator[str]:

@@ -1,5 +1,6 @@
 import pytest
 
+from leaseforge_console.json_tokens import tokens
 from leaseforge_console.payloads import MASK, MAX_CHARS, MAX_LINES, show, visible
 
 JSON = "application/json"
@@ -100,3 +101,11 @@ def test_empty_and_scalar_json() -> None:
     assert show(b"[]", JSON).text == "[]"
     assert show(b'"text"', JSON).text == '"text"'
     assert show(b"", "text/plain").text == ""
+
+
+def test_masked_container_ends_at_its_own_bracket_and_is_not_split_into_tokens() -> None:
+    content = rb'{"password": ["]", "\\", "\"}", {"a": [1,' + b"\n" + rb'2]}], "after": [1]}'
+
+    assert show(content, "application/json").text == f'{{\n  "password": "{MASK}",\n  "after": [1]\n}}'
+    kinds = [token.kind for token in tokens(content.decode(), should_skip=lambda name, _: name == "password")]
+    assert kinds[:5] == ["open", "name", "mark", "skipped", "mark"]

@@ -1,15 +1,20 @@
 """Removes the data that a caller may not see, with one rule for each kind of data."""
 
 from dataclasses import dataclass, fields, is_dataclass, replace
+from datetime import datetime
+from types import NoneType
 from typing import Any, Generic, TypeVar, cast
 
 from msgspec import structs
 
+from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.model import BulkRequest
 from leaseforge.features.schedules.model import ScheduleInfo
 from leaseforge.features.search.composition import Composition
+from leaseforge.features.statistics.history import Throughput
+from leaseforge.features.statistics.trends import History
 from leaseforge.features.workers.model import WorkerInfo
-from leaseforge.model.jobs import Job
+from leaseforge.model.jobs import ErrorGroup, Job
 from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.jobs import limit_job
@@ -21,6 +26,8 @@ T = TypeVar("T")
 
 HIDDEN_VALUE = "hidden"
 """Replaces the value of a search field in a query."""
+PUBLIC_TYPES = frozenset({str, int, float, bool, NoneType, datetime, ErrorGroup, History, QueueInfo, Throughput})
+"""Types with nothing to hide. Pages have thousands of such values, so `limit` does not look inside them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +46,8 @@ def limit(identity: Identity, data: T) -> T:
 
 
 def _limit(identity: Identity, data: object) -> object:
+    if type(data) in PUBLIC_TYPES:
+        return data
     match data:
         case Job():
             return limit_job(identity, data)

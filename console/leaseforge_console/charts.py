@@ -8,7 +8,7 @@ import json
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
@@ -23,6 +23,13 @@ _SPARK_HEIGHT = 20
 _DURATIONS = (duration, about)
 _MIN_BAR = 1.5
 _MARK_LABEL_PERCENT = 20
+_MAX_TICKS = 5
+_TICK_INTERVALS = (
+    *(timedelta(seconds=count) for count in (5, 15, 30)),
+    *(timedelta(minutes=count) for count in (1, 2, 5, 10, 15, 30)),
+    *(timedelta(hours=count) for count in (1, 2, 3, 6, 12)),
+    *(timedelta(days=count) for count in (1, 2, 7, 14, 28)),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,13 +55,15 @@ class Drawing:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """`legend` is (style, name, value), `marks` is (x in percent, label), `points` is JSON for chart.js."""
+    """`legend` is (style, name, value), `ticks` and `marks` are (x in percent, label), `points` is for chart.js."""
 
     label: str
+    start: datetime
+    span_s: int
     drawing: Drawing
     legend: tuple[tuple[str, str, str], ...]
     y_labels: tuple[str, ...]
-    x_labels: tuple[str, ...]
+    ticks: tuple[tuple[float, str], ...]
     marks: tuple[tuple[float, str], ...]
     points: str
 
@@ -82,10 +91,12 @@ def chart(
     columns += [[text(value) for value in each.values] for each, _ in shown]
     return Chart(
         label=f"{title}. {summary or 'No data'}",
+        start=start,
+        span_s=step_s * width,
         drawing=Drawing(width, tuple(path for each, _ in reversed(shown) for path in _paths(each, top))),
         legend=tuple((each.style, each.name, each.value or text(known[-1])) for each, known in shown),
         y_labels=("0", *(_axis_label(value, format_value) for value in (top / 2, top))),
-        x_labels=tuple(_time_label(start + span * quarter / 4, span) for quarter in range(5)),
+        ticks=tuple(_place_ticks(start, span).items()),
         marks=tuple(_place_marks(marks, start, span)),
         points=json.dumps(columns, separators=(",", ":"), ensure_ascii=False),
     )
@@ -150,10 +161,12 @@ def _paths(series: Series, top: float) -> Iterator[tuple[str, str]]:
 
 def _axis_top(peak: float, *, is_duration: bool) -> float:
     """The lowest value at or above `peak` whose half is a round number."""
-    half = max(peak / 2, 0.001 if is_duration else 1)
-    unit = next((length for length in (86_400, 3_600, 60) if is_duration and half >= length), 1)
+    lengths = (60, 3_600, 86_400) if is_duration else ()
+    unit = max((length for length in lengths if length < peak), default=0.001 if is_duration else 1)
+    half = max(peak / 2, unit)
     power = unit * 10.0 ** math.floor(math.log10(half / unit))
-    return 2 * power * next((factor for factor in (1, 2, 3, 4, 5, 6, 8) if factor * power >= half), 10)
+    top = 2 * power * next((factor for factor in (1, 2, 3, 4, 5, 6, 8) if factor * power >= half), 10)
+    return min([top, *(length for length in lengths if length >= peak)])
 
 
 def _axis_label(value: float, format_value: Callable[[float], str]) -> str:
@@ -164,15 +177,23 @@ def _axis_label(value: float, format_value: Callable[[float], str]) -> str:
     return format_value(value)
 
 
-def _time_label(moment: datetime, span: timedelta) -> str:
+def _place_ticks(start: datetime, span: timedelta) -> dict[float, str]:
+    """Returns labels by position, at round times of the user's clock. Weeks start on Monday."""
+    interval = next((each for each in _TICK_INTERVALS if span <= each * _MAX_TICKS), _TICK_INTERVALS[-1])
+    local_start = local(start)
+    # Within one time zone, Python calculates by the clock, so a change to summer time keeps the ticks round.
+    first = local_start + (datetime(2001, 1, 1, tzinfo=local_start.tzinfo) - local_start) % interval
+    moments = ((first + interval * number).astimezone(UTC) for number in range(span // interval + 2))
+    return {round((at - start) / span * 100, 1): _time_label(at, interval) for at in moments if at <= start + span}
+
+
+def _time_label(moment: datetime, interval: timedelta) -> str:
     at = local(moment)
-    if span > timedelta(days=3):
+    if interval >= timedelta(days=1):
         return f"{at.day} {at:%b}"
-    return (
-        f"{at:%a %H:%M}"
-        if span > timedelta(hours=12)
-        else clock(at, "seconds" if span < timedelta(minutes=4) else "minutes")
-    )
+    if interval >= timedelta(hours=3):
+        return f"{at:%a %H:%M}"
+    return clock(at, "seconds" if interval < timedelta(minutes=1) else "minutes")
 
 
 def _point_label(moment: datetime, step_s: int) -> str:

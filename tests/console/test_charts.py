@@ -4,6 +4,7 @@ import json
 from collections.abc import Callable
 from contextvars import copy_context
 from datetime import UTC, datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -19,6 +20,9 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
         (0, number, "0,1,2"),
         (1900, number, "0,1k,2k"),
         (0.7, duration, "0,400 ms,800 ms"),
+        (70, duration, "0,1 min,2 min"),
+        (3500, duration, "0,30 min,1 h"),
+        (83_000, duration, "0,12 h,1 d"),
         (20_000, duration, "0,3 h,6 h"),
     ],
 )
@@ -45,7 +49,27 @@ def test_times_are_in_the_users_zone() -> None:
 
     plot = context.run(chart, "", START, 60, [Series("a", [7])])
 
-    assert (plot.x_labels[0], json.loads(plot.points)) == ("02:00:00", [["02:00"], ["7"]])
+    assert (plot.ticks[0], json.loads(plot.points)) == ((0, "02:00:00"), [["02:00"], ["7"]])
+
+
+@pytest.mark.parametrize(
+    ("zone", "start", "minutes", "ticks"),
+    [
+        ("UTC", "01-01T09:09", 10, {10: "09:10", 30: "09:12", 50: "09:14", 70: "09:16", 90: "09:18"}),
+        ("Asia/Kolkata", "01-01T09:00", 200, {15: "15:00", 45: "16:00", 75: "17:00"}),
+        ("Europe/Berlin", "03-29T00:00", 240, {0: "01:00", 25: "03:00", 50: "04:00", 75: "05:00", 100: "06:00"}),
+        ("Europe/Berlin", "10-24T22:00", 1000, {0: "Sun 00:00", 42: "Sun 06:00", 78: "Sun 12:00"}),
+        ("UTC", "01-01T00:00", 20 * 1440, {20: "5 Jan", 55: "12 Jan", 90: "19 Jan"}),
+    ],
+    ids=["minutes", "half-hour zone", "summer time", "winter time", "Mondays"],
+)
+def test_ticks_are_round_times(zone: str, start: str, minutes: int, ticks: dict[float, str]) -> None:
+    context = copy_context()
+    context.run(TIME_ZONE.set, ZoneInfo(zone))
+
+    plot = context.run(chart, "", datetime.fromisoformat(f"2026-{start}Z"), 60 * minutes, [Series("a", [1])])
+
+    assert dict(plot.ticks) == ticks
 
 
 @pytest.mark.parametrize("values", [[], [0], [None, None]])

@@ -99,7 +99,7 @@ class MetricsPage:
     """`charts` is keyed by title, `sparks` by job type. `since` is set if the data is younger than the range."""
 
     query: MetricsQuery
-    ranges: dict[str, str]
+    ranges: dict[str, tuple[str, int]]
     comparisons: dict[str, str]
     since: datetime | None
     types: list[str]
@@ -126,7 +126,7 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
     marks = deploy_marks(data.deploys)
     return MetricsPage(
         query=query,
-        ranges={name: label for name, (label, _) in RANGES.items()},
+        ranges=RANGES,
         comparisons=data.comparisons,
         since=data.start
         if data.start > data.now.read_at - timedelta(seconds=query.seconds - data.now.step_s)

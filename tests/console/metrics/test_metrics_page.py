@@ -79,3 +79,18 @@ async def test_young_installation_averages_over_its_age_and_compares_nothing(
         assert "report 1 6.8 min 6.8 min" in text
         assert "Compare" not in text
     assert "last week" not in await viewer.text("/console")
+
+
+@pytest.mark.parametrize(
+    ("period", "tabs", "current"),
+    [("1h", "15 min 1 h 3 h", "1 h"), ("3h", "15 min 1 h Since", "Since"), ("7d", "15 min 1 h Since", "Since")],
+)
+async def test_switch_never_selects_a_range_that_is_longer_than_the_chart(
+    viewer: Visitor, raw: redis.Redis, period: str, tabs: str, current: str
+) -> None:
+    plant_runs(raw, "charge", 100, ago_s=5400, steps=BucketSize)
+
+    switch = (await viewer.get(f"/console/metrics?range={period}")).text.partition('aria-label="Range">')[2]
+
+    assert words(switch).startswith(tabs)
+    assert switch.partition('aria-current="true">')[2].startswith(current)

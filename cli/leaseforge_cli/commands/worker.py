@@ -48,7 +48,7 @@ def setting_option(flag: str, field: str, metavar: str) -> Callable[[Callable[..
 @click.command(cls=WorkerCommand)
 @click.argument("modules", nargs=-1, metavar="[MODULE[:TASK]]...")
 @click.option("--app", metavar="MODULE:NAME", help="the App with lifespan and middleware, if no task module has it")
-@click.option("--demo", is_flag=True, help="add the demo tasks: echo, sleep, fail, generate_pdf, demo_report")
+@click.option("--demo", is_flag=True, help="add the demo tasks: echo, sleep, fail, generate_pdf")
 @setting_option("--queues", "queues", "a,b | a=3,b=1 | *")
 @setting_option("--concurrency", "concurrency", "N")
 @setting_option("--processes", "processes", "N")

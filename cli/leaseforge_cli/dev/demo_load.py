@@ -58,7 +58,8 @@ def open_shop() -> Plan[None]:
     export = shop.export_orders.job(shop.Export("hamburg"), created_by=CREATOR)
     yield from save_schedule(SCHEDULE, export, Schedule(every=30))
     hanging = shop.export_orders.job(shop.Export("lisbon", is_unreachable=True), created_by=CREATOR)
-    yield from enqueue_jobs([export, hanging, *(_webhook("acme", "product.updated") for _ in range(FLOOD))])
+    flood = [_webhook("acme", "product.updated", item) for item in range(1, FLOOD + 1)]
+    yield from enqueue_jobs([export, hanging, *flood])
     yield from take_orders(FAILING_ORDERS, bank=shop.FAULTY_BANK)
     large = shop.Order(FIRST_ORDER - 1, "globex", "12400.00", "southbank", _card_token())
     yield from enqueue_jobs([shop.fulfil_large_order.job(large, created_by=CREATOR)])
@@ -82,7 +83,7 @@ def take_orders(count: int, *, bank: str = "southbank") -> Plan[None]:
         order = shop.Order(number, customer, amount, bank, _card_token())
         jobs.append(shop.place_order.job(order, created_by=CREATOR))
         if number % 4 == 0:
-            jobs.append(_webhook(customer, "order.placed"))
+            jobs.append(_webhook(customer, "order.placed", number))
     yield from enqueue_jobs(jobs)
 
 
@@ -104,5 +105,5 @@ def _card_token() -> str:
     return f"tok_{random.getrandbits(48):012x}"
 
 
-def _webhook(customer: str, event: str) -> NewJob[None]:
-    return shop.call_webhook.job({"customer": customer, "event": event}, created_by=CREATOR)
+def _webhook(customer: str, event: str, item: int) -> NewJob[str]:
+    return shop.call_webhook.using(created_by=CREATOR).job(customer, event, item)

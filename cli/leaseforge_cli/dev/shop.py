@@ -100,10 +100,16 @@ async def report_newsletter(ctx: Context) -> str:
     return f"{ctx.members.completed if ctx.members else 0} mails sent"
 
 
-@task(name="shop.call_webhook", queue="shop-webhooks", search=["customer"])
-async def call_webhook(_ctx: Context, _event: dict[str, Any]) -> None:
-    """Tells a customer's system about an event."""
+@task(
+    name="shop.call_webhook",
+    queue="shop-webhooks",
+    search=["customer", "event", "item"],
+    key=lambda customer: customer,
+)
+async def call_webhook(customer: str, event: str, item: int) -> str:
+    """Tells a customer's system about an event. Customers take turns."""
     await _work(0.3)
+    return f"told {customer} about {event} {item}"
 
 
 @task(name="shop.export_orders", queue="shop-exports", search=["warehouse"])

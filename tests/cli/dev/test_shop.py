@@ -34,6 +34,14 @@ async def test_closing_leaves_only_foreign_jobs_and_order_numbers_continue(store
     assert await store.run(names_call("shop-exports", 10)) == (0, [])
 
 
+async def test_flood_has_the_key_of_its_customer(store):
+    await store.run(demo_load.open_shop())
+
+    flood = (await store.run(find_jobs(parse_query("type:shop.call_webhook key:acme"), limit=50))).items
+
+    assert len({job.search for job in flood}) == 50
+
+
 async def test_no_orders_arrive_while_too_many_jobs_wait(store, monkeypatch):
     monkeypatch.setattr(demo_load, "MAX_WAITING", 1)
 

@@ -5,7 +5,6 @@ from typing import Annotated, Any
 
 import msgspec
 
-from leaseforge.model.schedule import Schedule
 from leaseforge.tasks.context import Context
 from leaseforge.tasks.decorator import task
 from leaseforge.tasks.registry import Registry
@@ -62,9 +61,9 @@ def generate_pdf(ctx: Context, payload: PdfPayload | None) -> bytes:
     return one_page(page.title, [*page.lines, f"Job {ctx.job_id}, attempt {ctx.attempt}"])
 
 
-@task(max_attempts=3, retry_delay=1, schedule=Schedule("30 7 * * mon"))
+@task(max_attempts=3, retry_delay=1)
 def demo_report(ctx: Context) -> bytes:
-    """Returns a PDF every Monday at 07:30 UTC."""
+    """Returns a PDF. It stays for the jobs and programs of earlier releases."""
     return one_page("Weekly report", [f"Job {ctx.job_id}"])
 
 

@@ -51,9 +51,6 @@
 
   document.addEventListener("change", ({ target }) => target.matches("[data-submit]") && target.form.requestSubmit());
 
-  // On a narrow screen the open tab may be out of sight.
-  document.querySelector(".tabs [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
-
   // The theme changes at once; the form only has to be saved.
   document.querySelector("[data-theme-form]")?.addEventListener("submit", (event) => {
     const chosen = event.submitter;

@@ -32,6 +32,8 @@
     }
   });
   dialog.addEventListener("submit", () => (isSubmitted = true), true);
+  // A download leaves the page as it is.
+  dialog.addEventListener("submit", ({ target }) => target.method === "get" && dialog.close());
   // Cancelling posts the form to its `data-on-cancel` URL, so the server can discard what it prepared.
   dialog.addEventListener("close", () => {
     const form = dialog.querySelector("[data-on-cancel]");

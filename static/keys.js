@@ -58,6 +58,7 @@
     j: () => move(1),
     k: () => move(-1),
     x: () => row()?.querySelector(".pick")?.click(),
+    r: () => document.querySelector("[data-selection][data-active] [value=retry]:not([hidden])")?.click(),
     o: () => row() && open(row())?.click(),
     g: () => {
       goingUntil = performance.now() + SECOND_KEY_MS;

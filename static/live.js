@@ -92,7 +92,7 @@
     button.lastElementChild.textContent = isLost ? "Offline" : isPaused ? "Paused" : "Live";
     button.title = `Updated ${Math.round(age / 1000)} s ago. Press to ${isPaused ? "resume" : "pause"}.`;
     button.setAttribute("aria-pressed", String(!isPaused));
-    const text = `Live updates stopped${trouble && `: ${trouble}`}. Numbers on this page may be old. Reconnecting…`;
+    const text = `Live updates stopped${trouble && `: ${trouble.replace(/\.$/, "")}`}. Numbers on this page may be old. Reconnecting…`;
     const message = document.getElementById("live-notice-text");
     if (message.textContent !== text) message.textContent = text;
     notice.hidden = !isLost;

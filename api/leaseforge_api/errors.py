@@ -135,7 +135,7 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         503,
         "store-unavailable",
         "Redis is not available",
-        "Redis does not respond. Try again in a moment: repeating a request is safe.",
+        "Try again in a moment. Repeating a request is safe.",
         hides_message=True,
         retry_after_s=2,
     ),

@@ -254,7 +254,7 @@ async def walk(visitor: Visitor) -> AsyncIterator[tuple[str, httpx.Response]]:
             if (
                 link not in seen
                 and kinds.get(kind, 0) < (MAX_JOBS if kind.strip().endswith(("/jobs/*", "/operations/*")) else 1)
-                and "/export" not in link
+                and "/export/" not in link
             ):
                 kinds[kind] = kinds.get(kind, 0) + 1
                 waiting[link] = None

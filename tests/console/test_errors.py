@@ -13,7 +13,7 @@ from leaseforge_control.live.poller import TooManyStreams
 from tests.console.browsing import Visitor, words
 from tests.support.servers import IS_CLUSTER
 
-OUTAGE = "The server cannot use part or all of the cluster." if IS_CLUSTER else "Redis does not respond."
+OUTAGE = "The server cannot use part or all of the cluster." if IS_CLUSTER else "Try again in a moment."
 
 FAILURES: dict[str, tuple[Callable[[], Exception], int, str]] = {
     "not permitted": (lambda: auth.NotPermitted("queues:write"), 403, "You don't have permission to do this. "),

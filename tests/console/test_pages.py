@@ -39,7 +39,7 @@ async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) ->
     assert "Lease expiry" in page
     assert "Lease expiry in " in page
     assert str(claimed.fence) not in page
-    assert "Retry" not in page.replace("Retry delay", "")
+    assert "Retry" not in page.replace("Retry delay", "").replace("Retry selected", "")
 
 
 async def test_workers_are_listed_and_their_absence_explained(operator: Visitor, store: Store) -> None:

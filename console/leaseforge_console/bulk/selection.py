@@ -14,6 +14,7 @@ LABELS = {
     BulkAction.PROMOTE: "Run now",
     BulkAction.REQUEUE: "Requeue",
     BulkAction.RESTORE: "Restore",
+    BulkAction.RESTART: "Restart",
     BulkAction.CANCEL: "Cancel",
     BulkAction.DELETE: "Delete",
     BulkAction.ERASE: "Erase",

@@ -43,6 +43,11 @@ WORDING = {
     BulkAction.MOVE: ("Move", "moved", "Attempts, history and log start again."),
     BulkAction.REPRIORITISE: ("Reprioritise", "reprioritised", ""),
     BulkAction.RESCHEDULE: ("Reschedule", "rescheduled", "Jobs that arrive later still run as usual."),
+    BulkAction.RESTART: (
+        "Restart",
+        "restarted",
+        "Jobs are queued again. Code that cannot be stopped may run on beside the new attempt.",
+    ),
 }
 _BADGES = {
     BulkState.COLLECTING: ("scheduled", "Counting"),
@@ -61,7 +66,14 @@ _REFUSALS = {
     "has_steps": "a job with steps cannot move",
     "fault": "error in Redis",
 }
-_FINDABLE = (BulkAction.CANCEL, BulkAction.PROMOTE, BulkAction.RESTORE, BulkAction.REPRIORITISE, BulkAction.RESCHEDULE)
+_FINDABLE = (
+    BulkAction.CANCEL,
+    BulkAction.PROMOTE,
+    BulkAction.RESTORE,
+    BulkAction.REPRIORITISE,
+    BulkAction.RESCHEDULE,
+    BulkAction.RESTART,
+)
 """Actions whose jobs a search for the operation finds afterwards."""
 _RESULTS = {
     "Completed": (JobState.COMPLETED,),
@@ -80,8 +92,8 @@ def job_noun(request: BulkRequest) -> str:
 def describe_scope(request: BulkRequest) -> list[tuple[str, str]]:
     """Describes the selected jobs and their new value, as labels and texts."""
     query, change = request.query, request.change
-    is_state_named = len(request.states) == 1 and not query.has_substates
-    shown = {"queue", "id", "group" if request.about else "id", "state" if is_state_named else "id"}
+    omits_state = query.values("id") or (len(request.states) == 1 and not query.has_substates)
+    shown = {"queue", "id", "group" if request.about else "id", "state" if omits_state else "id"}
     rows = {
         "Errors" if len(query.values("group")) > 1 else "Error": request.about,
         "Queue": ", ".join(query.values("queue")) or "All queues",
@@ -157,7 +169,7 @@ class OperationView:
             found = self.trial_states.get(error.group, Counter())
             counts = {label: sum(found[state] for state in states) for label, states in _RESULTS.items()}
             text = ", ".join(f"{count} {label.lower()}" for label, count in counts.items() if count)
-            rows.append((error.title, text or "result unknown"))
+            rows.append((f"{error.title} ({error.type})" if error.type else error.title, text or "result unknown"))
         return rows
 
     @property

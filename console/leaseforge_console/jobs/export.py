@@ -2,22 +2,69 @@
 
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
+from typing import Any, NamedTuple
+from urllib.parse import urlencode
 
 import structlog
-from litestar import get
+from litestar import Response, get
 from litestar.params import FromQuery
 from litestar.response import Stream
 
+from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.query import parse_query
 from leaseforge.observability import log_events
-from leaseforge_api.action_access import performs
+from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import SessionsDep
 from leaseforge_console.context import Ctx
-from leaseforge_console.jobs.export_file import MEDIA_TYPES, Excel, Format, write_file
+from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS, MEDIA_TYPES, Excel, Format, write_file
+from leaseforge_console.jobs.views import jobs_path
+from leaseforge_console.layout import PageInfo
+from leaseforge_console.paths import HOME
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.export import prepare_export
 
 log = structlog.get_logger()
+
+
+class FormatChoice(NamedTuple):
+    """A format in the dialog."""
+
+    label: str
+    hint: str
+    format: Format
+    excel: str = ""
+
+
+_CHOICES = {
+    "csv": FormatChoice("CSV", "", Format.CSV),
+    "excel": FormatChoice("CSV for Excel", "", Format.CSV, "commas"),
+    "excel-semicolons": FormatChoice(
+        "CSV for Excel (semicolons)", "If your Excel uses a decimal comma.", Format.CSV, "semicolons"
+    ),
+    "jsonl": FormatChoice("JSON Lines", "", Format.JSONL),
+}
+
+
+@get("/export", **confirms(catalog.JOBS_EXPORT))
+async def choose_format(
+    ctx: Ctx, q: FromQuery[str] = "", format: FromQuery[str] = "", payloads: FromQuery[bool] = False
+) -> Response[Any]:
+    """Shows the dialog. With a format, it redirects to the file."""
+    query = parse_query(q)
+    if format:
+        if not (choice := _CHOICES.get(format)):
+            raise BadInput([FieldProblem("format", f"must be one of {', '.join(_CHOICES)}")])
+        parameters = {"payloads": int(payloads), "excel": choice.excel, "q": q}
+        search = urlencode({name: value for name, value in parameters.items() if value})
+        return ctx.redirect(f"{HOME}/export/jobs.{choice.format}?{search}")
+    page = {
+        "query": query,
+        "back": jobs_path(query),
+        "formats": _CHOICES,
+        "max_jobs": MAX_JOBS,
+        "max_jobs_with_payloads": MAX_JOBS_WITH_PAYLOADS,
+    }
+    return await ctx.render_dialog("jobs/export.html", page, PageInfo("Export jobs", "jobs"))
 
 
 @get(["/export/jobs.csv", "/export/jobs.jsonl"], **performs(catalog.JOBS_EXPORT))

@@ -23,6 +23,7 @@ from leaseforge_console.jobs.views import PAGE_SIZE, JobList, JobsPage, jobs_pat
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
+from leaseforge_control.jobs.leases import describe_leases
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.queries import is_limited_search
@@ -53,7 +54,9 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
     claimed_ahead = 0
     if query.states == (JobState.RUNNING,) and not is_search(query):
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
-    return JobList(query, cursor, found, counts, total, claimed_ahead)
+    running = [job for job in found.items if job.state is JobState.RUNNING]
+    leases = {lease.job.id: lease for lease in await reader.run(describe_leases(running, snapshot))}
+    return JobList(query, cursor, found, counts, total, claimed_ahead, leases)
 
 
 async def _load_shared(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:
@@ -98,4 +101,11 @@ def is_search(query: JobQuery) -> bool:
     return bool(query.job_conditions)
 
 
-routes = [list_jobs, suggestions.suggest_filters, history.show_history, export.export_jobs, *saved_views.routes]
+routes = [
+    list_jobs,
+    suggestions.suggest_filters,
+    history.show_history,
+    export.choose_format,
+    export.export_jobs,
+    *saved_views.routes,
+]

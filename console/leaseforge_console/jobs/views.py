@@ -10,7 +10,7 @@ from leaseforge.model.ranges import RANGE_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
 from leaseforge_console.filters import STATE_LABELS, plural
-from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS
+from leaseforge_control.jobs.leases import LeaseInfo
 
 PAGE_SIZE = 50
 PERIODS = {"15m": "last 15 min", "1h": "last hour", "24h": "last 24 hours", "7d": "last 7 days"}
@@ -51,6 +51,8 @@ class JobList:
     counts: JobCounts
     total: int | None
     claimed_ahead: int
+    leases: dict[str, LeaseInfo]
+    """The running jobs of the page, by id."""
 
     @property
     def tabs(self) -> list[Tab]:
@@ -100,7 +102,6 @@ class JobsPage:
     error: str = ""
     is_limited: bool = False
     """True if the search left out the queues that the user has no access to."""
-    export_limits: tuple[int, int] = (MAX_JOBS, MAX_JOBS_WITH_PAYLOADS)
 
     @property
     def chips(self) -> list[Chip]:

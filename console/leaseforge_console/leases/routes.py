@@ -8,7 +8,7 @@ from litestar import Response, get, post
 from litestar.params import FromPath, FromQuery, QueryParameter
 
 from leaseforge.core.queries.jobs import get_job_summary
-from leaseforge.features.leases.running import list_running
+from leaseforge.features.leases.running import list_running, select_stuck
 from leaseforge.model.jobs import JobState
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
@@ -51,7 +51,8 @@ async def _load(
     matches = chosen.apply(running, snapshot.workers)
     offset = offset if 0 <= offset < len(matches) else 0
     leases = await store.run(read_leases(matches[offset : offset + views.PAGE_SIZE], snapshot))
-    return views.LeaseList(chosen, running, leases, offset, len(matches))
+    stuck = await store.run(select_stuck(snapshot.queues, matches, snapshot.now))
+    return views.LeaseList(chosen, running, leases, offset, len(matches), stuck)
 
 
 @get("/leases", **permission(Permission.JOBS_READ))

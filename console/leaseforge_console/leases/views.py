@@ -8,7 +8,11 @@ from urllib.parse import urlencode
 from leaseforge.features.leases.running import MAX_RUNNING, RunningJob
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo
 from leaseforge.features.workers.stopping import StopState, ended_stop_state, worst_unstopped
-from leaseforge.model.jobs import Job
+from leaseforge.model.jobs import Job, JobState
+from leaseforge.model.query import JobQuery
+from leaseforge_auth.access.identity import Identity
+from leaseforge_auth.access.permissions import Permission
+from leaseforge_console.bulk.selection import SelectionBar
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.jobs.leases import LeaseFilter, LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
@@ -16,6 +20,9 @@ from leaseforge_control.live.snapshot import Snapshot
 PAGE_SIZE = 25
 MAX_OPTIONS = 500
 MAX_ABANDONED = 10
+MAX_RESTARTS = 500
+"""Stuck jobs that one click selects."""
+_SELECTION = SelectionBar(JobQuery().narrow(state=JobState.RUNNING), None, can_select_all=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +34,7 @@ class LeaseList:
     leases: Sequence[LeaseInfo]
     offset: int
     total: int
+    stuck: Sequence[RunningJob]
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +58,13 @@ class LeasesPage:
     abandoned: Sequence[tuple[ReportedJob, WorkerInfo]]
     abandoned_count: int
     scan_limit: int | None
+    stuck: Sequence[RunningJob]
+    selection: SelectionBar = _SELECTION
+
+    def restart_query(self, identity: Identity) -> JobQuery | None:
+        """The query for the stuck jobs that the user may restart, if there are several."""
+        ids = [job.id for job in self.stuck if identity.can(Permission.JOBS_WRITE, job.queue)]
+        return self.selection.query.narrow(id=ids[:MAX_RESTARTS]) if len(ids) > 1 else None
 
 
 def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
@@ -77,6 +92,7 @@ def build(snapshot: Snapshot, found: LeaseList) -> LeasesPage:
         abandoned=[abandoned[job] for job in matches[:MAX_ABANDONED]],
         abandoned_count=len(matches),
         scan_limit=MAX_RUNNING if len(running) >= MAX_RUNNING else None,
+        stuck=found.stuck,
     )
 
 

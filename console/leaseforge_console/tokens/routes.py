@@ -36,7 +36,8 @@ async def list_tokens(ctx: Ctx, api_tokens: ApiTokensDep, table_query: NamedDepe
 @get("/account/tokens/new", **any_identity())
 async def new_token(ctx: Ctx) -> Response[str]:
     """Shows the form."""
-    return await _form_dialog(ctx, TokenForm(ctx.identity), 200)
+    form = TokenForm(ctx.identity)
+    return await _form_dialog(ctx, replace(form, roles=tuple(form.role_options())[:1]), 200)
 
 
 @post("/account/tokens/new", **performs(catalog.TOKEN_CREATE))

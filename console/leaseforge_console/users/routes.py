@@ -19,6 +19,7 @@ from leaseforge_auth.access.route_access import permission
 from leaseforge_auth.accounts.store import AccountInfo
 from leaseforge_auth.accounts.users import generated_password
 from leaseforge_auth.errors import LastAdministrator, UsernameTaken
+from leaseforge_auth.oidc.sso import SingleSignOn
 from leaseforge_auth.tokens.api_tokens import ApiToken, TokenKind
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE, from_ms, local
@@ -35,13 +36,14 @@ _NEW_USER = PageInfo("New user", "users")
 
 
 @get("/users", **permission(Permission.USERS_READ))
-async def list_users(ctx: Ctx, users: UsersDep, table_query: NamedDependency[TableQuery]) -> Response[str]:
+async def list_users(
+    ctx: Ctx, users: UsersDep, sso: NamedDependency[SingleSignOn], table_query: NamedDependency[TableQuery]
+) -> Response[str]:
     """Lists all accounts by name."""
     rows, total = await users.listed(offset=table_query.offset, limit=PAGE_SIZE)
     pager = offset_pager("/users", table_query.offset, PAGE_SIZE, total, "user")
-    return await ctx.render(
-        "users/index.html", {"rows": rows, "pager": pager, "origins": ORIGINS}, PageInfo("Users", "users")
-    )
+    page = {"rows": rows, "pager": pager, "origins": ORIGINS, "has_sso": sso.settings.is_on}
+    return await ctx.render("users/index.html", page, PageInfo("Users", "users"))
 
 
 @get("/new-user", **confirms(catalog.USER_CREATE))

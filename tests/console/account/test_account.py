@@ -205,6 +205,14 @@ async def test_new_token_is_shown_once_and_works(ada: Visitor, store: Store) -> 
     assert token not in str(found)
 
 
+async def test_new_token_needs_only_a_name(ada: Visitor) -> None:
+    [role] = re.findall(r'name="role"\s+value="(\w*)" checked', (await ada.get("/console/account/tokens/new")).text)
+
+    created = await ada.post("/console/account/tokens/new", name="laptop", role=role, lifetime="7776000")
+
+    assert (role, created.status_code) == ("viewer", 201)
+
+
 async def test_custom_token_has_only_the_selected_permissions(ada: Visitor) -> None:
     await ada.get("/console/account/tokens/new")
     data = {

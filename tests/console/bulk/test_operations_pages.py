@@ -112,7 +112,7 @@ async def test_only_selected_groups_are_retried_and_their_errors_are_named(opera
         )
 
     path = await prepare(operator, all="", group=groups)
-    assert "KeyError: no 1 job OSError: no 1 job" in await operator.text(f"{path}/run")
+    assert "KeyError: no 1 job of echo OSError: no 1 job of echo" in await operator.text(f"{path}/run")
     await run(operator, store, path, error=[group.partition("/")[2] for group in groups])
 
     assert await states(store, ids) == ["ready", "dead", "dead", "ready"]
@@ -121,12 +121,22 @@ async def test_only_selected_groups_are_retried_and_their_errors_are_named(opera
     assert row.entry.detail["about"] == "KeyError: no; OSError: no"
 
 
+async def test_confirmation_of_selected_rows_does_not_repeat_the_states_of_the_list(
+    operator: Visitor, store: Store
+) -> None:
+    [job_id] = await dead(store, 1)
+
+    path = await prepare(operator, action="delete", q="state:dead state:completed", all="", id=job_id)
+
+    assert "Queue All queues Selected 1 job" in await operator.text(f"{path}/run")
+
+
 async def test_trial_tries_and_reports_each_error_of_each_queue(operator: Visitor, store: Store) -> None:
     first, second = await fail(store, "billing", "KeyError", 12), await fail(store, "billing", "OSError", 7)
     third = await fail(store, "mail", "TimeoutError", 2)
     path = await prepare(operator)
     text = await operator.text(f"{path}/run")
-    assert "KeyError: no 12 jobs OSError: no 7 jobs TimeoutError: no 2 jobs" in text
+    assert "KeyError: no 12 jobs of echo OSError: no 7 jobs of echo TimeoutError: no 2 jobs of echo" in text
     assert "Try 12 first 5 of each error. Then decide about the other 9." in text
 
     await operator.submit(f"{path}/run", rate="1000", how="trial", error=await error_boxes(operator, path))
@@ -135,7 +145,8 @@ async def test_trial_tries_and_reports_each_error_of_each_queue(operator: Visito
 
     assert [(await states(store, ids)).count("dead") for ids in (first, second, third)] == [7, 2, 0]
     for page in (path, "/console/failed"):
-        assert "OSError: no: 5 waiting or running TimeoutError: no: 1 completed, 1 waiting" in await operator.text(page)
+        text = await operator.text(page)
+        assert "OSError: no (echo): 5 waiting or running TimeoutError: no (echo): 1 completed, 1 waiting" in text
     assert (await run(operator, store, path)).counts.done == 21
 
 

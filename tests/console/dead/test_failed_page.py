@@ -7,9 +7,9 @@ from leaseforge.core.queries.jobs import Page
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.store.async_store import Store
 from leaseforge_console.dead import views
-from tests.api.support import claim_job, settle
+from tests.api.support import claim_job, kill_job, settle
 from tests.console import sample
-from tests.console.browsing import Visitor, live_regions
+from tests.console.browsing import Visitor, hidden_fields, live_regions
 
 FAILED = "/console/failed"
 
@@ -83,3 +83,14 @@ def test_switch_to_jobs_keeps_the_search(search, query):
 
 async def test_dead_letters_have_their_usual_address(viewer):
     assert "Dead letters Jobs that failed" in await viewer.text("/console/dlq")
+
+
+@pytest.mark.parametrize(("search", "title"), [("", "Retry 2 failed jobs?"), ("queue:mail", "Retry 1 failed job?")])
+async def test_retry_needs_no_selection_and_follows_the_search(operator, store, search, title):
+    for queue in ("mail", "billing"):
+        await kill_job(store, queue)
+
+    form = hidden_fields((await operator.get(f"/console/failed?q={search}")).text, "/console/operations")
+    answer = await operator.post("/console/operations", form)
+
+    assert title in await operator.text(answer.headers["location"])

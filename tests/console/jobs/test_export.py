@@ -15,7 +15,6 @@ from structlog.testing import capture_logs
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.search.export import export_jobs
-from leaseforge.model.jobs import JobState
 from leaseforge.model.redaction import redact
 from leaseforge.model.validation import new_job
 from leaseforge.observability import log_events
@@ -286,12 +285,26 @@ async def test_lists_offer_their_own_filter_as_a_file(operator: Visitor, store: 
     await enqueue(store)
 
     page = (await operator.get("/console/jobs?q=state:ready")).text
+    dialog = (await operator.get("/console/export?q=state%3Aready")).text
 
-    assert 'href="/console/export/jobs.csv?q=state%3Aready"' in page
-    assert "Up to 100,000 jobs" in words(page)
-    assert f"Up to {export_file.MAX_JOBS:,} jobs" in words(page)
-    assert f"Up to {export_file.MAX_JOBS_WITH_PAYLOADS:,} jobs" in words(page)
-    assert JobState.READY in page
+    assert 'href="/console/export?q=state%3Aready"' in page
+    assert 'name="q" value="state:ready"' in dialog
+    assert f"up to {export_file.MAX_JOBS:,} jobs" in words(dialog)
+    assert f"Include payloads Up to {export_file.MAX_JOBS_WITH_PAYLOADS:,} jobs" in words(dialog)
+
+
+async def test_dialog_leads_to_every_format_and_offers_payloads_only_to_their_readers(viewer: Visitor) -> None:
+    files = {
+        "csv": "jobs.csv?q=a%2Bb",
+        "excel": "jobs.csv?excel=commas&q=a%2Bb",
+        "excel-semicolons&payloads=1": "jobs.csv?payloads=1&excel=semicolons&q=a%2Bb",
+        "jsonl": "jobs.jsonl?q=a%2Bb",
+    }
+
+    for choice, file in files.items():
+        assert (await viewer.get(f"/console/export?q=a%2Bb&format={choice}")).headers["location"].endswith(file)
+    assert (await viewer.get("/console/export?format=pdf")).status_code == 400
+    assert "Include payloads" not in await viewer.text("/console/export")
 
 
 async def test_a_file_ends_with_its_session(operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

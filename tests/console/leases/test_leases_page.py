@@ -1,17 +1,22 @@
+import html
 import re
+from datetime import UTC, datetime
 
 import pytest
 from msgspec.structs import replace
 
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.job_actions import cancel_job
-from leaseforge.core.transitions.worker import Outcome
+from leaseforge.core.transitions.worker import Outcome, progress_call
 from leaseforge.features.workers.model import ReportedJob
 from leaseforge.features.workers.registration import register_worker
+from leaseforge.features.workers.stacks import JobStack, StackStatus
 from leaseforge.model.keys import queue_key
+from leaseforge_control.actions import leases
 from tests.api.support import RUN_ID, claim_job, claim_next, settle, worker_report
 from tests.console.browsing import hidden_fields, live_regions, words
 from tests.support.raw_client import raw_client
+from tests.support.waiting import eventually
 
 LEASES = "/console/leases"
 
@@ -68,3 +73,43 @@ async def test_cancelled_job_is_called_stopped_only_when_its_code_has_stopped(op
     assert ["May still be running" in await operator.text(path) for path in pages] == [is_abandoned] * 3
     assert ("Stopped after" in await operator.text(page)) is not is_abandoned
     assert ("second copy" in await operator.text(f"{page}/requeue")) is is_abandoned
+
+
+async def test_stuck_jobs_are_marked_in_the_list_of_jobs_and_restarted_together(operator, viewer, store, redis_url):
+    healthy, *stuck = [await claim_job(store) for _ in range(3)]
+    with raw_client(redis_url) as raw:
+        for job in stuck:
+            raw.hincrby(queue_key("default", f"job:{job.id}"), "started_at", -22 * 60_000)
+    await store.run(progress_call(stuck[0].queue, stuck[0].id, stuck[0].token, percent=30))
+    jobs = live_regions((await operator.get("/console/jobs")).text)["jobs"]
+    assert (jobs.count("Stuck at 30%"), jobs.count("Stuck"), jobs.count("Running")) == (1, 2, 1)
+    assert "Restart" not in await viewer.text(LEASES)
+
+    form = hidden_fields((await operator.get(LEASES)).text, "/console/operations")
+    confirmation = (await operator.post("/console/operations", form)).headers["location"]
+    dialog = await operator.text(confirmation)
+    await operator.submit(confirmation)
+
+    async def are_ready():
+        return all([(await store.run(get_job(job.id))).state == "ready" for job in stuck])
+
+    await eventually(are_ready)
+    assert "Restart 2 running jobs?" in dialog
+    assert "Matching" not in dialog
+    assert (await store.run(get_job(healthy.id))).state == "running"
+
+
+async def test_stack_shows_and_copies_control_characters_as_escapes(operator, store, monkeypatch):
+    async def fetch_stack(*_):
+        return JobStack(StackStatus.OK, 'in "load"\n  \x1b[2J\u202e<b>', datetime.now(UTC))
+
+    monkeypatch.setattr(leases, "fetch_stack", fetch_stack)
+    job = await claim_job(store)
+    await operator.get(LEASES)
+
+    page = (await operator.post(f"/console/jobs/{job.id}/stack")).text
+
+    [copied] = re.findall(r'data-copy="([^"]*)"\s+aria-label="Copy stack"', page)
+    assert html.unescape(copied) == 'in "load"\n  \\u001b[2J\\u202e<b>'
+    assert r"\u001b[2J\u202e<b>" in words(page)
+    assert not re.search("[\x1b\u202e]", page)

@@ -296,3 +296,7 @@ async def test_an_end_date_is_set_changed_and_removed(admin, log_in):
 
     await admin.post("/console/users/ada/end-date", ends_at="")
     assert await log_in("ada") == 303
+
+
+async def test_list_does_not_explain_single_sign_on_while_it_is_off(admin: Visitor) -> None:
+    assert "Single sign-on" not in await admin.text("/console/users")

@@ -10,7 +10,7 @@
 -- ARGV[2] run       int  number of the run; a halted one is refused
 -- ARGV[3] at        int  jobs handled before this call; a repeated call does nothing
 -- ARGV[4] limit     int  number of jobs, 1 to 100
--- ARGV[5] action    text retry, requeue, cancel, delete, promote, restore, erase, move, reprioritise, reschedule
+-- ARGV[5] action    text retry, requeue, cancel, delete, promote, restore, erase, move, reprioritise, reschedule, restart
 -- ARGV[6] operation text the operation's id, stored as last_op of the jobs
 -- ARGV[7] watch     int  limit of watched jobs
 -- ARGV[8] keep_ms   int  retention of the progress
@@ -18,7 +18,7 @@
 -- ARGV[10] value     text the new queue, priority or due time in ms; empty for other actions
 -- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; traced transitions, if any
 -- flags allow-oom
--- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule
+-- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule, restart
 local function perform(K, action, id, operation, user, value)
   if action == 'retry' then
     return retry(K, { id, operation, '0', '', '', '' })
@@ -36,6 +36,8 @@ local function perform(K, action, id, operation, user, value)
     return reprioritise(K, { id, operation, value })
   elseif action == 'reschedule' then
     return reschedule(K, { id, operation, value, '0' })
+  elseif action == 'restart' then
+    return restart(K, { id, operation, '0' })
   elseif redis.call('HGET', record_key(id), 'waits') == 'batch' then
     -- A query for scheduled jobs matches these by accident. Only an action on one job may end a batch early.
     return { 'conflict', WAITS_FOR_BATCH }

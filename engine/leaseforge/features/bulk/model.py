@@ -24,6 +24,7 @@ class BulkAction(StrEnum):
     MOVE = "move"
     REPRIORITISE = "reprioritise"
     RESCHEDULE = "reschedule"
+    RESTART = "restart"
 
 
 _WAITING = (JobState.SCHEDULED, JobState.RETRYING, JobState.READY)
@@ -38,6 +39,7 @@ ACTION_STATES: Mapping[BulkAction, tuple[JobState, ...]] = {
     BulkAction.MOVE: _WAITING,
     BulkAction.REPRIORITISE: _WAITING,
     BulkAction.RESCHEDULE: _WAITING,
+    BulkAction.RESTART: (JobState.RUNNING,),
 }
 """States of the jobs that an action can change."""
 
@@ -190,6 +192,8 @@ class BulkError:
     queue: str
     """The queue that has the jobs of `trial_ids`."""
     trial_ids: tuple[str, ...]
+    type: str = ""
+    """Empty in operations of earlier releases."""
 
 
 @dataclass(frozen=True, slots=True)

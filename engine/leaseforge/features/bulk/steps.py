@@ -167,7 +167,7 @@ def list_errors(work: BulkProgress) -> Plan[list[BulkError]]:
         group = yield from get_error_group(queue, key)
         title = "Unknown error" if group is None else "Various errors" if group.is_mixed else group.title
         ids = tuple(job_id for job_id, _, job_group in trial_jobs[queue] if job_group == key)
-        errors.append(BulkError(key, truncate(title, MAX_ERROR_TITLE), count, queue, ids))
+        errors.append(BulkError(key, truncate(title, MAX_ERROR_TITLE), count, queue, ids, group.type if group else ""))
     return errors
 
 

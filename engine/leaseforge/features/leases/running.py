@@ -64,6 +64,19 @@ def stuck_after_s(queue: QueueInfo, usual: UsualTime | None) -> float:
     return queue.limits.stuck_after or max(STUCK_S, STUCK_FACTOR * usual.p95_s if usual else 0)
 
 
+def select_stuck(queues: Iterable[QueueInfo], running: Iterable[RunningJob], now: datetime) -> Plan[list[RunningJob]]:
+    """Returns the jobs that run for too long, in the same order. Reads nothing unless one may be stuck."""
+    by_name = {queue.name: queue for queue in queues}
+    shortest_s = {name: stuck_after_s(queue, None) for name, queue in by_name.items()}
+    suspects = [job for job in running if job.running_s(now) >= shortest_s.get(job.queue, math.inf)]
+    usual = yield from get_usual_times((job.queue for job in suspects), now)
+    return [
+        job
+        for job in suspects
+        if job.running_s(now) >= stuck_after_s(by_name[job.queue], usual.of(job.queue, job.type))
+    ]
+
+
 def list_running(queues: Iterable[QueueInfo], *, started_by: datetime | None = None) -> Plan[list[RunningJob]]:
     """Returns the jobs that have a lease, the longest running first. Leaves out damaged queues."""
     by_ms = math.ceil(started_by.timestamp() * 1000) if started_by else 0

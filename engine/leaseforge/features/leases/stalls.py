@@ -13,6 +13,7 @@ from leaseforge.features.leases.running import (
     get_usual_times,
     list_running,
     read_running_jobs,
+    select_stuck,
     stuck_after_s,
 )
 from leaseforge.model import limits
@@ -83,13 +84,10 @@ def find_stalls(queues: Sequence[QueueInfo], now: datetime) -> Plan[Stalls]:
 
 def _find_stuck_jobs(queues: Sequence[QueueInfo], running: list[RunningJob], now: datetime) -> Plan[list[StuckJobs]]:
     by_name = {queue.name: queue for queue in queues}
-    shortest_s = {queue.name: stuck_after_s(queue, None) for queue in queues}
-    suspects = [job for job in running if job.running_s(now) >= shortest_s[job.queue]]
-    usual = yield from get_usual_times((job.queue for job in suspects), now)
     stuck: dict[tuple[str, str], list[RunningJob]] = {}
-    for job in suspects:
-        if job.running_s(now) >= stuck_after_s(by_name[job.queue], usual.of(job.queue, job.type)):
-            stuck.setdefault((job.queue, job.type), []).append(job)
+    for job in (yield from select_stuck(queues, running, now)):
+        stuck.setdefault((job.queue, job.type), []).append(job)
+    usual = yield from get_usual_times((queue for queue, _ in stuck), now)
     oldest = yield from read_running_jobs([jobs[0] for jobs in stuck.values()][: limits.MAX_PAGE])
     return [
         StuckJobs(job, len(jobs), usual.of(job.queue, job.type), by_name[job.queue].limits.stuck_after)

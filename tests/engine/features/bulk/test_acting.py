@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
+from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.calls import act_call, read_progress_call
@@ -52,6 +53,20 @@ def test_running_jobs_are_asked_to_stop(live_queue: LiveQueue, runner: Runner) -
     assert runner.do("cancel", state=JobState.RUNNING).counts().done == 1
 
     assert live_queue.job(job_id).cancel_requested
+
+
+def test_restart_fences_the_collected_attempts_and_spares_later_ones(live_queue: LiveQueue, runner: Runner) -> None:
+    for _ in range(2):
+        live_queue.add()
+    hanging, retried = live_queue.claim_one(), live_queue.claim_one()
+    operation = runner.collect(runner.create("restart", queue=live_queue.name))
+    live_queue.run(restart_job(retried.id, action_id="by-hand"))
+    live_queue.claim_one()
+
+    work = runner.finish(runner.start(operation))
+
+    assert (live_queue.state(hanging.id), live_queue.state(retried.id)) == (JobState.READY, JobState.RUNNING)
+    assert (work.counts().done, work.counts().changed, live_queue.job(hanging.id).failures) == (1, 1, 0)
 
 
 def test_jobs_of_every_state_are_deleted_restored_and_erased(live_queue: LiveQueue, runner: Runner) -> None:

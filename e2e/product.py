@@ -40,13 +40,17 @@ class Product:
     workers: list[Process] = field(default_factory=list)
     started: int = 0
 
-    def start_worker(self, *, queues: str = "*") -> Process:
+    def start_worker(self, *, queues: str = "*", release: str = "") -> Process:
         """A worker with the demo tasks; returns once it runs."""
         self.started += 1
         worker = Process(
             [_LEASEFORGE, "worker", "--demo", "--queues", queues, "--lease", "3", "--drain", "1"],
             output_file=self.folder / f"worker-{self.started}.log",
-            env={"LEASEFORGE_REDIS_URL": self.redis_url, "LEASEFORGE_METRICS_ADDR": f"127.0.0.1:{free_port()}"},
+            env={
+                "LEASEFORGE_REDIS_URL": self.redis_url,
+                "LEASEFORGE_METRICS_ADDR": f"127.0.0.1:{free_port()}",
+                "LEASEFORGE_RELEASE": release or None,
+            },
         )
         self.workers.append(worker)
         worker.wait_for_output("worker_started")

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from leaseforge.core.queries.held_keys import HeldKey
 from leaseforge.core.queries.jobs import Page
@@ -200,7 +200,7 @@ class QueuePage:
     group: str
     main_tag: Slice | None
     main_key: Slice | None
-    ranges: tuple[str, ...] = tuple(RANGES)
+    ranges: dict[str, int] = field(default_factory=RANGES.copy)
 
 
 def queue_page(data: QueueData, groups: Mapping[str, list[Slice]], group: str, time_range: str) -> QueuePage:

@@ -6,7 +6,7 @@ from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.bulk.actions import create_operation, run_operation
 from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
-from leaseforge.features.bulk.steps import (
+from leaseforge.features.bulk.rounds import (
     FINISHED,
     act_on_jobs,
     collect_jobs,
@@ -20,7 +20,7 @@ from leaseforge.store.leader import elect_leader
 from leaseforge.store.sync_store import connect_sync
 from tests.cluster.redis_cluster import OwnCluster
 from tests.support.audit import audit_all
-from tests.support.bulk_steps import order
+from tests.support.bulk_rounds import order
 
 QUEUES = ("flow", "flow.next")
 

@@ -3,7 +3,7 @@
 import uuid
 
 from leaseforge.features.bulk.model import BulkState
-from leaseforge.features.bulk.steps import BulkProgress
+from leaseforge.features.bulk.rounds import BulkProgress
 from leaseforge_auth.audit.entries import MAX_REASON, Entry, Result, Step
 from leaseforge_control.actions.bulk import audit_fields
 

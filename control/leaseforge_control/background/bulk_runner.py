@@ -15,7 +15,7 @@ from leaseforge.features.bulk.actions import discard_operation
 from leaseforge.features.bulk.calls import LEADER_ROLE, OPEN, list_operations_call, save_progress_call
 from leaseforge.features.bulk.fields import count_fields, error_fields, found_fields, operation_from
 from leaseforge.features.bulk.model import REPLAY_ACTIONS, BulkOperation, BulkState
-from leaseforge.features.bulk.steps import (
+from leaseforge.features.bulk.rounds import (
     FINISHED,
     NOT_FOUND,
     BulkProgress,
@@ -168,7 +168,7 @@ class BulkRunner:
             await asyncio.sleep(active.collect_throttle.wait_s(now))
             asked_at = self._clock()
             plan = collect_jobs(
-                work, term=self._term, max_jobs=self._max_jobs, entries_per_step=active.collect_throttle.chunk
+                work, term=self._term, max_jobs=self._max_jobs, entries_per_round=active.collect_throttle.chunk
             )
             status = await self._store.run(plan)
             active.collect_throttle.record_call((now := self._clock()) - asked_at, now)

@@ -10,7 +10,7 @@ from leaseforge.store.sync_store import SyncStore
 from leaseforge_cli.api_client.client import ApiClient
 from leaseforge_cli.exit_codes import ExitCode
 from tests.cli.conftest import Run, add, kill, state
-from tests.support.bulk_steps import TOMORROW
+from tests.support.bulk_rounds import TOMORROW
 
 pytestmark = pytest.mark.usefixtures("api")
 

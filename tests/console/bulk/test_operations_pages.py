@@ -17,7 +17,7 @@ from leaseforge_console.bulk import forms, routes, views
 from tests.api.support import claim_job, claim_next, kill_job, settle
 from tests.console import sample
 from tests.console.browsing import Visitor, hidden_fields, words
-from tests.support.bulk_steps import TOMORROW, order
+from tests.support.bulk_rounds import TOMORROW, order
 from tests.support.waiting import eventually
 
 OPERATIONS = "/console/operations"

@@ -12,7 +12,7 @@
 -- returns answer (ok, already_done, not_found, conflict), its state, the number of its run
 -- flags allow-oom
 -- uses queue
-local STEPS = {
+local TRANSITIONS = {
   run = { to = 'running', ready = true, paused = true, stopped = true },
   pause = { to = 'paused', running = true },
   discard = { to = 'aborted', collecting = true, ready = true },
@@ -32,27 +32,27 @@ end
 
 local function bulk_change_state(K, A)
   local values = redis.call('HMGET', K.operation, 'state', 'run', 'started_at')
-  local state, run, step = values[1], int_or_zero(values[2]), STEPS[A[1]]
+  local state, run, transition = values[1], int_or_zero(values[2]), TRANSITIONS[A[1]]
   if not state then
     return { 'not_found', '', 0 }
   end
-  if state == step.to then
+  if state == transition.to then
     return { 'already_done', state, run }
   end
-  if not step[state] then
+  if not transition[state] then
     return { 'conflict', state, run }
   end
-  if step.to == 'running' then
+  if transition.to == 'running' then
     run = run + 1
     redis.call('HSET', K.operation, 'run', text(run), 'run_by', A[2], 'run_reason', A[3], 'error', '',
       'started_at', values[3] or NOW_TEXT, 'run_at', NOW_TEXT, 'run_from', text(jobs_taken(K.operation)))
-  elseif step.to == 'aborted' then
+  elseif transition.to == 'aborted' then
     redis.call('HSET', K.operation, 'ended_at', NOW_TEXT, 'ended_by', A[2])
   end
-  redis.call('HSET', K.operation, 'state', step.to)
+  redis.call('HSET', K.operation, 'state', transition.to)
   for i = 5, #A, 2 do
     redis.call('HSET', K.operation, A[i], A[i + 1])
   end
   redis.call('PEXPIRE', K.operation, A[4])
-  return { 'ok', step.to, run }
+  return { 'ok', transition.to, run }
 end

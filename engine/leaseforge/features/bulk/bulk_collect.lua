@@ -1,16 +1,16 @@
 -- bulk_collect: collects the next jobs of a queue that match the query of a bulk operation
 --
 -- Reads the next `limit` entries. Stores the id and revision of the jobs that match and were in their state at
--- `as_of_ms`. No job is changed. The position is stored in the same call, so that a repeated step does nothing,
+-- `as_of_ms`. No job is changed. The position is stored in the same call, so that a repeated round does nothing,
 -- and another server can continue.
 --
 -- The first 5 jobs of each error go to the front of the list, so that a trial run covers each error.
 --
--- A source is a list of sets that together have all matching jobs. The first step chooses the smallest source.
+-- A source is a list of sets that together have all matching jobs. The first round chooses the smallest source.
 --
 -- keys guard, progress, chosen, seen
 -- ARGV[1] term     int     the runner's term; an earlier one is refused
--- ARGV[2] step     int     number of this step
+-- ARGV[2] step     int     number of this round
 -- ARGV[3] as_of_ms int     Redis time at which the operation was created
 -- ARGV[4] limit    int     number of entries, 1 to 100
 -- ARGV[5] max_jobs int     jobs that may still be collected

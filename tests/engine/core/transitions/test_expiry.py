@@ -17,7 +17,7 @@ from leaseforge.model.jobs import JobState, Members
 from leaseforge.model.query import parse_query
 from leaseforge.model.steps import StepKind, Wait
 from tests.support.audit import audit_all
-from tests.support.bulk_steps import Runner
+from tests.support.bulk_rounds import Runner
 
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 HOUR = timedelta(hours=1)

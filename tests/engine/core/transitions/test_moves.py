@@ -8,7 +8,7 @@ from leaseforge.core.transitions.job_actions import promote_job, requeue_job, re
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.decoding import TracedTransition
 from leaseforge.observability import tracing
-from tests.support.bulk_steps import Runner
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 
 TRACE = "00-" + "a" * 32 + "-" + "b" * 16 + "-01"

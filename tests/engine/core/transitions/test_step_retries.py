@@ -9,7 +9,7 @@ from leaseforge.features.bulk.model import BulkChange
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.steps import STEP_FAILED, StepError, StepKind, StepNotFound
-from tests.support.bulk_steps import Runner
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import load, pass_deadline, save, start, steps_of, suspend
 

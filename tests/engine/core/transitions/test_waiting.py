@@ -9,7 +9,7 @@ from leaseforge import Client
 from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput
-from tests.support.bulk_steps import TOMORROW
+from tests.support.bulk_rounds import TOMORROW
 from tests.support.live_queue import LiveQueue
 
 

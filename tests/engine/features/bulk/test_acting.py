@@ -10,11 +10,11 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.calls import act_call, read_progress_call
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction
-from leaseforge.features.bulk.steps import act_on_jobs, count_outcomes, drop_progress
+from leaseforge.features.bulk.rounds import act_on_jobs, count_outcomes, drop_progress
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.jobs import JobState
 from tests.engine.features.bulk.test_collecting import bring
-from tests.support.bulk_steps import Runner
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue, replies_lost
 from tests.support.steps import save, start
 

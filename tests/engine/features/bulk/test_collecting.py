@@ -12,7 +12,7 @@ from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.core.transitions.job_actions import delete_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkGroup, BulkRequest
-from leaseforge.features.bulk.steps import FINISHED, collect_jobs, drop_progress
+from leaseforge.features.bulk.rounds import FINISHED, collect_jobs, drop_progress
 from leaseforge.features.search.counts import count_jobs
 from leaseforge.features.search.find import find_jobs
 from leaseforge.model.decoding import datetime_or_none
@@ -20,7 +20,7 @@ from leaseforge.model.errors import BadInput, QueueNotFound
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import parse_query
 from leaseforge.model.validation import new_job
-from tests.support.bulk_steps import Runner, order
+from tests.support.bulk_rounds import Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
 
 ACTION_OF = {

@@ -7,10 +7,10 @@ import pytest
 from leaseforge.core.transitions.job_actions import delete_job, requeue_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk.model import BulkOperation, BulkState
-from leaseforge.features.bulk.steps import FINISHED
+from leaseforge.features.bulk.rounds import FINISHED
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound, UniqueKeyTaken
-from tests.support.bulk_steps import Runner
+from tests.support.bulk_rounds import Runner
 from tests.support.live_queue import LiveQueue
 
 pytestmark = pytest.mark.slow

@@ -13,13 +13,13 @@ from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.bulk.actions import create_operation
 from leaseforge.features.bulk.model import BulkChange
-from leaseforge.features.bulk.steps import count_outcomes
+from leaseforge.features.bulk.rounds import count_outcomes
 from leaseforge.features.journal.changes import read_changes
 from leaseforge.model.errors import JobNotFound, QueueNotFound
 from leaseforge.model.jobs import JobRef, JobState
 from leaseforge.model.validation import new_job
 from tests.engine.features.bulk.test_collecting import bring
-from tests.support.bulk_steps import TOMORROW, Runner, order
+from tests.support.bulk_rounds import TOMORROW, Runner, order
 from tests.support.live_queue import LiveQueue, replies_lost
 
 

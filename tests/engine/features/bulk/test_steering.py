@@ -27,7 +27,7 @@ from leaseforge.model.errors import (
 )
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import system_key
-from tests.support.bulk_steps import Runner, order
+from tests.support.bulk_rounds import Runner, order
 from tests.support.live_queue import LiveQueue
 
 ALLOWED = {

@@ -1,7 +1,7 @@
-"""Steps of the runner of bulk operations.
+"""The rounds of the runner of bulk operations.
 
-Each step is one script call. All progress is stored in Redis, so that another process can continue after any step. The
-runner keeps a copy in `BulkProgress`.
+Each round is one script call. All progress is stored in Redis, so that another process can continue after any round.
+The runner keeps a copy in `BulkProgress`.
 """
 
 import time
@@ -109,11 +109,11 @@ NOT_FOUND = "not_found"
 
 
 def collect_jobs(
-    work: BulkProgress, *, term: int, max_jobs: int, entries_per_step: int = limits.OPERATION_CHUNK
+    work: BulkProgress, *, term: int, max_jobs: int, entries_per_round: int = limits.OPERATION_CHUNK
 ) -> Plan[str]:
     """Collects the next jobs. Returns ok, already_done, fenced, or FINISHED after the last job.
 
-    An operation has at most `max_jobs` jobs; if more match, it is cut. Each step reads `entries_per_step` jobs.
+    An operation has at most `max_jobs` jobs; if more match, it is cut. Each round reads `entries_per_round` jobs.
     """
     remaining = max_jobs - work.found
     queue = next((queue for queue in work.queues if not work.by_queue[queue].is_collected), None)
@@ -124,8 +124,8 @@ def collect_jobs(
         return FINISHED
     operation = work.operation
     if operation.order.query.values("id"):
-        # Every call carries all ids, so smaller steps would only add load.
-        entries_per_step = limits.OPERATION_CHUNK
+        # Every call carries all ids, so smaller rounds would only add load.
+        entries_per_round = limits.OPERATION_CHUNK
     matcher, sources = _plan_search(operation.order, queue, operation.as_of_ms, work.declared_fields)
     reply = yield from collect_call(
         queue,
@@ -133,7 +133,7 @@ def collect_jobs(
         term=term,
         step=work.by_queue[queue].step,
         as_of_ms=operation.as_of_ms,
-        limit=entries_per_step,
+        limit=entries_per_round,
         max_jobs=remaining,
         matcher=matcher,
         sources=sources,
@@ -265,9 +265,9 @@ def drop_progress(work: BulkProgress) -> Plan[None]:
 def _plan_search(
     request: BulkRequest, queue: str, as_of_ms: int, declared: tuple[str, ...]
 ) -> tuple[bytes, list[Sequence[str]]]:
-    """Returns the matcher and the sources for bulk_collect.lua. The sources must be the same at every step."""
+    """Returns the matcher and the sources for bulk_collect.lua. The sources must be the same at every round."""
     query = request.query_in(queue)
-    # The sets of a word depend on the declared fields, which can change between two steps.
+    # The sets of a word depend on the declared fields, which can change between two rounds.
     conditions = [condition for condition in query.conditions if condition.name != WORD]
     indexes = [names for condition in conditions if (names := index_names(condition))]
     return pack_matcher(query, now_ms=as_of_ms, declared=declared, states=request.states), [request.states, *indexes]

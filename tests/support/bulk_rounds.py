@@ -11,7 +11,7 @@ from leaseforge.features.bulk.actions import create_operation, get_operation, ru
 from leaseforge.features.bulk.calls import LEADER_ROLE, save_progress_call
 from leaseforge.features.bulk.fields import count_fields, found_fields
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation, BulkRequest, BulkState
-from leaseforge.features.bulk.steps import (
+from leaseforge.features.bulk.rounds import (
     FINISHED,
     BulkProgress,
     act_on_jobs,

@@ -93,10 +93,10 @@ def current_span() -> TraceContext | None:
     return None if spans is None else spans.current()
 
 
-def record_transitions(moves: Sequence[TracedTransition], *, since_ns: int) -> None:
-    """Records a span for each job that a script moved, from `since_ns` (Unix time in ns) until now."""
-    if moves and (spans := _spans_module()) is not None:
-        spans.record_transitions(spans.tracer(), moves, since_ns=since_ns)
+def record_transitions(transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
+    """Records a span for each job whose state a script changed, from `since_ns` (Unix time in ns) until now."""
+    if transitions and (spans := _spans_module()) is not None:
+        spans.record_transitions(spans.tracer(), transitions, since_ns=since_ns)
 
 
 def add_trace_ids(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:

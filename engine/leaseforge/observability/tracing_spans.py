@@ -191,20 +191,20 @@ def _carrying(job: NewJob, context: TraceContext, *, keep: bool) -> NewJob:
     return replace(job, traceparent=context.traceparent, tracestate=context.tracestate or None)
 
 
-def record_transitions(tracer: Tracer, moves: Sequence[TracedTransition], *, since_ns: int) -> None:
+def record_transitions(tracer: Tracer, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
     """Records a span in the trace of each job, with a link to the current span, such as an operator's request."""
     cause = get_current_span().get_span_context()
-    for move in moves:
-        parent = remote(move.traceparent)
+    for transition in transitions:
+        parent = remote(transition.traceparent)
         if parent is None:
             continue
-        how, _, detail = move.how.partition(":")
+        how, _, detail = transition.how.partition(":")
         links = [Link(cause)] if cause.is_valid and cause.span_id != parent.span_id else []
         name, more = _named(how, detail)
-        attributes = facts(move.id, name.partition(".")[2], {"leaseforge.attempt": move.attempts, **more})
+        attributes = facts(transition.id, name.partition(".")[2], {"leaseforge.attempt": transition.attempts, **more})
         span = tracer.start_span(name, context_with_parent(parent), SpanKind.INTERNAL, attributes, links, since_ns)
         if how == "lost" and detail == "dead":
-            died = facts(move.id, "transition", {"leaseforge.reason": "poison"})
+            died = facts(transition.id, "transition", {"leaseforge.reason": "poison"})
             tracer.start_span("dlq.transition", set_span_in_context(span, _NOTHING), attributes=died).end()
         span.end()
 

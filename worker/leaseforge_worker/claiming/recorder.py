@@ -36,10 +36,10 @@ class JobRecorder:
         self._log_tracebacks = log_tracebacks
         self._traces = monitor.traces
 
-    def moved(self, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
+    def record_transitions(self, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
         """Redis recovered or promoted traced jobs during a call."""
         if self._traces is not None:
-            self._traces.moved(transitions, since_ns=since_ns)
+            self._traces.record_transitions(transitions, since_ns=since_ns)
 
     def poisoned(self, queue: str, jobs: Sequence[PoisonJob]) -> None:
         """A sweep made these jobs dead. Their own workers could not report them. Callable from any thread."""

@@ -157,10 +157,10 @@ class JobTraces:
             self._follow_ups(settlement, trace.ended_ns)
         span.end()
 
-    def moved(self, moves: Sequence[TracedTransition], *, since_ns: int) -> None:
+    def record_transitions(self, transitions: Sequence[TracedTransition], *, since_ns: int) -> None:
         """A sweep or a claim recovered or promoted these jobs."""
-        if moves:
-            record_transitions(self._tracer, moves, since_ns=since_ns)
+        if transitions:
+            record_transitions(self._tracer, transitions, since_ns=since_ns)
 
     def _first(self, claim: Claim, attributes: Facts, links: Sequence[Link], since_ns: int) -> Span:
         parent = remote(claim.traceparent, claim.tracestate)

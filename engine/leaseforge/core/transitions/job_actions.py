@@ -59,7 +59,7 @@ class ActionResult:
     answer: ResultCode
     state: str
     holder: str = ""
-    moves: tuple[TracedTransition, ...] = ()
+    transitions: tuple[TracedTransition, ...] = ()
 
 
 def retry_call(
@@ -248,7 +248,7 @@ def act_on_job(
     for job in (yield from find_jobs_by_id(job_id, queue, content=False, with_deleted=with_deleted)):
         started_ns = time.time_ns()
         result = yield from act(job.queue, job_id)
-        tracing.record_transitions(result.moves, since_ns=started_ns)
+        tracing.record_transitions(result.transitions, since_ns=started_ns)
         if result.answer is ResultCode.CONFLICT and result.holder:
             raise UniqueKeyTaken(job_id, result.holder)
         if result.answer is ResultCode.CONFLICT and result.state == JobState.DELETED and not with_deleted:

@@ -53,7 +53,7 @@ class BulkReply:
 
     result: str
     progress: QueueProgress
-    moves: tuple[TracedTransition, ...] = ()
+    transitions: tuple[TracedTransition, ...] = ()
 
 
 Raw = tuple[str, Fields]

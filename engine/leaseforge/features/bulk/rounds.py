@@ -193,7 +193,7 @@ def act_on_jobs(work: BulkProgress, queue: str, *, term: int, limit: int) -> Pla
         watch=MAX_WATCHED if order.stop_at_failure_rate is not None else 0,
         value=_script_value(order.change),
     )
-    tracing.record_transitions(reply.moves, since_ns=started_ns)
+    tracing.record_transitions(reply.transitions, since_ns=started_ns)
     if reply.result == NOT_FOUND:
         return reply.result, 0
     work.by_queue[queue] = reply.progress

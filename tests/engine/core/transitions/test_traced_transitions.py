@@ -43,8 +43,8 @@ def test_a_promotion_says_from_where_by_tick_and_by_exchange(live_queue: LiveQue
     live_queue.make_due(second)
     exchanged = live_queue.exchange(0)
 
-    assert ticked.moves == (TracedTransition("scheduled", first, TRACE, 0),)
-    assert exchanged.moves == (TracedTransition("retrying", second, TRACE, 1),)
+    assert ticked.transitions == (TracedTransition("scheduled", first, TRACE, 0),)
+    assert exchanged.transitions == (TracedTransition("retrying", second, TRACE, 1),)
 
 
 def test_a_lost_lease_says_where_it_led(live_queue: LiveQueue) -> None:
@@ -56,15 +56,15 @@ def test_a_lost_lease_says_where_it_led(live_queue: LiveQueue) -> None:
     live_queue.expire(job_id)
     poison = live_queue.sweep(max_recoveries=1)
 
-    assert back.moves == (TracedTransition("lost:ready", job_id, TRACE, 1),)
-    assert poison.moves == (TracedTransition("lost:dead", job_id, TRACE, 2),)
+    assert back.transitions == (TracedTransition("lost:ready", job_id, TRACE, 1),)
+    assert poison.transitions == (TracedTransition("lost:dead", job_id, TRACE, 2),)
 
 
 def test_a_job_that_cannot_be_read_says_why_it_is_dead(live_queue: LiveQueue) -> None:
     job_id = traced(live_queue)
     live_queue.raw.hdel(live_queue.record_key(job_id), "seq")
 
-    assert live_queue.exchange(1).moves == (TracedTransition("dead:sequence_missing", job_id, TRACE, 0),)
+    assert live_queue.exchange(1).transitions == (TracedTransition("dead:sequence_missing", job_id, TRACE, 0),)
 
 
 def test_operators_calls_tell_what_they_moved_once(live_queue: LiveQueue, told: list[TracedTransition]) -> None:
@@ -98,6 +98,6 @@ def test_jobs_without_a_trace_are_not_named(live_queue: LiveQueue, told: list[Tr
     live_queue.settle(live_queue.claim_one(), Outcome.FAIL, max_attempts=1)
     live_queue.make_due(late)
 
-    assert live_queue.sweep().moves == ()
+    assert live_queue.sweep().transitions == ()
     live_queue.run(retry_job(dead, action_id="one"))
     assert told == []

@@ -33,8 +33,6 @@ from tests.support.processes import ProcessGroup
 from tests.support.raw_client import raw_client
 from tests.support.secure_redis import secure_url
 
-pytestmark = pytest.mark.slow
-
 
 @dataclass
 class Upgraded:

@@ -75,16 +75,19 @@ def kill_after_each_step(url: str, processes, expected: list) -> None:
         assert content(url) == expected, f"after step {number}"
 
 
+@pytest.mark.slow
 def test_a_migration_killed_after_any_step_has_the_same_result(expected, redis_url, processes):
     kill_after_each_step(redis_url, processes, expected)
 
 
 @pytest.mark.one_server
+@pytest.mark.slow
 def test_a_killed_migration_has_the_same_result_on_a_cluster(expected, processes, tmp_path):
     with running_cluster(tmp_path, binary=chosen_binary()) as cluster:
         kill_after_each_step(cluster.url, processes, expected)
 
 
+@pytest.mark.slow
 def test_a_migration_that_never_gets_further_than_one_more_call_has_the_same_result(expected, redis_url):
     FIRST.load(redis_url, shift_s=SHIFT_S)
 

@@ -11,6 +11,7 @@ from leaseforge.model.jobs import JobState
 
 NORMAL_WAIT_S = 10
 """A shorter wait needs no explanation. Reports of workers are a few seconds old and could not give one."""
+OUTBOX_LATE_S = 60
 
 
 class WaitCause(StrEnum):
@@ -19,6 +20,7 @@ class WaitCause(StrEnum):
     DAMAGED = "damaged"
     PAUSED = "paused"
     NO_WORKER = "no_worker"
+    OUTBOX = "outbox"
     MAX_RUNNING = "max_running"
     SLOTS_BUSY = "slots_busy"
     RATE_LIMIT = "rate_limit"
@@ -43,6 +45,10 @@ def diagnose(queue: QueueInfo, workers: Sequence[WorkerInfo]) -> Diagnosis | Non
         return Diagnosis(WaitCause.PAUSED, f"Paused by {queue.paused_by}" if queue.paused_by else "Paused")
     if queue.waiting > queue.held_by_pause and not workers:
         return Diagnosis(WaitCause.NO_WORKER, "No worker runs this queue")
+    if (outbox := queue.outbox) and outbox.age_s >= OUTBOX_LATE_S:
+        jobs = "1 job" if outbox.size == 1 else f"{outbox.size:,} jobs"
+        cause = f"{outbox.target} takes none" if workers else "no worker runs this queue"
+        return Diagnosis(WaitCause.OUTBOX, f"The outbox holds {jobs} for other queues: {cause}")
     if (queue.oldest_ready_s or 0) >= NORMAL_WAIT_S:
         return _find_bottleneck(queue, workers)
     return _explain_held_jobs(queue) if queue.held else None

@@ -1,14 +1,18 @@
 """Jobs brought into the states a test needs, the way a worker would."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import count
+from typing import Any
 
-from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
 from leaseforge.core.transitions.worker import Outcome, Settlement, exchange_call
+from leaseforge.features.statistics.history import roll_up_call
 from leaseforge.features.workers.model import WorkerReport, WorkerState
 from leaseforge.features.workers.registration import register_worker
+from leaseforge.features.workers.versions import current_version
 from leaseforge.model.claim import Claim
+from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_control.background.incident_evaluator import IncidentEvaluator
@@ -54,6 +58,19 @@ async def evaluate_incidents(store: Store, *, after_s: float = 0, evaluator: Inc
     )
 
 
+async def expire_jobs(store: Store, raw: Any, queue: str, number: int) -> None:
+    """Lets jobs expire, and adds their statistics to the larger buckets without waiting 10 seconds."""
+    await store.run(
+        enqueue_jobs([new_job("echo", queue=queue, expires_at=datetime(2020, 1, 1, tzinfo=UTC)) for _ in range(number)])
+    )
+    await store.run(exchange_call(queue, run_id=RUN_ID, number=next(NUMBERS), lease_ms=60_000, want=number))
+    buckets = sorted(int(key.rpartition(b":")[2]) for key in raw.keys(queue_key(queue, "stats:10:*")))
+    for bucket in buckets:
+        raw.rename(queue_key(queue, f"stats:10:{bucket}"), queue_key(queue, f"stats:10:{bucket - 5}"))
+    raw.hset(queue_key(queue, "meta"), "rolled", buckets[0] - 5)
+    await store.run(roll_up_call(queue))
+
+
 async def report_worker(store: Store, worker_id: str) -> None:
     """Make a worker known."""
     await store.run(register_worker(worker_report(worker_id)))
@@ -65,7 +82,7 @@ def worker_report(worker_id: str) -> WorkerReport:
         id=worker_id,
         host="here",
         pid=1,
-        version="0.1.0",
+        version=current_version(),
         queues=("default",),
         types=("echo",),
         slots=4,

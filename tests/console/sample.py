@@ -6,6 +6,7 @@ from typing import Any
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.statistics.history import Point, Throughput
 from leaseforge.features.workers.model import ReportedJob, WorkerInfo, WorkerState
+from leaseforge.features.workers.versions import current_version
 from leaseforge.model.jobs import Attempt, ErrorGroup, Job, JobError, JobState, Options
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -35,7 +36,7 @@ def worker(
         "id": "worker-7f9c",
         "host": "node-1",
         "pid": 17,
-        "version": "0.1.0",
+        "version": current_version(),
         "queues": queues,
         "has_all_queues": not queues,
         "types": ("echo",),

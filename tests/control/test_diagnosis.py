@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.queries.queues import QueueLimits
+from leaseforge.core.queries.queues import Outbox, QueueLimits
 from leaseforge_control.diagnosis import diagnose
 from tests.console import sample
 
@@ -21,6 +21,8 @@ from tests.console import sample
         ({"limits": QueueLimits(max_running=2, rate=4)}, {"mail": 2}, "Limit of 2 at a time reached"),
         ({"limits": QueueLimits(max_running=2, rate=4)}, {"mail": 1}, "Rate limit of 4/s reached"),
         ({"limits": QueueLimits(rate=4)}, {"mail": 4}, "All 4 slots are busy"),
+        ({"outbox": Outbox(9, "pdf", 59), "oldest_ready_s": 1}, {}, None),
+        ({"outbox": Outbox(9, "pdf", 60)}, {}, "The outbox holds 9 jobs for other queues: pdf takes none"),
         ({}, {"exports": 4}, "All 4 slots are busy with exports"),
         ({}, {"exports": 3, "mail": 1}, "All 4 slots are busy, 3 with exports"),
         ({}, {}, "Jobs wait although workers report free slots"),

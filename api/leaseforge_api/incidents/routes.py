@@ -47,7 +47,9 @@ async def acknowledge(
 async def mute(
     incident_id: FromPath[str], context: ActionCtx, data: JSONBody[MuteRequest | None] = None
 ) -> IncidentResponse:
-    """Hides the incident from the overview and the bell, for a time or until its count doubles."""
+    """Hides the incident from the overview and the bell, for a time, until its count doubles, or as known."""
+    if data and data.known:
+        return _changed(context, await actions.mark_known(context, incident_id))
     return _changed(context, await actions.mute(context, incident_id, data.seconds if data else None))
 
 

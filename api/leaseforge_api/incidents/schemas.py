@@ -11,9 +11,13 @@ MAX_MUTE_S = 30 * 86_400
 
 
 class MuteRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """Without `seconds`, the mute lasts until the incident's count doubles."""
+    """Without `seconds`, the mute lasts until the incident's count doubles.
+
+    `known` marks expired jobs as intended: the mute has no end, and `seconds` is ignored.
+    """
 
     seconds: Annotated[int, Meta(ge=1, le=MAX_MUTE_S)] | None = None
+    known: bool = False
     reason: Reason | None = None
 
 
@@ -47,6 +51,7 @@ class IncidentResponse(Struct, frozen=True):
     assignee: str | None
     muted_until: Instant | None
     muted_until_count: int | None
+    known_by: str | None
     hidden_fields: HiddenFields | UnsetType = UNSET
 
 
@@ -71,4 +76,5 @@ def incident_response(record: IncidentRecord) -> IncidentResponse:
         assignee=record.assignee,
         muted_until=instant_or_none(record.muted_until),
         muted_until_count=record.muted_until_count,
+        known_by=record.known_by,
     )

@@ -7,9 +7,12 @@ from dataclasses import asdict
 import click
 
 from leaseforge.client.url import find_redis_url
-from leaseforge.model.errors import StoreUnavailable
-from leaseforge.store.async_store import connect
+from leaseforge.features.workers.queries import list_all_workers
+from leaseforge.features.workers.versions import current_version, describe_older, is_older
+from leaseforge.model.errors import StoreError, StoreUnavailable
+from leaseforge.store.async_store import Store, connect
 from leaseforge.store.checks.inspection import inspect_store
+from leaseforge.store.permissions import JOB_KEYS
 from leaseforge.store.retry import advise_on_certificate
 from leaseforge.store.server_check import Finding
 from leaseforge_cli.commands.acl import ROLES
@@ -55,9 +58,24 @@ def check(role: str | None, as_json: bool) -> int:
 async def _inspect(url: str, role: str | None) -> dict[str, list[Finding]]:
     async with connect(url, retry_s=0.0) as store:
         role = role or (store.address.username or "").removeprefix("leaseforge-")
+        needed = ROLES.get(role, ROLES["server"])()
         try:
-            return await inspect_store(store, ROLES.get(role, ROLES["server"])(), every_script=True)
+            found = await inspect_store(store, needed, every_script=True)
         except StoreUnavailable as error:
             usual = "check that Redis runs, and the address, user and password in LEASEFORGE_REDIS_URL"
             fix = advise_on_certificate(error) or usual
             return {str(store.address): [Finding("connection", "error", str(error).removesuffix(f". {fix}"), fix)]}
+        has_errors = any(finding.level == "error" for findings in found.values() for finding in findings)
+        if JOB_KEYS in needed.keys and not has_errors:  # producers may not read workers
+            next(iter(found.values())).extend(await _check_workers(store))
+        return found
+
+
+async def _check_workers(store: Store) -> list[Finding]:
+    try:
+        older = [worker for worker in await store.run(list_all_workers()) if is_older(worker)]
+    except StoreError:  # this check must not change the exit code
+        return []
+    if not older:
+        return []
+    return [Finding("workers", "warning", ". ".join(describe_older(older)), f"upgrade them to {current_version()}")]

@@ -24,6 +24,7 @@ async def mute(context: ActionContext, incident_id: str, seconds: int | None) ->
     """Mutes for `seconds`, or until the count doubles. Raises BadInput if there is no count to double."""
 
     def muted(record: IncidentRecord) -> IncidentRecord:
+        record = replace(record, known_by=None)
         if seconds:
             return replace(record, muted_until=datetime.now(UTC) + timedelta(seconds=seconds), muted_until_count=None)
         if not record.incident.count:
@@ -34,10 +35,25 @@ async def mute(context: ActionContext, incident_id: str, seconds: int | None) ->
     return await _change(context, incident_id, "mute", muted)
 
 
+async def mark_known(context: ActionContext, incident_id: str) -> IncidentRecord:
+    """Mutes without an end. Raises BadInput for a kind of incident that cannot be intended."""
+
+    def known(record: IncidentRecord) -> IncidentRecord:
+        if not record.incident.can_be_known:
+            raise BadInput([FieldProblem("known", "is only for expired jobs: mute this incident for a time")])
+        return replace(record, muted_until=None, muted_until_count=None, known_by=context.identity.username)
+
+    context.note(known=True)
+    return await _change(context, incident_id, "mute", known)
+
+
 async def unmute(context: ActionContext, incident_id: str) -> IncidentRecord:
-    """Ends a mute."""
+    """Ends a mute, or removes the mark "known"."""
     return await _change(
-        context, incident_id, "unmute", lambda record: replace(record, muted_until=None, muted_until_count=None)
+        context,
+        incident_id,
+        "unmute",
+        lambda record: replace(record, muted_until=None, muted_until_count=None, known_by=None),
     )
 
 

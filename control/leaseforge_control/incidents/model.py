@@ -3,14 +3,18 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import lru_cache
+from urllib.parse import urlencode
 
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.leases.stalls import Stalls
 from leaseforge.features.schedules.model import ScheduleInfo
-from leaseforge.features.statistics.history import Point, Rate
+from leaseforge.features.statistics.history import Point, Rate, TypeStatistics
 from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.workers.leases import LostJob
+from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ErrorGroup
+from leaseforge.model.query import JobQuery
 from leaseforge.store.server_report import ServerReport
 from leaseforge_auth.access.permissions import Permission
 
@@ -22,6 +26,15 @@ class Action:
     label: str
     path: str
     permission: Permission
+
+
+@lru_cache(maxsize=1024)  # the rules run for every page
+def search_path(page: str, **terms: str) -> str:
+    """The path of a page with a search for these terms."""
+    try:
+        return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"
+    except BadInput:  # a damaged record must not hide all incidents
+        return page
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +67,11 @@ class Incident:
         return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_")) else ""
 
     @property
+    def can_be_known(self) -> bool:
+        """True if it may be intended, and lasts. A known error is marked in its error group instead."""
+        return self.kind == "jobs_expired"
+
+    @property
     def key(self) -> str:
         """Identifies the problem for as long as it lasts, such as `no_worker:mail`."""
         return ":".join(part for part in (self.kind, self.queue, self.subject) if part)
@@ -64,6 +82,7 @@ class IncidentRecord:
     """A stored incident. A problem that returns after it closed gets a new `id`.
 
     `incident` is the last result of its rule. `cleared_at` is set while the cause is gone.
+    `known_by` is the user who marked it as known, which is a mute without an end.
     """
 
     id: str
@@ -75,11 +94,12 @@ class IncidentRecord:
     assignee: str | None = None
     muted_until: datetime | None = None
     muted_until_count: int | None = None
+    known_by: str | None = None
 
     @property
     def is_muted(self) -> bool:
         """Whether the incident is hidden from the overview and the bell."""
-        return bool(self.muted_until or self.muted_until_count)
+        return bool(self.muted_until or self.muted_until_count or self.known_by)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +114,14 @@ class FailoverLoss:
     checked_until: datetime
     has_lost_writes: bool
     missing_jobs: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Expired:
+    """The number of a queue's jobs that expired in the last hour. `types` is empty if they were too few to matter."""
+
+    count: int
+    types: Sequence[TypeStatistics] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,3 +143,5 @@ class Signals:
     failovers: Sequence[Incident] = ()
     journal: JournalLag = field(default_factory=JournalLag)
     journal_error: str = ""
+    expired: Mapping[str, Expired] = field(default_factory=dict)
+    older_workers_since: datetime | None = None

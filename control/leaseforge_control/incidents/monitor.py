@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 
 from leaseforge.core.queries.error_groups import read_largest_groups
 from leaseforge.core.queries.queues import list_queue_names, read_each
@@ -23,9 +24,11 @@ from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.store.async_store import Store
 from leaseforge.store.call import Pipeline, Plan
 from leaseforge_control.incidents import rules
+from leaseforge_control.incidents.expiry import count_expired
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import Incident, Signals
+from leaseforge_control.incidents.reminders import find_older_since
 from leaseforge_control.incidents.store import find_stored
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -48,6 +51,7 @@ class IncidentMonitor:
         self._journal_error = journal_error
         self._lock = asyncio.Lock()
         self._signals = Signals()
+        self._older_since: datetime | None = None
         self._read_at = self._expired_at = -math.inf
 
     def expire(self) -> None:
@@ -72,14 +76,17 @@ class IncidentMonitor:
             self._read_at = started_at  # waiting callers must not repeat a failed read
 
     async def check(self, snapshot: Snapshot) -> Snapshot:
-        """Returns the snapshot with its incidents and new failures."""
+        """Returns the snapshot with its incidents, new failures and expired jobs."""
         if self._has_expired():
             async with self._lock:
                 if self._has_expired():
                     await self._read(snapshot)
-        signals = replace(self._signals, journal_error=self._journal_error())
+        self._older_since = find_older_since(snapshot, self._older_since)
+        signals = replace(self._signals, journal_error=self._journal_error(), older_workers_since=self._older_since)
         new_failures = sum(group.size for group in signals.error_groups if group.is_new)
-        return replace(snapshot, incidents=rules.find_incidents(snapshot, signals), new_failures=new_failures)
+        incidents = rules.find_incidents(snapshot, signals)
+        expired = {queue: each.count for queue, each in signals.expired.items()}
+        return replace(snapshot, incidents=incidents, new_failures=new_failures, expired=expired)
 
     async def _find_failovers(self, signals: Signals, snapshot: Snapshot) -> list[Incident]:
         """Prefers the stored incident, so that all servers show the same time and loss, also after a restart."""
@@ -117,6 +124,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
         stalls=await store.run(find_stalls(snapshot.queues, snapshot.now)),
         throughput=(await store.run(get_throughput(seconds=rules.LEASE_WINDOW_S))).points,
         deploys=await store.run(list_deploys()),
+        expired=await store.run(count_expired(snapshot.queues)),
         servers=await store.servers(),
         journal=await store.run(read_journal_lag()),
     )

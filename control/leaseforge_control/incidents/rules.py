@@ -4,20 +4,20 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import lru_cache, partial
-from urllib.parse import quote, urlencode
+from functools import partial
+from urllib.parse import quote
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
-from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ENDED, ErrorGroup, JobState
-from leaseforge.model.query import JobQuery
 from leaseforge.store.server_check import CLOCK_SKEW_MS
 from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.diagnosis import diagnose
+from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.families import find_top
-from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals
+from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals, search_path
+from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -48,8 +48,11 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         *_check_crashes(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
+        *check_expiry(signals),
         *check_stalls(signals.stalls),
         *_check_schedules(snapshot, signals),
+        *(incident for queue in snapshot.queues for incident in check_paused_keys(queue, snapshot.now)),
+        *check_older_workers(snapshot, signals.older_workers_since),
     ]
     found += _check_interruptions(snapshot, signals, crashes=[each for each in found if each.kind == "job_crashes"])
     if signals.servers and all(report.has_too_few_replicas for report in signals.servers):
@@ -57,11 +60,11 @@ def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]
         found = [incident for incident in found if incident.kind not in ("worker_lost", "no_worker")]
     # An unknown or crashing type can have both dead and waiting jobs.
     by_key = {incident.key: incident for incident in found}
-    return tuple(sorted(by_key.values(), key=_rank))
+    return tuple(sorted(by_key.values(), key=rank))
 
 
-def _rank(incident: Incident) -> int:
-    """Warnings about the setup last for long, so they come after warnings about jobs."""
+def rank(incident: Incident) -> int:
+    """Sorts the most severe first. Warnings about the setup last for long, so they come after warnings about jobs."""
     if incident.is_critical:
         return 0
     return 2 if incident.action == SEE_SYSTEM else 1
@@ -181,7 +184,7 @@ def _failed_jobs(groups: Sequence[ErrorGroup]) -> Incident:
     """Describes error groups of one job type. The first is the largest."""
     largest, count = groups[0], sum(group.size for group in groups)
     errors = "New error" if len(groups) == 1 else f"{len(groups)} new errors"
-    path = _search_path("/failed", queue=largest.queue, type=largest.type)
+    path = search_path("/failed", queue=largest.queue, type=largest.type)
     return Incident(
         "type_failing",
         f"{largest.type or 'A job'} failed",
@@ -261,7 +264,7 @@ def _check_crashes(signals: Signals) -> Iterator[Incident]:
 
 
 def _crashing_jobs(group: ErrorGroup) -> Incident:
-    path = _search_path("/jobs", queue=group.queue, state=JobState.DEAD, group=group.key)
+    path = search_path("/jobs", queue=group.queue, state=JobState.DEAD, group=group.key)
     return replace(
         _failed_jobs([group]),
         kind="job_crashes",
@@ -284,7 +287,7 @@ def _unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident
         "unknown_type",
         f"Unknown job type {job_type}",
         f"Deploy this task to the workers of {queue}, or check its name.",
-        Action("See jobs", _search_path("/jobs", queue=queue, type=job_type, state=state), Permission.JOBS_READ),
+        Action("See jobs", search_path("/jobs", queue=queue, type=job_type, state=state), Permission.JOBS_READ),
         is_critical=True,
         queue=queue,
         subject=job_type,
@@ -294,7 +297,7 @@ def _unknown_type(queue: str, job_type: str, count: int, state: str) -> Incident
 
 
 def _check_queue(queue: QueueInfo, snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
-    name, count, wait_s = queue.name, queue.counts.get(JobState.READY, 0), queue.oldest_ready_s or 0
+    name, count, wait_s = queue.name, queue.waiting, queue.oldest_ready_s or 0
     open_queue = Action("Open queue", f"/queues/{name}", Permission.QUEUES_READ)
     since = snapshot.now - timedelta(seconds=wait_s)
     backlog = partial(Incident, queue=name, count=count, unit=_jobs(count, "waiting"), since=since)
@@ -392,14 +395,6 @@ def _check_schedules(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]
                 subject=schedule.name,
                 since=schedule.next_run_at,
             )
-
-
-@lru_cache(maxsize=1024)  # the rules run for every page
-def _search_path(page: str, **terms: str) -> str:
-    try:
-        return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"
-    except BadInput:  # a damaged record must not hide all incidents
-        return page
 
 
 def _hourly(groups: Sequence[ErrorGroup]) -> tuple[int, ...]:

@@ -1,6 +1,7 @@
 """The incidents for work that neither ends nor fails. Each names the blocking job and links to it."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from leaseforge.features.leases.running import STUCK_S
 from leaseforge.features.leases.stalls import BlockedSchedule, StalledBatch, Stalls, StuckJobs
@@ -17,10 +18,18 @@ _DOING = {
 
 
 def check_stalls(stalls: Stalls) -> Iterator[Incident]:
-    """Yields one incident for each stuck job type, blocked schedule and stalled batch."""
-    yield from map(_stuck_jobs, stalls.jobs)
-    yield from map(_blocked_schedule, stalls.schedules)
-    yield from map(_stalled_batch, stalls.batches)
+    """Yields one incident for each stuck job type, blocked schedule and stalled batch.
+
+    A stuck job has one incident, which also names the schedule or the batch that it blocks.
+    """
+    blocked = [(each.job, _blocked_schedule(each)) for each in stalls.schedules]
+    blocked += [(each.member, _stalled_batch(each)) for each in stalls.batches]
+    for stuck in stalls.jobs:
+        incident = _stuck_jobs(stuck)
+        effects = [f"{effect.title}." for job, effect in blocked if job.id == stuck.oldest.id]
+        yield replace(incident, cause=" ".join([incident.cause, *effects]))
+    stuck_ids = {stuck.oldest.id for stuck in stalls.jobs}
+    yield from (incident for job, incident in blocked if job.id not in stuck_ids)
 
 
 def _stuck_jobs(stuck: StuckJobs) -> Incident:

@@ -14,6 +14,8 @@ from leaseforge_control.incidents.model import Incident, IncidentRecord
 from leaseforge_control.records import decode_record
 
 CLOSE_AFTER = timedelta(minutes=5)
+CLOSE_KNOWN_AFTER = timedelta(days=40)
+"""Longer than a month, so that the mark also lasts for a monthly job."""
 MAX_OPEN = 500
 MAX_CLOSED = 1000
 """As in save_incident.lua."""
@@ -89,7 +91,7 @@ def _advance(record: IncidentRecord, incident: Incident | None, now: datetime) -
     if record.cleared_at is None:
         return replace(record, cleared_at=now)
     # A mute keeps the incident open, so that a cause that comes and goes sends no alerts.
-    if now - record.cleared_at >= CLOSE_AFTER and not record.muted_until:
+    if now - record.cleared_at >= (CLOSE_KNOWN_AFTER if record.known_by else CLOSE_AFTER) and not record.muted_until:
         return replace(record, closed_at=now, muted_until_count=None)
     return record
 

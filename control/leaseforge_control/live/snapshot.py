@@ -22,8 +22,9 @@ class Snapshot:
     """Queues sorted by name, workers by host, and the number of open bulk operations.
 
     `now` is the clock of Redis if known, so that ages do not depend on this machine's clock. `serving` maps
-    each queue to the workers that claim from it. `IncidentMonitor` adds `incidents` and `new_failures`, the number of
-    dead jobs with a new error. `incident_records` has the stored open incidents by key.
+    each queue to the workers that claim from it. `incident_records` has the stored open incidents by key.
+    `IncidentMonitor` adds `incidents`, the number of dead jobs with a new error (`new_failures`), and the number of
+    each queue's jobs that `expired` in the last hour.
     """
 
     now: datetime
@@ -33,6 +34,7 @@ class Snapshot:
     serving: Mapping[str, tuple[WorkerInfo, ...]] = field(default_factory=dict)
     incidents: tuple[Incident, ...] = ()
     new_failures: int = 0
+    expired: Mapping[str, int] = field(default_factory=dict)
     incident_records: Mapping[str, IncidentRecord] = field(default_factory=dict)
 
     @classmethod
@@ -55,6 +57,16 @@ class Snapshot:
         """The incidents that need attention."""
         muted = {key for key, record in self.incident_records.items() if record.is_muted}
         return [incident for incident in self.incidents if incident.key not in muted]
+
+    @property
+    def waiting(self) -> int:
+        """Number of the jobs of all queues that are due and have not started."""
+        return sum(queue.waiting for queue in self.queues)
+
+    @property
+    def delayed(self) -> int:
+        """Number of the jobs of all queues that are not due yet."""
+        return sum(queue.delayed for queue in self.queues)
 
     def total(self, state: JobState, queue: str = "") -> int:
         """Number of jobs in this state, in one queue or in all."""

@@ -7,14 +7,17 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from msgspec.structs import replace
 
 from leaseforge.client.url import DEV_REDIS_FOLDER
 from leaseforge.features.embedded.server import EmbeddedServer
+from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.errors import StoreUnsuitable
 from leaseforge.store.async_store import connect
 from leaseforge.store.checks.inspection import check_at_start
 from leaseforge_cli.commands.acl import ROLES, user_rules
 from leaseforge_cli.commands.check import check
+from tests.api.support import worker_report
 from tests.support import free_port
 from tests.support.raw_client import raw_client
 
@@ -107,3 +110,14 @@ async def test_outdated_rules_stop_the_start(redis_url: str, admin: Any) -> None
     async with connect(as_user(redis_url, "worker")) as store:
         with pytest.raises(StoreUnsuitable, match=r"lacks \+xadd: apply the output of `leaseforge acl`"):
             await check_at_start(store, ROLES["worker"]())
+
+
+def test_older_workers_are_a_warning_that_keeps_the_exit_code(redis_url, sync_store):
+    sync_store.run(register_worker(worker_report("new")))
+    assert "older Leaseforge" not in run(redis_url).stdout
+    sync_store.run(register_worker(replace(worker_report("old"), version="1.0.0rc1")))
+
+    result = run(redis_url)
+
+    assert result.return_value == 0
+    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 ignores steps, expiry, paused keys" in result.stdout

@@ -143,3 +143,20 @@ async def test_batch_whose_members_are_not_due_is_not_stalled(store):
     await store.run(create_batch([new_job("echo", delay_ms=DAY_S * 1000)], new_job("report")))
 
     assert await find(store, after_s=7200) == []
+
+
+async def test_hung_job_has_one_incident_that_names_what_it_blocks(store, redis_client):
+    await store.run(save_schedule("sync", new_job("echo"), Schedule(every=1)))
+    now_ms = redis_client.time()[0] * 1000
+    for run in range(4):
+        info = await store.run(get_schedule("sync"))
+        await store.run(record_run(info, NewRun(run_id(info, str(run)), now_ms + run, now_ms + 60_000)))
+    await claim_next(store, "default")
+    await store.run(create_batch([new_job("echo", queue="mail")], new_job("report")))
+    await claim_next(store, "mail")
+
+    found = {incident.key: incident.cause for incident in await find(store, after_s=3601)}
+
+    assert found.keys() == {"job_stuck:default:echo", "job_stuck:mail:echo"}
+    assert found["job_stuck:default:echo"].endswith(" Schedule sync skips its runs.")
+    assert found["job_stuck:mail:echo"].endswith(" The batch of report does not advance.")

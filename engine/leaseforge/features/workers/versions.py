@@ -1,0 +1,58 @@
+"""Finds workers that run an older Leaseforge than this process, and says what they ignore."""
+
+import re
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from importlib.metadata import version
+
+from leaseforge.features.workers.model import WorkerInfo, WorkerState
+
+_FEATURES = {
+    "1.0.0rc2": ("steps", "expiry", "paused keys", "rates per key"),
+    "1.0.0rc3": ("tasks in classes", "named signals"),
+}
+"""The features that workers before each release ignore without an error."""
+_VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:(a|b|rc)(\d{1,9}))?")
+_STAGES = ("a", "b", "rc", None)
+
+
+@cache
+def current_version() -> str:
+    """The version of Leaseforge in this process."""
+    return version("leaseforge")
+
+
+def is_older(worker: WorkerInfo) -> bool:
+    """Returns whether a live worker runs an earlier release. False if its version cannot be read."""
+    return worker.state is not WorkerState.LOST and _is_before(worker.version, current_version())
+
+
+def describe_older(workers: Sequence[WorkerInfo]) -> tuple[str, str]:
+    """Returns two sentences about older workers, without full stops: their number, and what the oldest ignores."""
+    oldest = min((worker.version for worker in workers), key=_parse)
+    ignored = [
+        feature
+        for release, features in _FEATURES.items()
+        if _is_before(oldest, release) and not _is_before(current_version(), release)
+        for feature in features
+    ]
+    count = "1 worker runs" if len(workers) == 1 else f"{len(workers):,} workers run"
+    effect = f"ignores {_join(ignored)}" if ignored else "lacks later fixes"
+    return f"{count} an older Leaseforge", f"Version {oldest} {effect}"
+
+
+def _is_before(first: str, second: str) -> bool:
+    return () < _parse(first) < _parse(second)
+
+
+@lru_cache(maxsize=64)
+def _parse(text: str) -> tuple[int, ...]:
+    """Orders versions like pip does, but ignores endings such as `.dev1`. Empty for other text."""
+    if not (match := _VERSION.match(text)):
+        return ()
+    return int(match[1]), int(match[2]), int(match[3]), _STAGES.index(match[4]), int(match[5] or 0)
+
+
+def _join(words: Sequence[str]) -> str:
+    *others, last = words
+    return f"{', '.join(others)} and {last}" if others else last

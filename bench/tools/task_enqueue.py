@@ -1,21 +1,34 @@
-"""Compares `task.enqueue` with `Client.enqueue` of the same JSON: `python -m bench.tools.task_enqueue`."""
+"""Compares `task.enqueue` with `Client.enqueue`, and `delay` with `task.enqueue`."""
 
 import statistics
 import time
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import click
 
 from bench.harness.server import QUEUE, bench_server
 from bench.workloads.filling import check_enqueued
 from leaseforge import Client, configure, task
+from leaseforge.celery import Celery
 
-GOAL = 1.1
+GOALS = {
+    ("invite.enqueue", "client.enqueue"): 1.1,
+    ("invite.delay", "invite.enqueue"): 1.15,
+    ("bound.delay", "invite.enqueue"): 1.15,
+}
+"""The highest ratio of the first case to the second."""
+
+app = Celery(config_source=SimpleNamespace(CELERY_TASK_DEFAULT_QUEUE=QUEUE), namespace="CELERY")
 
 
 @task(queue=QUEUE)
 def invite(address: str, team: int, note: str = "") -> None:
     """No worker runs it."""
+
+
+def bound(self: object, address: str, team: int, note: str = "") -> None:
+    """A task with `bind=True` also stores how its arguments were passed."""
 
 
 def _time_us(enqueue: Callable[[], object], jobs: int) -> float:
@@ -29,24 +42,28 @@ def _time_us(enqueue: Callable[[], object], jobs: int) -> float:
 @click.option("--jobs", type=click.IntRange(1), default=100, show_default=True, help="Jobs of each kind in a round.")
 @click.option("--rounds", type=click.IntRange(2), default=200, show_default=True)
 def main(jobs: int, rounds: int) -> None:
-    """Enqueue both ways in short, alternating rounds, so that other load affects both alike."""
+    """Enqueue in each way in short, alternating rounds, so that other load affects all alike."""
     with bench_server() as bench, Client(bench.url) as client:
         configure(url=bench.url)
+        plain_task, bound_task = app.task(invite.function), app.task(bound, bind=True)
         cases: dict[str, Callable[[], object]] = {
             "client.enqueue": lambda: client.enqueue("invite", {"address": "ada@example.com", "team": 7}, queue=QUEUE),
             "invite.enqueue": lambda: invite.enqueue("ada@example.com", team=7),
+            "invite.delay": lambda: plain_task.delay("ada@example.com", team=7),
+            "bound.delay": lambda: bound_task.delay("ada@example.com", team=7),
         }
         times: dict[str, list[float]] = {name: [] for name in cases}
         for number in range(rounds):
             for name in sorted(cases, reverse=number % 2 == 1):
                 times[name].append(_time_us(cases[name], jobs))
-        check_enqueued(bench, 2 * jobs * rounds)
+        check_enqueued(bench, len(cases) * jobs * rounds)
         configure()
     for name, values in times.items():
         print(f"{name}: {statistics.median(values):.0f} us a job")
-    low, ratio, high = statistics.quantiles(ours / baseline for baseline, ours in zip(*times.values(), strict=True))
-    verdict = "holds" if ratio <= GOAL else "MISSED"
-    print(f"ratio: {ratio:.3f} (quartiles {low:.3f} and {high:.3f}); goal <= {GOAL} {verdict}")
+    for (name, baseline), goal in GOALS.items():
+        low, ratio, high = statistics.quantiles(a / b for a, b in zip(times[name], times[baseline], strict=True))
+        verdict = "holds" if ratio <= goal else "MISSED"
+        print(f"{name} / {baseline}: {ratio:.3f} (quartiles {low:.3f} and {high:.3f}); goal <= {goal} {verdict}")
 
 
 if __name__ == "__main__":

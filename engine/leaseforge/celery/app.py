@@ -16,7 +16,8 @@ import leaseforge
 from leaseforge import NewJob, Schedule, TaskSource
 from leaseforge.celery import current
 from leaseforge.celery.canvas import Signature
-from leaseforge.celery.options import OWN_TASK_OPTIONS, job_options
+from leaseforge.celery.execution import log
+from leaseforge.celery.options import OWN_TASK_OPTIONS, STORED_OPTIONS, job_options
 from leaseforge.celery.result import AsyncResult
 from leaseforge.celery.schedules import to_schedule
 from leaseforge.celery.serialization import add_meta
@@ -198,7 +199,7 @@ class Celery(TaskSource):
             raise refusal(f"positional arguments for the unknown task {name}", "import the task, or pass kwargs")
         self.conf.check()
         given = {option: value for option, value in options.items() if value is not None}
-        meta = {option: given.pop(option) for option in ("headers", "ignore_result") if option in given}
+        meta = {option: given.pop(option) for option in STORED_OPTIONS if option in given}
         route = find_route(read_routers(self.conf.task_routes), name, args, kwargs, options)
         translated = job_options(self.conf, {"queue": self.conf.task_default_queue, **route, **given})
         return leaseforge.named_job(name, add_meta(dict(kwargs or {}), **meta), **translated)
@@ -227,6 +228,8 @@ class Celery(TaskSource):
         ):
             import_module("django").setup()
         self.conf.check()
+        if self.conf.task_always_eager:
+            log.warning("a worker ignores task_always_eager")
         listed = [[names] if isinstance(names, str) else names for names in (self.conf.imports, self.conf.include)]
         modules = [import_module(name) for names in listed for name in names]
         modules += [module for discover in self._discoveries for module in discover()]

@@ -8,7 +8,7 @@ import leaseforge
 from leaseforge.celery import states
 from leaseforge.celery.exceptions import EncodeError
 from leaseforge.celery.execution import EagerCall, eager_call, run_job
-from leaseforge.celery.options import job_options, task_options
+from leaseforge.celery.options import STORED_OPTIONS, job_options, task_options
 from leaseforge.celery.result import AsyncResult, EagerResult, eager_client, is_eager
 from leaseforge.celery.serialization import META, PLAIN_TYPES, Parameters, add_meta
 from leaseforge.celery.settings import find_route, read_routers
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from leaseforge.celery.task import Task
 
 _OwnTask = leaseforge.FunctionTask[..., Any]
-_STORED_OPTIONS = ("headers", "ignore_result")
 
 
 class Caller:
@@ -63,6 +62,17 @@ class Caller:
         except leaseforge.BadInput as error:
             raise _as_type_error(error) from None
 
+    def create_retry(
+        self, args: Sequence[Any] | None, kwargs: Mapping[str, Any] | None, options: dict[str, Any]
+    ) -> leaseforge.NewJob:
+        """Returns the job that continues the running call with other arguments or options."""
+        request = self._task.request
+        new_args, new_kwargs = request.args if args is None else args, request.kwargs if kwargs is None else kwargs
+        route = request.delivery_info or {}
+        kept = {"queue": route.get("routing_key"), "priority": route.get("priority"), "headers": request.headers}
+        meta = {"id": request.get("first_job_id"), "retries": request.retries + 1}
+        return self.create_job(new_args, new_kwargs, {**kept, **options, META: meta})
+
     def apply(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: dict[str, Any]) -> EagerResult:
         """See `Task.apply`. The task gets the objects themselves, so the job needs only placeholders."""
         throw, task_id = options.pop("throw", None), options.pop("task_id", None)
@@ -97,7 +107,7 @@ class Caller:
         own_task = self.own_task
         if options or self._routers or task.expires:
             options = {"expires": task.expires, **{name: each for name, each in options.items() if each is not None}}
-            meta |= {name: options.pop(name) for name in _STORED_OPTIONS if name in options}
+            meta |= {name: options.pop(name) for name in STORED_OPTIONS if name in options} | options.pop(META, {})
             route = find_route(self._routers, task.name, args, kwargs, options, task=task)
             route = {name: value for name, value in route.items() if getattr(task, name, None) is None}
             own_task = own_task.using(**job_options(self._conf, route | options))

@@ -22,6 +22,11 @@ def get_app() -> "Celery":
     return app or resolve_name("leaseforge.celery:Celery")()
 
 
+def find_task(name: str) -> "Task":
+    """Returns a task of the current application. Raises KeyError."""
+    return get_app().tasks[name]
+
+
 class Proxy(TaskSource):
     """Stands for an object that is looked up at each use. A task may be defined before its application is set up."""
 

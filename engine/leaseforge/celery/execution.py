@@ -15,14 +15,15 @@ import leaseforge
 from leaseforge.celery import states
 from leaseforge.celery.exceptions import EncodeError, Ignore, Reject, Retry, SoftTimeLimitExceeded
 from leaseforge.celery.request import ExceptionInfo, describe_job
-from leaseforge.celery.serialization import Parameters, pack_result, take_meta
+from leaseforge.celery.serialization import Parameters, add_meta, pack_result, take_meta
 
 if TYPE_CHECKING:
     from leaseforge.celery.task import Task
 
-STATE_LINE = "state: "
+_STATE_LINE = "state: "
 """Starts the lines of a job's log that `update_state` writes."""
-_MAX_STATE_BYTES = 1000
+_MAX_META_BYTES = 900
+"""A line of the log has room for 1 KiB."""
 _MAX_RESULT_BYTES = 256 * 1024
 
 log = logging.getLogger("leaseforge.celery")
@@ -46,6 +47,9 @@ class Attempt:
     """What a task has asked for in its running attempt."""
 
     retry: Retry | None = None
+    next_job: leaseforge.NewJob | None = None
+    """For a retry with other arguments or options."""
+    max_retries: int | None = None
     state: tuple[str, Any] | None = None
 
 
@@ -58,13 +62,16 @@ def run_job(task: "Task", parameters: Parameters) -> Any:
     arguments = msgspec.json.decode(ctx.payload or b"null") or {}
     meta = take_meta(arguments)
     args, kwargs = parameters.split(arguments, meta.get("args"))
+    first_id = meta.get("id", ctx.job_id)
     call = eager_call.get()
-    if call is None or call.id != ctx.job_id:
-        call = EagerCall(ctx.job_id, propagates=False)
+    if call is None or call.id != first_id:
+        call = EagerCall(first_id, propagates=False)
     headers = meta.get("headers")
     fields = {**(headers or {}), **describe_job(ctx), "args": args, "kwargs": kwargs, "headers": headers}
     fields["ignore_result"] = meta.get("ignore_result", task.ignore_result)
-    fields |= {**call.request, "retries": fields["retries"] + call.request.get("retries", 0)}
+    earlier = {"id": first_id, "retries": meta.get("retries", 0)} if "id" in meta else call.request
+    fields |= {**earlier, "retries": fields["retries"] + earlier.get("retries", 0)}
+    fields["first_job_id"] = first_id
     task.push_request(**fields, attempt=Attempt())
     try:
         return _run_with_hooks(task, call, ctx)
@@ -74,7 +81,8 @@ def run_job(task: "Task", parameters: Parameters) -> Any:
 
 def _run_with_hooks(task: "Task", call: EagerCall, ctx: leaseforge.Context) -> Any:
     request = task.request
-    job = (ctx.job_id, request.args, request.kwargs)
+    attempt: Attempt = request.get("attempt")
+    job = (request.get("id"), request.args, request.kwargs)
     try:
         task.before_start(*job)
         value = _call(task)
@@ -82,7 +90,7 @@ def _run_with_hooks(task: "Task", call: EagerCall, ctx: leaseforge.Context) -> A
             return None
         stored = None if request.ignore_result else _store_result(task, value, is_eager=ctx.is_eager)
     except Ignore:
-        state, value = call.outcome = request.get("attempt").state or (states.IGNORED, None)
+        state, value = call.outcome = attempt.state or (states.IGNORED, None)
         return pack_result(repr(value) if isinstance(value, BaseException) else value, state=state)
     except Reject as error:
         call.outcome = states.REJECTED, error
@@ -96,7 +104,9 @@ def _run_with_hooks(task: "Task", call: EagerCall, ctx: leaseforge.Context) -> A
         if isinstance(error, leaseforge.Retry):
             with _logging_errors(task):
                 task.on_retry(getattr(error, "exc", None), *job, ExceptionInfo(error))
-            raise
+            if attempt.next_job is None:
+                raise
+            return pack_result(None, next=ctx.enqueue(attempt.next_job).id)
         with _logging_errors(task):
             task.on_failure(error, *job, ExceptionInfo(error))
         with _logging_errors(task):
@@ -151,6 +161,8 @@ def with_autoretry(task: "Task") -> Callable[..., Any]:
     """Returns the task's `run`, which calls `retry` for the exceptions in `autoretry_for`."""
     run = task.run
     listed = tuple(task.autoretry_for)
+    if Exception in listed:  # Celery's own is an Exception
+        listed += (SoftTimeLimitExceeded,)
     excluded: tuple[type[BaseException], ...] = (Ignore, leaseforge.Retry, *task.dont_autoretry_for)
 
     @wraps(run)
@@ -160,7 +172,9 @@ def with_autoretry(task: "Task") -> Callable[..., Any]:
         except excluded:
             raise
         except listed as error:
-            options = dict(task.retry_kwargs)
+            options, attempt = dict(task.retry_kwargs), task.request.get("attempt")
+            if attempt and attempt.max_retries is not None:  # the task's own call of `retry` may have given up
+                options["max_retries"] = attempt.max_retries
             if task.retry_backoff:
                 longest = min(int(max(task.retry_backoff, 1)) << task.request.retries, int(task.retry_backoff_max))
                 options["countdown"] = random.randint(0, longest) if task.retry_jitter else longest
@@ -172,10 +186,24 @@ def with_autoretry(task: "Task") -> Callable[..., Any]:
 def report_state(ctx: leaseforge.Context, state: str, meta: object) -> None:
     """Writes a state to the job's log, and shows `current` of `total` as progress. Raises EncodeError."""
     value = repr(meta) if isinstance(meta, BaseException) else meta
-    line = msgspec.json.encode(pack_result(value, state=state))
-    if len(line) > _MAX_STATE_BYTES:
-        raise EncodeError(f"update_state takes at most {_MAX_STATE_BYTES:,} bytes of JSON: store the rest elsewhere")
-    ctx.log(STATE_LINE + line.decode())
+    text = msgspec.json.encode(add_meta({"value": value}))
+    if len(text) > _MAX_META_BYTES:
+        log.warning("results do not show the meta of the state %s: it has more than %s bytes", state, _MAX_META_BYTES)
+        text = b"{}"
+    ctx.log(f"{_STATE_LINE}{state} {text.decode()}")
     match meta:
         case {"current": int(current) | float(current), "total": int(total) | float(total)} if 0 <= current <= total:
             ctx.progress(100 * current / total if total else 0, state)
+
+
+def read_state(line: str) -> tuple[str, Any] | None:
+    """Returns the state and the meta of a line from `report_state`, or None for another line."""
+    if not line.startswith(_STATE_LINE):
+        return None
+    state, _, text = line.removeprefix(_STATE_LINE).partition(" {")
+    try:
+        fields = msgspec.json.decode("{" + text)
+    except msgspec.DecodeError:  # the log has masked a secret
+        return state, None
+    take_meta(fields)
+    return state, fields.get("value")

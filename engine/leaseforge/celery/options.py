@@ -22,6 +22,8 @@ BROKER_OPTIONS = frozenset(
     | {"argsrepr", "kwargsrepr", "confirm_timeout", "timeout"}
 )
 """They concern only how Celery sends a message. So does its `timeout`."""
+STORED_OPTIONS = ("headers", "ignore_result")
+"""They go into the payload's field `$meta`."""
 _TRANSLATED = frozenset(
     {"countdown", "eta", "expires", "task_id", "time_limit", "soft_time_limit", "queue", "priority"}
 )

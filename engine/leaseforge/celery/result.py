@@ -15,7 +15,7 @@ import msgspec
 import leaseforge
 from leaseforge import Job, JobRef, JobState
 from leaseforge.celery import current, exceptions, states
-from leaseforge.celery.execution import STATE_LINE
+from leaseforge.celery.execution import read_state
 from leaseforge.celery.serialization import unpack_result
 from leaseforge.celery.settings import Settings
 from leaseforge.celery.unsupported import refusal
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from leaseforge.celery.app import Celery
 
 _POLL_S = 0.5
+_ENDED = (JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED)
 
 
 def is_eager(conf: Settings) -> bool:
@@ -57,6 +58,7 @@ class AsyncResult:
         self.ignored = bool(ignored)
         self._ref: JobRef | str = job or self.id
         self._ended: Job | None = None
+        self._is_retry = False
 
     @property
     def state(self) -> str:
@@ -139,21 +141,30 @@ class AsyncResult:
         while self._ended is None:
             left = None if deadline is None else max(deadline - time.monotonic(), 0)
             try:
-                self._ended = self._client().wait(self._ref, timeout=left)
+                self._note(self._client().wait(self._ref, timeout=left))
             except TimeoutError as error:
                 raise exceptions.TimeoutError(str(error)) from None
             except leaseforge.JobNotFound as error:  # another program may be about to enqueue it
-                if not left:
+                if left == 0 or is_eager(self.app.conf):
                     raise exceptions.TimeoutError(str(error)) from None
-                time.sleep(min(interval, left))
+                time.sleep(min(interval, left or interval))
 
     def _read_job(self) -> Job | None:
-        if self._ended is None:
-            with suppress(leaseforge.JobNotFound, leaseforge.BadInput):
+        with suppress(leaseforge.JobNotFound, leaseforge.BadInput):
+            while self._ended is None:
                 job = self._client().job(self._ref)
-                self._ended = job if job.state in (JobState.COMPLETED, JobState.DEAD, JobState.CANCELLED) else None
-                return job
+                if job.state not in _ENDED:
+                    return job
+                self._note(job)
         return self._ended
+
+    def _note(self, ended: Job) -> None:
+        """A retry with other arguments continues in another job."""
+        _, meta = unpack_result(_decode(ended.result))
+        if "next" in meta:
+            self._ref, self._is_retry = meta["next"], True
+        else:
+            self._ended = ended
 
     def _read(self) -> tuple[str, Any]:
         job = self._read_job()
@@ -168,13 +179,14 @@ class AsyncResult:
             return states.FAILURE, _restore_exception(job)
         if job.state is JobState.RUNNING and (reported := self._read_running(job)):
             return reported
-        return (states.RETRY, _restore_exception(job)) if job.failures else (states.PENDING, None)
+        if job.failures:
+            return states.RETRY, _restore_exception(job)
+        return states.RETRY if self._is_retry else states.PENDING, None
 
     def _read_running(self, job: Job) -> tuple[str, Any] | None:
         for line in reversed(self._client().job_log(self._ref)):
-            if job.lease and line.fence == job.lease.fence and line.text.startswith(STATE_LINE):
-                value, meta = unpack_result(_decode(line.text.removeprefix(STATE_LINE).encode()))
-                return meta.get("state", states.STARTED), value
+            if job.lease and line.fence == job.lease.fence and (reported := read_state(line.text)):
+                return reported
         is_tracked = getattr(self.app.tasks.get(job.type), "track_started", None) or self.app.conf.task_track_started
         return (states.STARTED, {"hostname": job.worker}) if is_tracked else None
 
@@ -199,7 +211,8 @@ class EagerResult(AsyncResult):
 
     def __init__(self, id: str, *, app: "Celery", job: JobRef, outcome: tuple[str, Any] | None) -> None:
         super().__init__(id, app=app, job=job)
-        self._ended, self._outcome = eager_client().job(job), outcome
+        self._outcome = outcome
+        self._read_job()  # now, because only the newest jobs are kept
 
     def forget(self) -> None:
         """Does nothing."""

@@ -75,6 +75,9 @@ class Task:
     def __repr__(self) -> str:
         return f"<@task: {self.name}>"
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return current.find_task, (self.name,)
+
     def bind(self, app: "Celery") -> None:
         """Joins an application. `Celery.register_task` calls it."""
         if inspect.iscoroutinefunction(self.run):
@@ -175,30 +178,28 @@ class Task:
         max_retries: int | None = None,
         **options: Any,
     ) -> Retry:
-        """Raises Retry, so that the job runs again. After `max_retries`, raises `exc` or MaxRetriesExceededError."""
+        """Raises Retry, so that the job runs again. After `max_retries`, raises `exc` or MaxRetriesExceededError.
+
+        With other arguments or options, a follow-up job takes over. `AsyncResult` follows it.
+        """
         request = self.request
         if request.called_directly:
             raise exc or Retry("Task can be retried")
-        changed = {name for name, value in options.items() if value is not None} - BROKER_OPTIONS
-        if args is not None and list(args) != list(request.args):
-            changed.add("args")
-        if kwargs is not None and kwargs != request.kwargs:
-            changed.add("kwargs")
-        if changed:
-            raise refusal(f"retry with other {', '.join(sorted(changed))}", "enqueue a new job with apply_async")
-        limit = self.max_retries if max_retries is None else max_retries
+        attempt: execution.Attempt = request.get("attempt") or execution.Attempt()
+        attempt.max_retries = limit = self.max_retries if max_retries is None else max_retries
         if limit is not None and request.retries >= limit:
             message = f"Can't retry {self.name}[{request.id}]"
             raise exc or MaxRetriesExceededError(message, task_args=request.args, task_kwargs=request.kwargs)
         retry = Retry(exc=exc, when=countdown or eta or (self.default_retry_delay if countdown is None else 0))
-        if attempt := request.get("attempt"):
-            attempt.retry = retry
+        if args is not None or kwargs is not None or options.keys() - BROKER_OPTIONS:
+            attempt.next_job = self.caller.create_retry(args, kwargs, {"countdown": retry.after, **options})
+        attempt.retry = retry
         if throw:
             raise retry
         return retry
 
     def update_state(self, task_id: str | None = None, state: str | None = None, meta: object = None) -> None:
-        """Reports a state with up to 1,000 bytes of JSON. `AsyncResult` shows it within about a second."""
+        """Reports a state. `AsyncResult` shows it within about a second, with `meta` of up to 900 bytes."""
         if task_id not in (None, self.request.id):
             raise refusal("update_state for another job", "call it in that job")
         if attempt := self.request.get("attempt"):

@@ -1,6 +1,7 @@
 """A Celery application. test_behaviour.py runs it as it is, and with `leaseforge.celery` in its imports."""
 
 import functools
+import json
 import os
 import time
 from pathlib import Path
@@ -199,3 +200,22 @@ def slow(self, name, retries=0):
 @app.task
 def wait_inside():
     return add.delay(1, 2).get()
+
+
+@app.task(bind=True, max_retries=2)
+def send(self, addresses, seen=()):
+    seen = [*seen, [self.request.id, self.request.retries]]
+    if len(addresses) > 1:
+        raise self.retry(args=[addresses[1:]], kwargs={"seen": seen}, countdown=0, queue="mail")
+    return seen
+
+
+@app.task(bind=True, autoretry_for=(KeyError,), max_retries=5, default_retry_delay=0)
+def lowers_its_limit(self, name):
+    note(name, "ran")
+    raise self.retry(exc=KeyError(), max_retries=1)
+
+
+@app.task
+def parse(text):
+    return json.loads(text)

@@ -304,13 +304,22 @@ def test_the_rest_is_refused_with_its_replacement(app, invoice, use, message):
         use(app, invoice)
 
 
-def test_retry_with_other_arguments_is_refused(app):
-    @app.task(bind=True)
-    def page(self, number):
-        self.retry(args=[number + 1])
+def test_state_that_is_too_large_or_has_a_secret_does_not_fail_the_task(app, client):
+    seen = []
 
-    with pytest.raises(NotSupported, match="retry with other args"):
-        page.apply([1]).get()
+    @app.task(bind=True)
+    def report(self):
+        for state, meta in (("LARGE", "x" * 2000), ("SECRET", {"password": "hunter2", "current": 1, "total": 4})):
+            self.update_state(state=state, meta=meta)
+            eventually_sync(lambda state=state: result.state == state)
+            seen.append(result.info)
+
+    result = report.delay()
+    run_jobs(app)
+
+    assert (result.state, seen) == ("SUCCESS", [None, None])
+    assert "hunter2" not in str(client.job_log(result.id))
+    assert client.job(result.id).progress.percent == 25
 
 
 SITE = {

@@ -1,6 +1,8 @@
 """One application on real workers: with Celery, and with `leaseforge.celery`. Only its imports differ."""
 
+import copy
 import importlib
+import pickle
 import re
 import sys
 import time
@@ -141,6 +143,34 @@ def test_last_retry_raises_the_given_exception(anywhere, name):
     error = get(anywhere.retry_until.delay(name, 3, with_error=True), propagate=False)
 
     assert (repr(error), anywhere.notes(name)) == ("KeyError('tea')", ["0", "1", "2"])
+
+
+def test_retry_with_other_arguments_keeps_the_id_and_the_count(anywhere):
+    result, too_many = anywhere.send.delay(["a", "b", "c"]), anywhere.send.delay(["a", "b", "c", "d"])
+
+    assert get(result) == [[result.id, 0], [result.id, 1], [result.id, 2]]
+    assert isinstance(get(too_many, propagate=False), anywhere.MaxRetriesExceededError)
+
+
+def test_autoretry_respects_the_limit_of_an_explicit_retry(anywhere, name):
+    get(anywhere.lowers_its_limit.delay(name), propagate=False)
+
+    assert anywhere.notes(name) == ["ran", "ran"]
+
+
+def test_exception_whose_class_needs_more_arguments_is_a_failure(shop):
+    result = shop.parse.delay("{")
+
+    with pytest.raises(Exception, match="Expecting property name"):
+        get(result)
+    assert result.failed()
+
+
+def test_tasks_and_results_can_be_copied_and_pickled(shop):
+    result = shop.add.delay(1)
+
+    assert (copy.deepcopy(shop.add)(1), pickle.loads(pickle.dumps(shop.add))(1)) == (11, 11)
+    assert (get(result), pickle.loads(pickle.dumps(result)).id) == (11, result.id)
 
 
 def test_retry_in_a_direct_call_raises(shop, name):

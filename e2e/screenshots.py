@@ -57,8 +57,10 @@ def take_demo_tour(console: Console) -> None:
     console.open("/delayed")
     save(page, "delayed", height=740)
 
-    console.open("/approvals")
-    page.locator("#approvals a.row").click()
+    console.open("/waits")
+    save(page, "waits", height=440)
+    page.get_by_role("link", name="shop.fulfil_large_order").click()
+    page.get_by_role("link", name="order 4").click()
     page.get_by_role("link", name="Approve…").wait_for()
     save(page, "steps", height=640)
 

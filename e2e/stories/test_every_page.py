@@ -69,7 +69,7 @@ def add_data(product: Product, queue: str) -> list[str]:
         *("/operations", f"/operations/{OPERATION}", "/metrics", "/system", "/views", "/audit"),
         *(f"/search?{urlencode({'q': HOSTILE[0]})}", "/account", "/account/tokens/new"),
         *("/users", f"/users/{ADMIN[0]}", f"/users/{VIEWER[0]}/delete", "/new-user", "/tokens"),
-        *("/leases", "/delayed", f"/jobs/{running}/restart", "/incidents", "/alerts", "/alerts/new"),
+        *("/leases", "/delayed", "/waits", f"/jobs/{running}/restart", "/incidents", "/alerts", "/alerts/new"),
     ]
 
 

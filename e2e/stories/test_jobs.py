@@ -119,7 +119,7 @@ def test_a_job_says_which_log_lines_were_dropped(visit: Callable[..., Console], 
         )
         product.store.run(retry_job(job_id, action_id=f"after-{size}"))
 
-    history = visit(f"/jobs/{job_id}").page.get_by_role("region", name="History")
+    history = visit(f"/jobs/{job_id}").page.get_by_role("region", name="Timeline")
 
     expect(history.get_by_role("listitem").nth(1)).to_contain_text("Its log lines, if any, were dropped.")
     expect(history).to_contain_text("Log, 200 lines, 50 earlier lines dropped")

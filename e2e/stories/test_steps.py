@@ -25,9 +25,10 @@ def test_an_order_is_rejected_retried_from_its_approval_and_approved(visit, prod
     order = shop.Order(4700, "<b>globex</b>", "12400.00", "southbank", card_token="tok_1")
     job = product.store.run(enqueue_job(shop.fulfil_large_order.job(order)))
     console = visit(login=OPERATOR)
-    page, dialog, steps = console.page, console.dialog, console.page.get_by_role("region", name="Steps")
+    page, dialog, steps = console.page, console.dialog, console.page.get_by_role("region", name="Timeline")
 
-    page.get_by_role("link", name="Show approvals").click()
+    console.go_to("Waits")
+    page.get_by_role("link", name="shop.fulfil_large_order").click()
     expect(page.locator(f"#job-{job.id}")).to_contain_text("Ship order 4700 to <b>globex</b>")
     console.watch.check_widths()
     page.locator(f"#job-{job.id} a.row").click()

@@ -28,7 +28,7 @@ def test_a_failed_job_is_found_retried_deleted_and_restored(
     console.expect_message("Job retried")
     assert wait_for_state(product, job_id, JobState.DEAD).replays == 1
     page.reload()
-    expect(page.locator("#history")).to_contain_text("Retried")
+    expect(page.locator("#timeline")).to_contain_text("Retried")
     page.get_by_label("More actions").click()
     page.get_by_role("link", name="Delete…").click()
     page.get_by_role("button", name="Delete").click()

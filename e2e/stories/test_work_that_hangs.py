@@ -84,7 +84,7 @@ def test_job_that_blocks_a_schedule_is_cancelled(visit, site):
     page.get_by_role("link", name="Cancel…").click()
     console.dialog.get_by_role("button", name="Cancel job").click()
 
-    expect(page.locator("#history")).to_contain_text("Stopped after")
+    expect(page.locator("#timeline")).to_contain_text("Stopped after")
     console.open("/jobs?q=queue:stock+state:running")
     expect(page.locator("#jobs tbody tr")).to_have_count(1)
 
@@ -92,7 +92,7 @@ def test_job_that_blocks_a_schedule_is_cancelled(visit, site):
 def test_stalled_batch_ends_after_its_open_member_is_restarted(visit, site):
     product, batch_id = site
     console = visit(f"/jobs/{batch_id}", at=product)
-    expect(console.page.locator("#family tbody tr").nth(1)).to_contain_text("Running")
+    expect(console.page.locator("#timeline .child").first).to_contain_text("Running")
     console.go_to("Overview")
 
     open_blocking_job(console, "does not advance")

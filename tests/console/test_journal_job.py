@@ -61,7 +61,7 @@ async def test_the_page_says_where_the_job_is_and_offers_only_to_delete_it(opera
 
     assert "kept in the journal, no longer in Redis" in words(page)
     assert "ada" in page
-    assert "Requeue" not in page
+    assert "Retry…" not in page
     assert "Duplicate" not in page
     assert payload.json() == {"to": "ada"}
     assert deleted.status_code == 303

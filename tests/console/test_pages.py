@@ -24,7 +24,7 @@ async def test_a_job_page_reads_from_state_to_facts(operator: Visitor, store: St
 
     page = words((await operator.get(f"/console/jobs/{job_id}")).text)
 
-    order = ["Retry", "Error", "History", "Payload", "Details"]
+    order = ["Retry", "Error", "Timeline", "Payload", "Details"]
     places = [page.index(word) for word in order]
     assert places == sorted(places)
     assert "no such address" in page

@@ -153,8 +153,9 @@ async def confirm_action(ctx: RequestContext, job: Job, verb: str, notice: str =
     if verb in ("cancel", "restart") and job.cancel_requested:
         return await render_unavailable(ctx, job.id, "Cancellation was already requested.")
     is_still_running = verb in ("requeue", "retry", "promote") and find_unstopped(job, await ctx.snapshot())
+    name = "Retry" if verb == "requeue" else verb.capitalize()
     page = {"job": job, "verb": verb, "notice": notice, "is_still_running": is_still_running}
-    return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{verb.capitalize()} job", "jobs"))
+    return await ctx.render_dialog("job_detail/confirm.html", page, PageInfo(f"{name} job", "jobs"))
 
 
 async def render_unavailable(ctx: RequestContext, job_id: str, text: str, status: int = 200) -> Response[str]:

@@ -8,10 +8,12 @@ from leaseforge.features.workers.stopping import StopState
 from leaseforge.model.jobs import Attempt, Job, JobError, JobState, LogLine
 from leaseforge.model.limits import MAX_LOG_LINES
 from leaseforge.model.retry_policy import RetryPolicy
-from leaseforge_console.filters import duration, plural, relative, wait_label
+from leaseforge.model.steps import StepKind
+from leaseforge_console.filters import duration, plural, relative
 
 FAILURES = {"failed": "failed", "timeout": "timed out"}
 """Outcomes that use up an attempt."""
+SAME_ERROR = "Same error."
 _INTERRUPTIONS = {
     "snoozed": ("scheduled", "Snoozed", "Does not count as a failure."),
     "crashed": ("crashed", "Crashed", "Its process exited."),
@@ -43,7 +45,7 @@ _REASONS = {
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A row of the history. `tone` is a state class of the stylesheet."""
+    """A row of the history. `tone` is a state class of the stylesheet. An attempt has `ended_at`, at the latest now."""
 
     at: datetime | None
     tone: str
@@ -53,6 +55,12 @@ class Event:
     traceback: str = ""
     log: Sequence[LogLine] = ()
     may_lack_log: bool = False
+    ended_at: datetime | None = None
+
+    @property
+    def dropped_lines(self) -> int:
+        """The number of lines that are missing before the last line of each attempt in `log`."""
+        return sum({line.fence: line.number for line in self.log}.values()) - len(self.log)
 
 
 def error_text(error: JobError) -> str:
@@ -88,8 +96,10 @@ def list_events(
     earlier_lines = [line for line in other_lines if not last_run or line.fence != last_fence]
     # An attempt that ends at a wait has a number, but no entry.
     has_gap = not job.has_steps or job.failures + job.earlier_failures > len(job.history)
-    if earlier_lines or (has_gap and job.history and job.history[0].number > 1):
+    if has_gap and (earlier_lines or (job.history and job.history[0].number > 1)):
         events.append(Event(None, "paused", "Earlier attempts", "Their details are not kept.", log=earlier_lines))
+    elif earlier_lines:
+        events.append(Event(None, "paused", "Output before the last wait", log=earlier_lines))
     events += _attempts(job, log, max_attempts(job, defaults), stop_states or {})
     if last_run:
         events.append(replace(last_run, log=[line for line in other_lines if line.fence == last_fence]))
@@ -119,7 +129,7 @@ def _attempts(
             yield retried
         tone, title, note = _describe(attempt, numbers.get(attempt.fence), limit)
         if attempt.error and tone != "paused":
-            note = "Same error." if attempt.error == previous else error_text(attempt.error)
+            note = SAME_ERROR if attempt.error == previous else error_text(attempt.error)
             previous = attempt.error
         stop_state = stop_states.get(attempt.fence)
         if attempt.outcome == "cancelled" and stop_state is StopState.STOPPED:
@@ -130,7 +140,9 @@ def _attempts(
         tracebacks.add(traceback)
         lines = [line for line in log if line.fence == attempt.fence]
         may_lack_log = len(log) >= MAX_LOG_LINES and attempt.fence < log[0].fence
-        yield Event(attempt.started_at, tone, title, note, attempt.worker, traceback, lines, may_lack_log)
+        yield Event(
+            attempt.started_at, tone, title, note, attempt.worker, traceback, lines, may_lack_log, attempt.ended_at
+        )
     if is_retry_pending:
         yield retried
 
@@ -147,11 +159,14 @@ def _last_run(job: Job, now: datetime) -> Event | None:
     state = job.deletion.previous_state if job.deletion else job.state
     if not job.started_at or state not in (JobState.RUNNING, JobState.COMPLETED):
         return None
-    took = duration(((job.finished_at or now) - job.started_at).total_seconds())
+    end = job.finished_at or now
+    took = duration((end - job.started_at).total_seconds())
+    if state == JobState.COMPLETED and job.has_steps:  # its last attempt is only a part of its work
+        return Event(end, "completed", "Completed", worker=job.worker)
     if state == JobState.COMPLETED:
-        return Event(job.started_at, "completed", f"Completed after {took}", worker=job.worker)
+        return Event(job.started_at, "completed", f"Completed after {took}", worker=job.worker, ended_at=end)
     note = "Cancellation requested. The code runs until the task stops." if job.cancel_requested else ""
-    return Event(job.started_at, "running", f"Running for {took}", note, job.worker)
+    return Event(job.started_at, "running", f"Running for {took}", note, job.worker, ended_at=end)
 
 
 def _status(job: Job, now: datetime) -> Event | None:
@@ -164,8 +179,8 @@ def _status(job: Job, now: datetime) -> Event | None:
         return Event(job.finished_at, "cancelled", "Cancelled", job.reason or "")
     if job.waits_for == "batch" and job.members:
         return Event(None, "scheduled", f"Waits for {plural(job.members.open, 'job')}")
-    if label := wait_label(job.waits_for, job.due_at, now):
-        return Event(None, "scheduled", label, f"At the step “{job.step}”. The job holds no slot.")
+    if job.waits_for in tuple(StepKind):  # the step has a row
+        return None
     if job.waits_for == "key":
         return Event(None, "scheduled", f"Waits for its key {job.key}")
     if job.state is JobState.READY:

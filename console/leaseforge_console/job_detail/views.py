@@ -1,34 +1,32 @@
 """View models for the job page."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from leaseforge.features.search.family import Family, FamilyMember
+from leaseforge.features.search.family import Family
 from leaseforge.features.workers.stopping import StopState
-from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobState, LogLine
+from leaseforge.model.jobs import ErrorGroup, Job, JobState, LogLine
 from leaseforge.model.query import JobQuery
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.model.steps import Step
 from leaseforge.model.trace_context import TraceContext, is_traceparent
 from leaseforge.model.validation import JSON
 from leaseforge_console import payloads
-from leaseforge_console.filters import clock, day, duration, exact, plural, relative, state_label, when
-from leaseforge_console.job_detail.history import FAILURES, Event, error_text, last_traceback, list_events, max_attempts
+from leaseforge_console.filters import clock, day, duration, exact, plural, state_label, when
+from leaseforge_console.job_detail.history import Event, error_text, last_traceback, list_events, max_attempts
+from leaseforge_console.job_detail.relatives import find_failed_ancestor
+from leaseforge_console.job_detail.timeline import Timeline, build_timeline
 from leaseforge_console.leases.views import find_stop_states, find_unstopped
-from leaseforge_console.steps.views import StepList, list_rows
+from leaseforge_console.steps.views import needs_correction
 from leaseforge_console.workers.views import Worker
 from leaseforge_control.jobs.leases import LeaseInfo
 from leaseforge_control.live.snapshot import Snapshot
 from leaseforge_control.reads.visibility import FromPayload
 
-MAX_RELATED = 40
 _FRAME = re.compile(r'File "([^"\n]+)", line (\d+), in (\S+)(?:\n[ |]{4,}+(?!File ")(.+))?')
 _LIBRARY = re.compile(r"(site|dist)-packages|/lib/python3|/leaseforge(_worker)?/|^<")
-
-Span = tuple[str, float, float]
-"""Style, start and end of a bar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,15 +44,6 @@ class JobData:
 
 
 @dataclass(frozen=True, slots=True)
-class RelatedJobs:
-    """Jobs on one time axis. A row has the job, the time it took, and its bars from 0 to 1."""
-
-    summary: str
-    axis: list[str]
-    rows: list[tuple[FamilyMember, str, list[Span]]]
-
-
-@dataclass(frozen=True, slots=True)
 class JobPage:
     """The page. `tags` maps each tag to its search query; `workers` are the ids that have a page.
 
@@ -68,9 +57,8 @@ class JobPage:
     frame: tuple[str, str] | None
     release_note: str
     warning: str
-    steps: StepList | None
     events: list[Event]
-    related: RelatedJobs | None
+    timeline: Timeline
     details: list[tuple[str, str]]
     tags: dict[str, str]
     workers: set[str]
@@ -78,6 +66,22 @@ class JobPage:
     trace_id: str | None
     unstopped: StopState | None
     """The state of an ended attempt whose code is not known to have stopped."""
+
+    @property
+    def failed_ancestor(self) -> Job | None:
+        """The job to retry instead of this one, because it has failed with it."""
+        return find_failed_ancestor(self.job, self.timeline.relatives.ancestors)
+
+    @property
+    def rejected_signal(self) -> Step | None:
+        """The step that needs another signal before a retry can succeed."""
+        return next((step for step in self.data.steps if needs_correction(self.job, step)), None)
+
+    @property
+    def missing_follow_ups(self) -> int:
+        """The number of the job's follow-ups that its family lacks."""
+        members = self.data.family.members if self.data.family else ()
+        return sum(member.missing_follow_ups for member in members if member.id == self.job.id)
 
     @property
     def report(self) -> str:
@@ -101,6 +105,7 @@ def build_page(snapshot: Snapshot, data: JobData, step_offset: int | None = None
     job, now = data.job, snapshot.now
     traceback = last_traceback(job)
     releases = {worker.release for worker in snapshot.workers_of(job.queue) if job.type in worker.types}
+    events = list_events(job, data.log, now, data.defaults, find_stop_states(job, snapshot))
     return JobPage(
         job=job,
         data=data,
@@ -111,9 +116,8 @@ def build_page(snapshot: Snapshot, data: JobData, step_offset: int | None = None
         warning=find_blocker(snapshot, job.queue, job.type)
         if job.state is JobState.READY
         else explain_hold(snapshot, job),
-        steps=list_rows(job, data.steps, now, step_offset) if data.steps else None,
-        events=list_events(job, data.log, now, data.defaults, find_stop_states(job, snapshot)),
-        related=place_related(job, data.family, now) if data.family else None,
+        events=events,
+        timeline=build_timeline(job, events, data.steps, data.family, now, step_offset),
         details=list_details(job, now, data.defaults),
         tags={tag: str(JobQuery().narrow(tag=tag)) for tag in job.search + job.tags},
         workers={worker.id for worker in snapshot.workers},
@@ -167,62 +171,6 @@ def describe_releases(failing: Sequence[str], running: set[str]) -> str:
     return f"A retry will run on release {' or '.join(sorted(running))}, which has not had this error."
 
 
-def place_related(job: Job, family: Family, now: datetime) -> RelatedJobs:
-    """Places a family on one time axis. Of a large one it keeps the top, this job, its parent, open and failed jobs."""
-    members = _open_members_first(job, family.members)
-    failed = {member.id for member in members if member.job and member.job.state is JobState.DEAD}
-    closest = {job.id, members[0].id, job.parent.id if job.parent else None}
-    ranked = sorted(
-        enumerate(members),
-        key=lambda pair: (pair[1].id not in closest, not _is_open(pair[1], job), pair[1].id not in failed),
-    )
-    shown = [member for _, member in sorted(ranked[:MAX_RELATED])]
-    spans = [list(_spans(job if member.id == job.id else member.job, now)) for member in shown]
-    times = [time for row in spans for span in row for time in span[1:]] or [0.0]
-    start, length = min(times), max(max(times) - min(times), 0.004)
-    rows = []
-    for member, row in zip(shown, spans, strict=True):
-        began, ended = (member.job.started_at, member.job.finished_at) if member.job else (None, None)
-        took = duration((ended - began).total_seconds()) if began and ended else ""
-        bars = [(style, (left - start) / length, (right - start) / length) for style, left, right in row]
-        rows.append((member, took, bars))
-    summary = f"{len(failed):,} of {len(members):,} failed" if failed else plural(len(members), "job")
-    if family.is_truncated:
-        summary = f"More than {len(members) - 1:,} jobs"
-    if len(shown) < len(members):
-        summary += f", {len(shown)} shown"
-    return RelatedJobs(summary, ["0 s", *(duration(length * step / 4) for step in range(1, 5))], rows)
-
-
-def _is_open(member: FamilyMember, then: Job) -> bool:
-    """Whether the batch of `then` still waits for this job."""
-    return bool(member.job and member.job.batch == then.id and member.job.state not in (*ENDED, JobState.DELETED))
-
-
-def _open_members_first(then: Job, members: Sequence[FamilyMember]) -> list[FamilyMember]:
-    """Reorders the members of a batch, each with the jobs below it."""
-    branches: list[list[FamilyMember]] = [[]]
-    for member in members:
-        if member.job and member.job.batch == then.id:
-            branches.append([])
-        branches[-1].append(member)
-    branches[1:] = sorted(branches[1:], key=lambda branch: not _is_open(branch[0], then))
-    return [member for branch in branches for member in branch]
-
-
-def _spans(job: Job | None, now: datetime) -> Iterator[Span]:
-    """The job's whole life first, then its known attempts, as timestamps."""
-    if not job or not job.created_at:
-        return
-    end = (job.finished_at or (job.deletion.at if job.deletion else now)).timestamp()
-    yield "waited", job.created_at.timestamp(), end
-    for attempt in job.history:
-        style = "failed" if attempt.outcome in FAILURES else "ahead"
-        yield style, attempt.started_at.timestamp(), attempt.ended_at.timestamp()
-    if job.started_at and job.state in (JobState.RUNNING, JobState.COMPLETED, JobState.DEAD):
-        yield state_label(job.state), job.started_at.timestamp(), end
-
-
 def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[tuple[str, str]]:
     """Labels and values of the Details panel, without the empty ones."""
 
@@ -258,7 +206,6 @@ def list_details(job: Job, now: datetime, defaults: RetryPolicy | None) -> list[
         if job.debounce_until and not job.attempts
         else "",
         "Expires": moment(job.expires_at),
-        "Lease expiry": relative(job.lease.expires_at, now) if job.lease else "",
         "Content type": job.content_type if job.content_type != JSON else "",
     }
     return [(label, value) for label, value in details.items() if value]

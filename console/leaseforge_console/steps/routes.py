@@ -48,8 +48,14 @@ async def show_step(ctx: Ctx, job_id: FromPath[str], number: FromPath[int]) -> R
     value = found.value if has_value else None
     shown = await run_sized(len(value), payloads.show, value, JSON) if value else None
     snapshot = await ctx.snapshot()
-    row = describe_step(job, found.step, snapshot.now)
-    page = {"job": job, "row": row, "value": shown, "is_hidden": has_value and found.is_hidden}
+    summary = describe_step(job, found.step, snapshot.now)
+    page = {
+        "job": job,
+        "step": found.step,
+        "summary": summary,
+        "value": shown,
+        "is_hidden": has_value and found.is_hidden,
+    }
     return await ctx.render_dialog("steps/show.html", page, _INFO, snapshot)
 
 

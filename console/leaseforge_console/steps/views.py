@@ -1,89 +1,26 @@
-"""The steps of a job on one time axis."""
+"""Describes the steps of a job."""
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import accumulate, pairwise
 
 from leaseforge.model.jobs import ENDED, Job, JobError, JobState
 from leaseforge.model.redaction import redacted_text
 from leaseforge.model.steps import Step, StepKind, StepState
-from leaseforge_console.filters import duration, plural, state_label, wait_label, when
+from leaseforge_console.filters import plural, relative, state_label
 from leaseforge_console.job_detail.history import error_text
-from leaseforge_console.tables import Pager, range_text
 
-PAGE_SIZE = 50
-_WAIT_SHARE = 0.4
-"""On the axis, a wait is at most this share of the time in which steps ran. A gap gets a quarter of that."""
 _ANSWERS = {StepKind.RUN: "", StepKind.SLEEP: "Slept", StepKind.SIGNAL: "Signal received"}
 
 
 @dataclass(frozen=True, slots=True)
-class Bar:
-    """A part of the axis, from 0 to 1. `is_cut` marks a wait that is drawn shorter than it was."""
+class StepSummary:
+    """What became of a step. `tone` is a state class of the stylesheet. An open wait ends now."""
 
-    start: float
-    end: float
-    is_cut: bool
-
-
-@dataclass(frozen=True, slots=True)
-class StepRow:
-    """A step, or without one the attempt after the last step. `tone` is a state class of the stylesheet."""
-
-    step: Step | None
     tone: str
     note: str
     started_at: datetime
     ended_at: datetime
-
-    @property
-    def is_wait(self) -> bool:
-        """True for a time in which the job used no worker slot."""
-        return self.step.kind is not StepKind.RUN if self.step else self.tone == "retrying"
-
-    @property
-    def took(self) -> str:
-        """The duration so far."""
-        return duration((self.ended_at - self.started_at).total_seconds())
-
-
-@dataclass(frozen=True, slots=True)
-class StepList:
-    """One page of the steps. `open_wait` can be on another page."""
-
-    rows: list[tuple[StepRow, Bar]]
-    total: int
-    open_wait: Step | None
-    pager: Pager
-
-    @property
-    def start(self) -> datetime:
-        """The left end of the axis."""
-        return min(row.started_at for row, _ in self.rows)
-
-    @property
-    def end(self) -> datetime:
-        """The right end of the axis."""
-        return max(row.ended_at for row, _ in self.rows)
-
-
-def list_rows(job: Job, steps: Sequence[Step], now: datetime, offset: int | None) -> StepList:
-    """Builds the page at `offset`. Without a valid one it shows the newest steps."""
-    last = max(len(steps) - PAGE_SIZE, 0)
-    start = offset if offset is not None and 0 <= offset < last else last
-    rows = [describe_step(job, step, now) for step in steps[start : start + PAGE_SIZE]]
-    path = f"/jobs/{job.id}?steps="
-    pager = Pager(
-        range_text(start, len(rows), len(steps), "step"),
-        f"{path}{max(start - PAGE_SIZE, 0)}" if start else None,
-        f"{path}{start + PAGE_SIZE}" if start < last else None,
-    )
-    open_wait = next((step for step in reversed(steps) if is_open(job, step, now)), None)
-    if start == last and rows and not open_wait and (attempt := _describe_attempt(job, rows, now)):
-        rows.append(attempt)
-    return StepList(list(zip(rows, place_bars(rows), strict=True)), len(steps), open_wait, pager)
 
 
 def is_open(job: Job, step: Step, now: datetime) -> bool:
@@ -97,11 +34,11 @@ def needs_correction(job: Job, step: Step) -> bool:
     return bool(step.rejection) and job.state is JobState.DEAD and job.step == step.name
 
 
-def describe_step(job: Job, step: Step, now: datetime) -> StepRow:
+def describe_step(job: Job, step: Step, now: datetime) -> StepSummary:
     """Says what became of a step."""
     stopped_at = job.finished_at or (job.deletion.at if job.deletion else now)
     end = step.ended_at or min(stopped_at, step.deadline or now)
-    return StepRow(step, *_describe_outcome(job, step, now), step.started_at, max(end, step.started_at))
+    return StepSummary(*_describe_outcome(job, step, now), step.started_at, max(end, step.started_at))
 
 
 def _describe_outcome(job: Job, step: Step, now: datetime) -> tuple[str, str]:
@@ -125,41 +62,8 @@ def _describe_outcome(job: Job, step: Step, now: datetime) -> tuple[str, str]:
         others = "".join(f", {count:,} {state_label(state)}" for state, count in counts.items())
         return tone, f"{completed:,} of {plural(len(step.children), 'job')} completed{others}"
     if step.state is StepState.WAITING:
-        return tone, wait_label(step.kind, step.deadline, now)
+        deadline = relative(step.deadline or now, now)
+        return tone, f"Continues {deadline}" if step.kind is StepKind.SLEEP else f"Times out {deadline}"
     return tone, error_text(JobError(step.error.kind, step.error.message)) if step.error else _ANSWERS.get(
         step.kind, ""
     )
-
-
-def _describe_attempt(job: Job, rows: Sequence[StepRow], now: datetime) -> StepRow | None:
-    """A step has no row until it ends, so this one stands for it."""
-    since = max(job.started_at or now, *(row.ended_at for row in rows))
-    if job.state is JobState.RUNNING:
-        return StepRow(None, "running", f"Running since {when(since, now, 'seconds')}", since, max(now, since))
-    if job.state is JobState.RETRYING:
-        return StepRow(None, "retrying", error_text(job.error) if job.error else "", since, max(now, since))
-    return None
-
-
-def place_bars(rows: Sequence[StepRow]) -> list[Bar]:
-    """Puts the rows on one axis. Waits and gaps are shortened, or a wait of days would hide steps of seconds."""
-    times = sorted({time for row in rows for time in (row.started_at, row.ended_at)})
-    parts = [
-        ((end - start).total_seconds(), {row.is_wait for row in rows if row.started_at <= start < row.ended_at})
-        for start, end in pairwise(times)
-    ]
-    longest_wait = _WAIT_SHARE * sum(length for length, waits in parts if False in waits) or 1
-    lengths = [
-        length if False in waits else min(length, longest_wait if waits else longest_wait / 4)
-        for length, waits in parts
-    ]
-    places = dict(zip(times, accumulate(lengths, initial=0.0), strict=False))
-    total = sum(lengths) or 1
-    return [
-        Bar(
-            places[row.started_at] / total,
-            places[row.ended_at] / total,
-            row.is_wait and (row.ended_at - row.started_at).total_seconds() > longest_wait,
-        )
-        for row in rows
-    ]

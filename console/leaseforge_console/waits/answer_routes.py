@@ -20,6 +20,7 @@ from leaseforge_auth.audit.action import action_of
 from leaseforge_auth.errors import NotPermitted
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import plural
+from leaseforge_console.flash import Flash
 from leaseforge_console.forms import FormData, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -47,6 +48,7 @@ ANSWERS = {
     "skip": Answer(Permission.JOBS_WRITE, tuple(KINDS), "Skipped the wait of"),
     "cancel": Answer(Permission.JOBS_WRITE, tuple(KINDS), "Cancelled"),
 }
+_NONE_WAITS = "None of the selected jobs waits for this. Nothing was changed."
 _CHANGED = (InvalidTransition, JobNotFound, SignalConflict, SignalTooLate, StepNotFound, TooManySignals)
 
 
@@ -56,7 +58,10 @@ async def confirm(ctx: Ctx) -> Response[Any]:
     form = FormData(list(ctx.request.query_params.multi_items()))
     if (verb := form.text("action")) not in ANSWERS:
         raise BadInput([FieldProblem("action", f"must be one of {', '.join(ANSWERS)}")])
-    return await _render_dialog(ctx, verb, *await _read_selection(ctx, form, verb))
+    waits, selected = await _read_selection(ctx, form, verb)
+    if not waits:
+        return ctx.redirect(_list_path(ctx), Flash("bad", _NONE_WAITS if selected else "Select jobs first."))
+    return await _render_dialog(ctx, verb, waits, selected)
 
 
 @post("/waits/decision", **performs(catalog.STEP_DECIDE))
@@ -153,11 +158,16 @@ async def _answer_each(
         ctx.action.note(selected=selected, done=done)
         ctx.live.waits.expire()
         ctx.live.refresh(ctx.request.auth)
-    path = ctx.page_behind_dialog(f"{HOME}/waits")
     if not done:
-        return ctx.refuse(path, "None of the selected jobs still waits for this. Nothing was changed.")
+        return ctx.refuse(_list_path(ctx), _NONE_WAITS)
     rest = f" {plural(selected - done, 'job')} did not wait for this." if done < selected else ""
-    return ctx.redirect(path, f"{ANSWERS[verb].done} {plural(done, 'job')}.{rest}")
+    return ctx.redirect(_list_path(ctx), f"{ANSWERS[verb].done} {plural(done, 'job')}.{rest}")
+
+
+def _list_path(ctx: RequestContext) -> str:
+    """The list in which the jobs were selected. Without JavaScript, the request comes from the dialog's page."""
+    page = ctx.current_page()
+    return page if page.partition("?")[0] == f"{HOME}/waits" else f"{HOME}/waits"
 
 
 async def _answer_one(ctx: RequestContext, act: Act, wait: WaitingJob) -> bool:

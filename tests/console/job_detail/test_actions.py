@@ -188,7 +188,7 @@ async def test_a_viewer_finds_no_button_and_is_refused_all_the_same(
     page = words((await viewer.get(f"/console/jobs/{job_id}")).text)
     before = await store.run(get_job(job_id))
 
-    for word in ("Retry", "Run now", "Requeue", "Cancel…", "Delete…", "Duplicate"):
+    for word in ("Retry", "Run now", "Cancel…", "Delete…", "Duplicate"):
         assert word not in page.replace("Retry delay", "")
     for verb in ("retry", "promote", "requeue", "cancel", "delete"):
         answer = await viewer.post(f"/console/jobs/{job_id}/{verb}", operation="rev-1", state=before.state.value)

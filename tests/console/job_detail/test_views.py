@@ -1,8 +1,5 @@
-from dataclasses import replace
-
 import pytest
 
-from leaseforge.features.search.family import Family, FamilyMember
 from leaseforge.model.jobs import Job, JobState, LogLine, Members, Options
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge_console.job_detail import views
@@ -69,21 +66,6 @@ def test_own_frame_skips_libraries(group_frame: str, expected: tuple[str, str]) 
 )
 def test_release_counts_as_clean_only_if_all_workers_run_it(running: set[str], is_clean: bool) -> None:
     assert ("has not had" in views.describe_releases(["a"], running)) is is_clean
-
-
-def test_large_family_keeps_this_job_and_failed_ones_on_one_axis() -> None:
-    done = job(JobState.COMPLETED, created_at=ago(8), started_at=ago(6), finished_at=ago(4))
-    jobs = [replace(done, id=str(number)) for number in range(99)]
-    jobs.append(replace(done, id="failed", state=JobState.DEAD, finished_at=NOW))
-    family = Family("0", tuple(FamilyMember(each.id, "mail", "send", 0, each, 0) for each in jobs), False)
-
-    related = views.place_related(jobs[70], family, NOW)
-
-    assert related.summary == "1 of 100 failed, 40 shown"
-    assert [(member.id, spans[-1]) for member, _, spans in related.rows[-2:]] == [
-        ("70", ("completed", 0.25, 0.5)),
-        ("failed", ("failed", 0.25, 1)),
-    ]
 
 
 def test_details_prefer_own_options_to_task_defaults() -> None:

@@ -1,14 +1,11 @@
 """The steps on a job's page, the answers to a wait, and waiting jobs on other pages."""
 
-from datetime import UTC, datetime, timedelta
-
 import pytest
 
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job
 from leaseforge.core.transitions.steps import decide_step, skip_step
 from leaseforge.core.transitions.worker import Outcome
-from leaseforge.model.steps import MAX_STEPS, Step, StepError, StepKind, StepState
-from leaseforge_console.steps.views import StepRow, place_bars
+from leaseforge.model.steps import MAX_STEPS, StepError, StepKind
 from tests.console.browsing import words
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import pass_deadline, save, start, start_children, steps_of, suspend
@@ -30,20 +27,6 @@ def waiting(queue, kind, name="wait", **wait):
     return job.id, f"/console/jobs/{job.id}"
 
 
-def test_a_long_wait_is_cut_and_parallel_steps_overlap():
-    now = datetime(2026, 1, 1, tzinfo=UTC)
-
-    def row(kind, start_s, end_s):
-        times = (now + timedelta(seconds=start_s), now + timedelta(seconds=end_s))
-        return StepRow(Step(1, kind, "", StepState.DONE, now), "", "", *times)
-
-    rows = [row(StepKind.RUN, 0, 3), row(StepKind.RUN, 1, 2), row(StepKind.SLEEP, 3, 903), row(StepKind.RUN, 903, 905)]
-
-    bars = [(round(bar.start * 7), round(bar.end * 7), bar.is_cut) for bar in place_bars(rows)]
-    assert bars == [(0, 3, False), (1, 2, False), (3, 5, True), (5, 7, False)]
-    assert place_bars([row(StepKind.RUN, 0, 0)])[0].end == 0
-
-
 @pytest.mark.parametrize(
     ("kind", "label", "answers"),
     [
@@ -61,7 +44,8 @@ async def test_a_wait_is_named_everywhere_and_its_answers_replace_run_now(
         assert label in await operator.text(path), path
     text = await operator.text(page)
     assert (answers in text, "Run now" in text, "Move…" in text) == (True, False, False)
-    assert "…" not in (await viewer.text(page)).partition("Steps")[2].partition("History")[0]
+    assert "…" not in (await viewer.text(page)).partition("Timeline")[2].partition("Payload")[0]
+    assert text.count(label) == 1
     assert "1 job waits at a step" in await operator.text(f"/console/queues/{queue.name}")
     assert ("1 job waits for approval" in await operator.text("/console")) is (kind is StepKind.APPROVAL)
     assert job_id in (await viewer.get(f"/console/waits?kind={kind}&q=type:work")).text
@@ -188,7 +172,7 @@ async def test_history_numbers_only_the_failures_of_the_current_step(operator, q
     text = await operator.text(f"/console/jobs/{job.id}")
 
     assert (text.count("Attempt failed"), text.count("Attempt 1 "), "Earlier attempts" in text) == (2, 1, False)
-    assert "Retries in" in text.partition("Steps")[2].partition("History")[0]
+    assert text.index("Attempt failed") < text.index(" charge ") < text.index("Attempt 1 ") < text.index("Next attempt")
 
 
 async def test_a_thousand_steps_have_pages_and_the_newest_come_first(operator, queue):
@@ -200,5 +184,5 @@ async def test_a_thousand_steps_have_pages_and_the_newest_come_first(operator, q
     newest, first = await operator.get(page), await operator.text(f"{page}?steps=0")
 
     assert ("951 to 1,000 of 1,000 steps" in newest.text, "?steps=900" in newest.text) == (True, True)
-    assert ("Running since" in newest.text, "Running since" in first) == (True, False)
+    assert words(newest.text).index("page-1000.") < words(newest.text).index("Running for")
     assert ("page-50." in first, "page-51." in first) == (True, False)

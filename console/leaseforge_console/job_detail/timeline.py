@@ -1,0 +1,193 @@
+"""The timeline of a job: its attempts, its steps with their children, and its relatives, on one time axis."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from heapq import merge
+from itertools import accumulate, pairwise
+from operator import itemgetter
+
+from leaseforge.features.search.family import Family, FamilyMember
+from leaseforge.model.jobs import Job, JobError, JobState
+from leaseforge.model.steps import Child, Step, StepKind
+from leaseforge_console.filters import duration, plural, state_label, wait_label
+from leaseforge_console.job_detail.history import SAME_ERROR, Event, error_text
+from leaseforge_console.job_detail.relatives import Relatives, choose_relatives
+from leaseforge_console.steps.views import describe_step, is_open
+from leaseforge_console.tables import Pager, range_text
+
+PAGE_SIZE = 50
+MAX_CHILDREN_SHOWN = 10
+_WAIT_FACTOR = 1.5
+"""On the axis, a wait is at most this many times as long as the longest work. A gap gets a quarter of that."""
+_CHILD_TONES = {"open": "waiting", "refused": "failed", "deleted": "cancelled"}
+
+
+@dataclass(frozen=True, slots=True)
+class Bar:
+    """A part of the axis, from 0 to 1. `is_cut` marks a wait that is drawn shorter than it was."""
+
+    start: float
+    end: float
+    is_cut: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """An event of the job, one of its steps, or another job. It has a bar if it has both times.
+
+    `tone` is a state class of the stylesheet. `is_wait` is true for a time without a worker slot. `job_id` is set for
+    another job that has a page.
+    """
+
+    tone: str
+    title: str
+    note: str = ""
+    started_at: datetime | None = None
+    ended_at: datetime | None = None
+    is_wait: bool = False
+    depth: int = 0
+    event: Event | None = None
+    step: Step | None = None
+    job: Job | None = None
+    job_id: str = ""
+
+    @property
+    def took(self) -> str:
+        """The duration so far, or ''."""
+        return duration((self.ended_at - self.started_at).total_seconds()) if self.started_at and self.ended_at else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """The rows, with one page of the steps. `open_wait` can be on another page."""
+
+    rows: list[tuple[Row, Bar | None]]
+    pager: Pager
+    open_wait: Step | None
+    relatives: Relatives
+
+
+def build_timeline(
+    job: Job, events: Sequence[Event], steps: Sequence[Step], family: Family | None, now: datetime, offset: int | None
+) -> Timeline:
+    """Shows the steps from `offset` on. Without a valid one it shows the newest."""
+    last = max(len(steps) - PAGE_SIZE, 0)
+    start = offset if offset is not None and 0 <= offset < last else last
+    shown, path = steps[start : start + PAGE_SIZE], f"/jobs/{job.id}?steps="
+    pager = Pager(
+        range_text(start, len(shown), len(steps), "step"),
+        f"{path}{max(start - PAGE_SIZE, 0)}" if start else None,
+        f"{path}{start + PAGE_SIZE}" if start < last else None,
+    )
+    members = family.members if family else ()
+    relatives = choose_relatives(job, members, {child.id for step in steps for child in step.children})
+    jobs = {member.id: member.job for member in members if member.job}
+    own_depth = len(relatives.ancestors)
+    rows = [_member_row(member, "Batch" if member.id == job.batch else "Parent", now) for member in relatives.ancestors]
+    rows += _own_rows(job, events, [_step_rows(job, step, jobs, now) for step in shown], now)
+    for member in relatives.descendants:
+        relation = "Batch member" if member.job and member.job.batch == job.id else "Follow-up"
+        rows.append(replace(_member_row(member, relation, now), depth=member.depth - own_depth))
+    rows += [_member_row(member, "Related", now) for member in relatives.others]
+    open_wait = next((step for step in reversed(steps) if is_open(job, step, now)), None)
+    return Timeline(list(zip(rows, place_bars(rows), strict=True)), pager, open_wait, relatives)
+
+
+def _own_rows(job: Job, events: Sequence[Event], steps: Sequence[list[Row]], now: datetime) -> list[Row]:
+    """Puts each attempt after the steps that it has run. An event without a time stays behind the one before it."""
+    timed, at = [], job.created_at or now
+    for event in events:
+        at = event.ended_at or event.at or (now if event.tone == "scheduled" else at)
+        timed.append((at, [Row(event.tone, event.title, event.note, event.at, event.ended_at, event=event)]))
+    timed_steps = [((each[0].started_at if each[0].is_wait else each[0].ended_at) or now, each) for each in steps]
+    [(_, rows), *later] = timed
+    for _, (row, *children) in merge(later, timed_steps, key=itemgetter(0)):
+        error, separator, rest = row.note.partition("\n")
+        is_repeated = row.event and error and rows[-1].step and rows[-1].note == error
+        rows += [replace(row, note=SAME_ERROR + separator + rest) if is_repeated else row, *children]
+    return rows
+
+
+def _step_rows(job: Job, step: Step, jobs: Mapping[str, Job], now: datetime) -> list[Row]:
+    """The step, then its children as they are now. Those that have not completed come first."""
+    completed = {child.id for child in step.children if child.id in jobs and jobs[child.id].state is JobState.COMPLETED}
+    children = tuple(
+        Child(each.id, each.queue, "completed") if each.id in completed else each for each in step.children
+    )
+    summary = describe_step(job, replace(step, children=children), now)
+    note = summary.note
+    if late := sum(child.error is not None and child.id in completed for child in step.children):
+        note += f", {late:,} of them after a failure"
+    is_wait = step.kind is not StepKind.RUN
+    rows = [Row(summary.tone, step.name, note, summary.started_at, summary.ended_at, is_wait, step=step)]
+    ranked = sorted(enumerate(children, 1), key=lambda pair: (pair[1].error is None, pair[1].state == "completed"))
+    for number, child in ranked[:MAX_CHILDREN_SHOWN]:
+        relation = f"Child {number:,} of {len(children):,}"
+        row = _job_row(jobs[child.id], relation, now) if child.id in jobs else _child_row(child, relation)
+        rows.append(replace(row, depth=1))
+    return rows
+
+
+def _child_row(child: Child, relation: str) -> Row:
+    """A child that is on its way to its queue, was removed, or is beyond the limit of a family."""
+    state = state_label(child.state)
+    error = error_text(JobError(child.error.kind, child.error.message)) if child.error else ""
+    return Row(
+        _CHILD_TONES.get(state, state), relation, error or f"{state.capitalize()} in {child.queue}", job_id=child.id
+    )
+
+
+def _member_row(member: FamilyMember, relation: str, now: datetime) -> Row:
+    if member.job is None:
+        return Row("cancelled", member.type, f"Removed from {member.queue}")
+    row = _job_row(member.job, relation, now)
+    missing = f" · {plural(member.missing_follow_ups, 'follow-up')} removed or not stored yet"
+    return replace(row, note=row.note + missing) if member.missing_follow_ups else row
+
+
+def _job_row(job: Job, relation: str, now: datetime) -> Row:
+    state = state_label(job.state)
+    status = wait_label(job.waits_for, job.due_at, now) or state.capitalize()
+    if job.waits_for == "batch" and job.members:
+        status = f"Waits for {plural(job.members.open, 'job')}"
+    elif job.error and job.state in (JobState.DEAD, JobState.RETRYING):
+        status += f": {error_text(job.error)}"
+    has_run = job.state in (JobState.RUNNING, JobState.COMPLETED, JobState.DEAD) and not job.has_steps
+    start = (job.started_at if has_run else None) or job.created_at
+    end = job.finished_at or (job.deletion.at if job.deletion else now)
+    tone = _CHILD_TONES.get(state, state)
+    return Row(tone, job.type, f"{relation} · {status}", start, end, not has_run, job=job, job_id=job.id)
+
+
+def place_bars(rows: Sequence[Row]) -> list[Bar | None]:
+    """Puts the rows on one axis. Long waits and gaps are shortened, but a shortened wait stays longer than any work."""
+    spans = {
+        index: (row.started_at, max(row.started_at, row.ended_at), row.is_wait)
+        for index, row in enumerate(rows)
+        if row.started_at and row.ended_at
+    }
+    if len(spans) < 2:
+        return [None] * len(rows)
+    work = [(end - start).total_seconds() for start, end, is_wait in spans.values() if not is_wait]
+    longest_wait = _WAIT_FACTOR * max(work, default=0) or 1
+    times = sorted({time for start, end, _ in spans.values() for time in (start, end)})
+    places = dict(zip(times, accumulate(_lengths(times, list(spans.values()), longest_wait), initial=0.0), strict=True))
+    total = places[times[-1]] or 1
+    bars = {}
+    for index, (start, end, _) in spans.items():
+        is_cut = (end - start).total_seconds() > places[end] - places[start] + 0.001
+        bars[index] = Bar(places[start] / total, places[end] / total, is_cut)
+    return [bars.get(index) for index in range(len(rows))]
+
+
+def _lengths(
+    times: Sequence[datetime], spans: Sequence[tuple[datetime, datetime, bool]], longest_wait: float
+) -> Iterator[float]:
+    """The length on the axis from each time to the next."""
+    for left, right in pairwise(times):
+        seconds, waits = (
+            (right - left).total_seconds(),
+            {is_wait for start, end, is_wait in spans if start <= left < end},
+        )
+        yield seconds if False in waits else min(seconds, longest_wait if waits else longest_wait / 4)

@@ -1,0 +1,119 @@
+"""The one timeline of a job: its axis, its children and relatives, and the Retry that it leads to."""
+
+from dataclasses import replace
+
+import pytest
+
+from leaseforge.core.transitions.job_actions import retry_job
+from leaseforge.core.transitions.steps import review_signal_call, signal_job
+from leaseforge.core.transitions.worker import Outcome, log_call
+from leaseforge.features.search.family import FamilyMember
+from leaseforge.model.jobs import JobState
+from leaseforge.model.steps import StepKind
+from leaseforge_console.job_detail.relatives import choose_relatives
+from leaseforge_console.job_detail.timeline import Row, place_bars
+from leaseforge_worker.jobs.buffers import ProgressBuffer
+from tests.console.browsing import words
+from tests.console.sample import ago, job
+from tests.support.live_queue import LiveQueue
+from tests.support.steps import start, start_children, steps_of, suspend
+
+
+@pytest.fixture
+def queue(redis_url):
+    with LiveQueue(redis_url) as opened:
+        yield opened
+
+
+def row(start_s, end_s, *, is_wait=False):
+    return Row("", "", "", ago(-start_s), ago(-end_s), is_wait)
+
+
+def test_a_long_wait_is_cut_but_stays_longer_than_any_work():
+    rows = [row(0, 2), row(1, 2), Row("", "no bar"), row(2, 482, is_wait=True), row(482, 484)]
+
+    bars = [bar and (round(bar.start * 7), round(bar.end * 7), bar.is_cut) for bar in place_bars(rows)]
+
+    assert bars == [(0, 2, False), (1, 2, False), None, (2, 5, True), (5, 7, False)]
+    assert place_bars([row(0, 0), row(0, 0)])[0].end == 0
+
+
+def test_a_large_family_keeps_the_parent_and_the_failed_jobs():
+    jobs = [replace(job(JobState.COMPLETED), id=str(number)) for number in range(99)]
+    jobs.append(replace(jobs[0], id="failed", state=JobState.DEAD))
+    members = [FamilyMember(each.id, "mail", "send", min(number, 1), each, 0) for number, each in enumerate(jobs)]
+
+    relatives = choose_relatives(jobs[70], members, ())
+
+    assert [member.id for member in relatives.ancestors] == ["0"]
+    assert (len(relatives.others), relatives.others[-1].id, relatives.hidden) == (40, "failed", 58)
+
+
+def fail_by_child(queue):
+    """Returns the ids of a dead parent and of its second child, which has made it fail."""
+    failure = {"max_attempts": 1, "error_kind": "OSError", "error_message": "no paper"}
+    parent = start(queue, type="order")
+    _, dead = start_children(queue, parent, [queue.name] * 2)
+    queue.settle(queue.claim_one(), Outcome.COMPLETE)
+    queue.settle(queue.claim_one(), Outcome.FAIL, **failure)
+    queue.make_due(parent.id)
+    queue.settle(queue.claim_one(), Outcome.FAIL, permanent="step_failed", **failure)
+    return parent.id, dead
+
+
+async def test_children_stand_once_under_their_step_and_lead_to_the_retry_of_the_parent(operator, queue):
+    parent, dead = fail_by_child(queue)
+
+    page, child_page = await operator.get(f"/console/jobs/{parent}"), await operator.get(f"/console/jobs/{dead}")
+
+    order = [
+        "Created",
+        "1 of 2 jobs completed, 1 failed",
+        "Child 2 of 2 · Failed: OSError",
+        "Child 1 of 2",
+        "Attempt 1",
+    ]
+    places = [words(page.text).index(text) for text in order]
+    assert (places, page.text.count(f"/jobs/{dead}")) == (sorted(places), 1)
+    assert "Retry with its parent…" in child_page.text
+    assert f'href="/console/jobs/{parent}/retry"' in child_page.text
+
+
+async def test_a_child_that_was_retried_by_itself_counts_as_completed(operator, queue):
+    parent, dead = fail_by_child(queue)
+    queue.run(retry_job(dead, action_id="one"))
+    queue.settle(queue.claim_one(), Outcome.COMPLETE)
+
+    text = await operator.text(f"/console/jobs/{parent}")
+
+    assert "2 of 2 jobs completed, 1 of them after a failure" in text
+
+
+async def test_a_signal_of_the_wrong_type_fails_its_step_and_can_be_corrected(operator, queue):
+    waiting = start(queue)
+    suspend(queue, waiting, StepKind.SIGNAL, "courier", value_type="str")
+    queue.run(signal_job(waiting.id, "courier", b"12345"))
+    queue.make_due(waiting.id)
+    attempt = queue.claim_one()
+    queue.run(review_signal_call(queue.name, attempt.id, attempt.token, "courier", b"12345", "Expected `str`"))
+    queue.settle(attempt, Outcome.FAIL, permanent="bad_step")
+    page = f"/console/jobs/{waiting.id}"
+    before = await operator.text(page)
+
+    after = words((await operator.submit(f"{page}/steps/1/signal", value="DHL-1")).text)
+
+    assert ("does not fit str: Expected `str`" in before, "Correct the signal…" in before) == (True, True)
+    assert ("Retry the job to continue" in after, "Correct the signal…" in after) == (True, False)
+    assert steps_of(queue, waiting.id)["courier"].value == b'"DHL-1"'
+
+
+async def test_lines_that_the_worker_dropped_are_counted_after_their_notice_is_trimmed(operator, queue):
+    running, buffer = start(queue), ProgressBuffer()
+    for count in (250, 1):
+        for _ in range(count):
+            buffer.add_log_line("row")
+        update = buffer.next_update()
+        queue.run(log_call(queue.name, running.id, running.token, first=update.first, lines=update.lines))
+        buffer.confirm_update()
+
+    assert "Log, 200 lines, 52 earlier lines dropped" in await operator.text(f"/console/jobs/{running.id}")

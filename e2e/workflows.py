@@ -2,33 +2,35 @@
 
 from datetime import timedelta
 
-from leaseforge import AsyncSteps, Context, task
+from leaseforge import AsyncSteps, current_context, task
 
 QUEUE = "workflows"
 
 
 @task(name="ship", queue=QUEUE, search=["order"])
-async def ship(ctx: Context, order: int) -> str:
+async def ship(order: int) -> str:
     """Waits for a tracking number."""
-    return f"{order}: {await AsyncSteps(ctx).wait_for('picked up', str)}"
+    return f"{order}: {await AsyncSteps(current_context()).wait_for('picked up', str)}"
 
 
 @task(name="trial", queue=QUEUE, search=["user"])
-async def trial(ctx: Context, user: int) -> None:
+async def trial(user: int) -> None:
     """Sleeps for two weeks."""
-    await AsyncSteps(ctx).sleep("until the end", timedelta(days=14))
-    ctx.log(f"The trial of {user} has ended")
+    await AsyncSteps(current_context()).sleep("until the end", timedelta(days=14))
+    current_context().log(f"The trial of {user} has ended")
 
 
 @task(name="pack", queue=QUEUE, search=["order"])
-async def pack(ctx: Context, order: int) -> list[int]:
+async def pack(order: int) -> list[int]:
     """Has three labels printed."""
-    return await AsyncSteps(ctx).map("print labels", [print_label.job(order, pallet) for pallet in (1, 2, 3)])
+    return await AsyncSteps(current_context()).map(
+        "print labels", [print_label.job(order, pallet) for pallet in (1, 2, 3)]
+    )
 
 
 @task(name="print_label", queue=QUEUE, search=["order", "pallet"], max_attempts=1)
-async def print_label(ctx: Context, order: int, pallet: int) -> int:
+async def print_label(order: int, pallet: int) -> int:
     """Fails for the second pallet until it is retried."""
-    if pallet == 2 and not ctx.job.replays:
+    if pallet == 2 and not current_context().job.replays:
         raise OSError(f"no paper for order {order}")
     return pallet

@@ -1,4 +1,4 @@
-"""Measures a large installation: `python -m bench.scale engine|search|api|console|leases|retry`."""
+"""Measures a large installation: `python -m bench.scale engine|search|api|console|leases|steps|retry`."""
 
 import json
 import os
@@ -14,10 +14,10 @@ import click
 
 from bench.harness.processes import process_group
 from bench.harness.server import Bench, bench_server
+from bench.scale import leases, step_waits
 from bench.scale.bulk_retry import BulkRetry
 from bench.scale.bulk_retry import population as retry_population
 from bench.scale.engine import Scenario
-from bench.scale.leases import TARGETS, populate_leases
 from bench.scale.population import Population, populate
 from bench.scale.requests import API, CONSOLE, measure
 from bench.scale.search import measure_searches
@@ -32,13 +32,16 @@ DEFAULT_JOBS = {
     "api": 1_000_000,
     "console": 1_000_000,
     "leases": 8000,
+    "steps": 100_000,
     "retry": 100_000,
 }
 
 
 @click.command()
 @click.argument("what", type=click.Choice(list(DEFAULT_JOBS)))
-@click.option("--jobs", type=click.IntRange(500, 10_000_000), help="[default: 1000000, leases: 8000, retry: 100000]")
+@click.option(
+    "--jobs", type=click.IntRange(500, 10_000_000), help="[default: 1000000, leases: 8000, steps and retry: 100000]"
+)
 @click.option("--queues", type=click.IntRange(1, 1000), help="[default: 20, console: 200]")
 @click.option("--workers", type=click.IntRange(1, 10_000), help="[default: 20, console and leases: 500]")
 @click.option("--only", multiple=True, metavar="TEXT", help="Only addresses with this text; repeatable.")
@@ -57,6 +60,7 @@ def main(
 
     engine: each Lua script on one queue. api: each list of the API. console: each page of the console. retry: a bulk
     retry under load. search: typical searches and their counts. leases: the list of running jobs.
+    steps: the page Waits.
     """
     jobs = jobs or DEFAULT_JOBS[what]
     queues = queues or (200 if what == "console" else 20)
@@ -74,7 +78,7 @@ def main(
 
 def _measure_server(bench: Bench, what: str, jobs: int, population: Population, only: Sequence[str]) -> Sequence[Any]:
     with connect_sync(bench.url, retry_s=60) as store:
-        fill = populate_leases if what == "leases" else populate
+        fill = {"leases": leases.populate_leases, "steps": step_waits.populate_waits}.get(what, populate)
         fill(store, bench.raw, retry_population(jobs) if what == "retry" else population)
         if what == "search":
             return measure_searches(bench, store)
@@ -82,9 +86,9 @@ def _measure_server(bench: Bench, what: str, jobs: int, population: Population, 
         serve = partial(start_api_server, start, bench.url)
         if what == "retry":
             return BulkRetry(bench, start, serve, jobs).run()
-        if what == "leases":
+        if targets := {"leases": leases.TARGETS, "steps": step_waits.TARGETS}.get(what):
             server = serve()
-            return [row for each in TARGETS for row in measure(bench, server, each, population, only=only, pages=3)]
+            return [row for each in targets for row in measure(bench, server, each, population, only=only, pages=3)]
         return measure(bench, serve(), API if what == "api" else CONSOLE, population, only=only)
 
 

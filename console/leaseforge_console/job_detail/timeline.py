@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from heapq import merge
-from itertools import accumulate, pairwise
+from itertools import accumulate, pairwise, takewhile
 from operator import itemgetter
 
 from leaseforge.features.search.family import Family, FamilyMember
@@ -104,7 +104,8 @@ def _own_rows(job: Job, events: Sequence[Event], steps: Sequence[list[Row]], now
     [(_, rows), *later] = timed
     for _, (row, *children) in merge(later, timed_steps, key=itemgetter(0)):
         error, separator, rest = row.note.partition("\n")
-        is_repeated = row.event and error and rows[-1].step and rows[-1].note == error
+        last_step = takewhile(lambda each: each.event is None, reversed(rows))
+        is_repeated = row.event and error and any(each.note.endswith(error) for each in last_step)
         rows += [replace(row, note=SAME_ERROR + separator + rest) if is_repeated else row, *children]
     return rows
 

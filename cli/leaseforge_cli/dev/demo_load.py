@@ -1,4 +1,4 @@
-"""Runs the demo shop of `leaseforge dev`: steady orders, a schedule, a batch, an approval, and three problems.
+"""Runs the demo shop of `leaseforge dev`: steady orders, a schedule, a batch, some waits, and three problems.
 
 A bank does not answer, one customer floods the webhooks, and an export hangs.
 """
@@ -27,6 +27,7 @@ CREATOR = "demo-load"
 SCHEDULE = "shop-export"
 FIRST_ORDER = 4701
 FAILING_ORDERS = 24
+PARCELS = 12
 FLOOD = 600
 ORDER_EVERY_S = 2.0
 MAX_WAITING = 1000
@@ -62,7 +63,12 @@ def open_shop() -> Plan[None]:
     yield from enqueue_jobs([export, hanging, *flood])
     yield from take_orders(FAILING_ORDERS, bank=shop.FAULTY_BANK)
     large = shop.Order(FIRST_ORDER - 1, "globex", "12400.00", "southbank", _card_token())
+    parcels = [
+        shop.Order(large.order - number, random.choice(_CUSTOMERS), "64.50", "southbank", _card_token())
+        for number in range(1, PARCELS + 1)
+    ]
     yield from enqueue_jobs([shop.fulfil_large_order.job(large, created_by=CREATOR)])
+    yield from enqueue_jobs([shop.ship_order.job(order, created_by=CREATOR) for order in parcels])
     mails = [
         shop.send_mail.job({"customer": random.choice(_CUSTOMERS), "template": "newsletter"}, delay=3 * number)
         for number in range(40)

@@ -87,6 +87,16 @@ async def fulfil_large_order(ctx: Context, order: Order) -> str:
     return "shipped"
 
 
+@task(name="shop.ship_order", queue="shop-wholesale", search=["order", "customer"])
+async def ship_order(ctx: Context, order: Order) -> str:
+    """Waits until a courier sends the tracking number of the parcel."""
+    steps = AsyncSteps(ctx)
+    await steps.run("book courier", _call_service, {"courier": "DHL"})
+    tracking_number = await steps.wait_for("picked up", str, timeout=timedelta(days=2))
+    await steps.run("tell the customer", _call_service, {"tracking_number": tracking_number})
+    return tracking_number
+
+
 @task(name="shop.print_label", queue="shop-wholesale", search=["order"])
 async def print_label(order: int, pallet: int) -> str:
     """Prints the label of one pallet."""
@@ -141,6 +151,7 @@ TASKS = (
     place_order,
     charge_card,
     fulfil_large_order,
+    ship_order,
     print_label,
     send_mail,
     report_newsletter,

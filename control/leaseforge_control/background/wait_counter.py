@@ -21,7 +21,7 @@ MAX_AT_ONCE = 1000
 _QUEUE_COST = 50
 EVERY_S = 10.0
 PAUSE_FACTOR = 20
-"""The pause after a pass is at least this many times as long as the pass."""
+"""A queue is counted again after at least this many times the time that the passes over all queues take."""
 FIRST_PASS_S = 0.1
 """A page waits this long for the first pass over a queue."""
 
@@ -44,6 +44,7 @@ class WaitCounter:
         self._store = store
         self._counts: dict[str, WaitCounts] = {}
         self._due_at: dict[str, float] = {}
+        self._took_s: dict[str, float] = {}
         self._requested: dict[str, datetime] = {}
         self._has_requests = asyncio.Event()
         self._is_idle = asyncio.Event()
@@ -82,8 +83,9 @@ class WaitCounter:
                     log.warning(log_events.WAITS_LATE, queue=name, error=str(error))
                 finally:
                     del self._requested[name]
+                self._took_s[name] = time.monotonic() - started_at
                 if name in self._due_at:  # otherwise it expired during the pass
-                    self._due_at[name] = started_at + max(EVERY_S, PAUSE_FACTOR * (time.monotonic() - started_at))
+                    self._due_at[name] = started_at + max(EVERY_S, PAUSE_FACTOR * sum(self._took_s.values()))
             self._has_requests.clear()
             self._is_idle.set()
             await self._has_requests.wait()

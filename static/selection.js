@@ -1,6 +1,6 @@
 // Row selection. The form [data-selection] appears when rows are selected, and [data-selected-count] shows their number.
 // The checkbox [data-select-all="1204"] selects all matches, also those on other pages.
-// A button shows if its [data-for-states] has one of the [data-states] of the selection.
+// A button shows if its [data-for-states] has one of the [data-states] of the selection, and its [data-hidden-by] has none.
 "use strict";
 (() => {
   const find = (selector) => document.querySelector(selector);
@@ -11,7 +11,8 @@
   function showActions(states) {
     if (!states.length) return;
     for (const button of document.querySelectorAll("[data-for-states]")) {
-      button.hidden = !button.dataset.forStates.split(" ").some((state) => states.includes(state));
+      const fits = button.dataset.forStates.split(" ").some((state) => states.includes(state));
+      button.hidden = !fits || states.includes(button.dataset.hiddenBy);
     }
   }
 

@@ -31,13 +31,12 @@ async def test_a_job_page_reads_from_state_to_facts(operator: Visitor, store: St
     assert "No attempts left." in page
 
 
-async def test_a_running_job_shows_its_lease(operator: Visitor, store: Store) -> None:
+async def test_a_running_job_shows_how_long_it_runs(operator: Visitor, store: Store) -> None:
     claimed = await claim_job(store)
 
     page = words((await operator.get(f"/console/jobs/{claimed.id}")).text)
 
-    assert "Lease expiry" in page
-    assert "Lease expiry in " in page
+    assert "Running for " in page
     assert str(claimed.fence) not in page
     assert "Retry" not in page.replace("Retry delay", "").replace("Retry selected", "")
 

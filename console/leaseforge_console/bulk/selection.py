@@ -5,14 +5,14 @@ from dataclasses import dataclass
 
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState
-from leaseforge.model.query import JobQuery
+from leaseforge.model.query import JobQuery, state_fields
 from leaseforge_auth.access.identity import Identity
 from leaseforge_control.actions.bulk_permissions import can_run
 
 LABELS = {
     BulkAction.RETRY: "Retry",
     BulkAction.PROMOTE: "Run now",
-    BulkAction.REQUEUE: "Requeue",
+    BulkAction.REQUEUE: "Retry",
     BulkAction.RESTORE: "Restore",
     BulkAction.RESTART: "Restart",
     BulkAction.CANCEL: "Cancel",
@@ -22,6 +22,10 @@ LABELS = {
     BulkAction.REPRIORITISE: "Change priority",
     BulkAction.RESCHEDULE: "Reschedule",
 }
+
+AT_STEP = "step"
+"""The state of a row whose job waits at a step."""
+_NOT_AT_STEP = (BulkAction.PROMOTE, BulkAction.MOVE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,20 +40,27 @@ class SelectionBar:
     can_select_all: bool
     states: Collection[JobState] | None = None
 
-    def states_for(self, action: BulkAction) -> tuple[JobState, ...]:
-        """The states of the rows for which the bar offers an action. A failed job is retried, not requeued."""
+    def states_for(self, action: BulkAction) -> tuple[str, ...]:
+        """The states of the rows for which the bar offers an action."""
         states = ACTION_STATES[action]
-        return tuple(state for state in states if action is not BulkAction.REQUEUE or state is not JobState.DEAD)
+        return (*states, AT_STEP) if JobState.SCHEDULED in states and action not in _NOT_AT_STEP else states
+
+    def hidden_by(self, action: BulkAction) -> JobState | None:
+        """The state that hides an action. There is one Retry, and beside failed jobs it repeats no completed ones."""
+        return JobState.DEAD if action is BulkAction.REQUEUE else None
 
     def is_offered(self, action: BulkAction) -> bool:
         """Whether the action fits a job of the list. selection.js narrows this down to the selected rows."""
-        return self.states is None or any(state in self.states for state in self.states_for(action))
+        states = self.query.states if self.states is None else self.states
+        return self.hidden_by(action) not in states and any(state in states for state in self.states_for(action))
 
     def actions_for(self, identity: Identity) -> list[tuple[BulkAction, str]]:
         """Returns the actions that fit the list and that the user may run, with their labels."""
         requests = {action: BulkRequest(action, self.query, identity.username) for action in LABELS}
         if requests[BulkAction.REQUEUE].states == requests[BulkAction.RETRY].states:
             del requests[BulkAction.REQUEUE]
+        if (states := self.query.values("state")) and all("waits" in state_fields(state) for state in states):
+            requests = {action: request for action, request in requests.items() if action not in _NOT_AT_STEP}
         return [
             (action, LABELS[action])
             for action, request in requests.items()

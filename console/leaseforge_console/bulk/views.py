@@ -34,7 +34,7 @@ TABS: Mapping[str, tuple[str, tuple[str, ...]]] = {
 # Verb, participle and effect. The effect of a deletion depends on the memory of Redis: see undo.py.
 WORDING = {
     BulkAction.RETRY: ("Retry", "retried", "Later failures are not included."),
-    BulkAction.REQUEUE: ("Requeue", "requeued", "Results are cleared."),
+    BulkAction.REQUEUE: ("Retry", "retried", "Completed jobs repeat their work, and their results are cleared."),
     BulkAction.CANCEL: ("Cancel", "cancelled", "Waiting jobs will not run. Running jobs are asked to stop."),
     BulkAction.DELETE: ("Delete", "deleted", ""),
     BulkAction.PROMOTE: ("Run", "made ready", "Jobs run now instead of at their scheduled time."),
@@ -63,6 +63,7 @@ _REFUSALS = {
     "unique_key_taken": "another job holds the unique key",
     "invalid_transition": "payload no longer stored",
     "follows_batch": "final job of a batch",
+    "waits_at_step": "waits at a step: answer or skip it under Waits",
     "has_steps": "a job with steps cannot move",
     "fault": "error in Redis",
 }

@@ -154,3 +154,14 @@ async def test_a_viewer_gets_no_dialog_and_the_old_link_leads_to_the_approvals(v
     assert (await viewer.get("/console/waits/confirm?action=approve")).status_code == 403
     moved = await viewer.get("/console/approvals?queue=line")
     assert moved.headers["location"] == "/console/waits?queue=line&kind=approval"
+
+
+async def test_lists_of_jobs_offer_neither_run_now_nor_move_for_waits(operator, queue):
+    add_waits(queue, 1, StepKind.SIGNAL)
+
+    waits, delayed = await operator.text("/console/jobs?q=state:signal"), (await operator.get("/console/delayed")).text
+
+    assert ("Cancel…" in waits, "Run now" in waits, "Move…" in waits) == (True, False, False)
+    offered = dict(re.findall(r'value="(promote|move|cancel)"[^>]*data-for-states="([^"]*)"', delayed))
+    assert 'data-states="step"' in delayed
+    assert {action for action, states in offered.items() if "step" in states} == {"cancel"}

@@ -19,6 +19,9 @@
 -- returns answer (ok, already_done, fenced, halted, not_found), fields and values of the progress; traced transitions, if any
 -- flags allow-oom
 -- uses queue, deletion, bulk_progress, replay, retry, requeue, cancel, delete, restore, promote_job, move, reprioritise, reschedule, restart
+
+local WAITS_AT_STEP = 'waiting at a step'
+
 local function perform(K, action, id, operation, user, value)
   if action == 'retry' then
     return retry(K, { id, operation, '0', '', '', '' })
@@ -38,9 +41,14 @@ local function perform(K, action, id, operation, user, value)
     return reschedule(K, { id, operation, value, '0' })
   elseif action == 'restart' then
     return restart(K, { id, operation, '0' })
-  elseif redis.call('HGET', record_key(id), 'waits') == 'batch' then
+  end
+  local waits = redis.call('HGET', record_key(id), 'waits')
+  if waits == 'batch' then
     -- A query for scheduled jobs matches these by accident. Only an action on one job may end a batch early.
     return { 'conflict', WAITS_FOR_BATCH }
+  elseif waits and waits ~= 'key' then
+    -- The job would only wait again.
+    return { 'conflict', WAITS_AT_STEP }
   end
   return promote_job(K, { id, operation })
 end
@@ -65,6 +73,9 @@ local function act(K, entry, action, operation, user, value, faults)
   end
   if reply[2] == WAITS_FOR_BATCH then
     return 'failed:follows_batch', id
+  end
+  if reply[2] == WAITS_AT_STEP then
+    return 'failed:waits_at_step', id
   end
   if reply[2] == HAS_STEPS then
     return 'failed:has_steps', id

@@ -108,6 +108,17 @@ def test_a_dead_job_keeps_a_signal_and_its_steps_for_a_retry_with_a_new_payload(
     assert (steps[StepKind.RUN, "a"].value, steps[StepKind.SIGNAL, "last"].value) == (b"1", b"7")
 
 
+def test_a_bulk_promotion_leaves_a_job_at_its_step(live_queue: LiveQueue) -> None:
+    waiting = start(live_queue)
+    suspend(live_queue, waiting, StepKind.SIGNAL)
+    live_queue.add(delay_ms=60_000)
+
+    counts = Runner(live_queue).do("promote", type="work").counts()
+
+    assert (counts.done, counts.failed) == (1, {"waits_at_step": 1})
+    assert live_queue.job(waiting.id).waits_for == "signal"
+
+
 def test_a_job_with_steps_or_signals_cannot_be_moved(live_queue: LiveQueue) -> None:
     suspend(live_queue, start(live_queue), StepKind.SLEEP)
     live_queue.run(signal_job(live_queue.add(), "early", b"1"))

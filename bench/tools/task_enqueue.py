@@ -28,7 +28,7 @@ def invite(address: str, team: int, note: str = "") -> None:
 
 
 def bound(self: object, address: str, team: int, note: str = "") -> None:
-    """A task with `bind=True` also stores how its arguments were passed."""
+    """A task with `bind=True` also stores that `team` was passed by keyword."""
 
 
 def _time_us(enqueue: Callable[[], object], jobs: int) -> float:

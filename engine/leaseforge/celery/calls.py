@@ -97,13 +97,15 @@ class Caller:
     ) -> tuple[_OwnTask, dict[str, Any]]:
         """Returns the task with the options of the call, and the payload."""
         task = self._task
-        if not isinstance(args, list | tuple) or not isinstance(kwargs, dict | Mapping):
+        if not isinstance(args, (tuple, list)) or not isinstance(kwargs, (dict, Mapping)):
             raise TypeError("args must be a list or a tuple, and kwargs a dictionary")
         try:
             payload = self._parameters.name_arguments(args, kwargs)
         except TypeError as error:
             raise TypeError(f"{task.name}() {error}") from None
-        meta: dict[str, Any] = {"args": len(args)} if self._keeps_positions and payload else {}
+        meta: dict[str, Any] = {}
+        if self._keeps_positions and len(args) != self._parameters.required:
+            meta["args"] = len(args)
         own_task = self.own_task
         if options or self._routers or task.expires:
             options = {"expires": task.expires, **{name: each for name, each in options.items() if each is not None}}

@@ -3,7 +3,7 @@
     {"order": 7, "due": "2030-01-31", "$meta": {"types": [["date", "due"]], "args": 1}}
 
 `types` has the type and the path of each value that is stored as text. `args` counts the arguments that were passed by
-position.
+position, if these are not the required ones.
 """
 
 import inspect
@@ -117,6 +117,8 @@ class Parameters:
         parameters = inspect.signature(run).parameters.values()
         self._positional = [p for p in parameters if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
         self._names = [p.name for p in self._positional]
+        self.required = sum(p.default is p.empty for p in self._positional)
+        """This many arguments go by position, unless the job has another count."""
         self.is_open = not is_checked or hasattr(run, "__wrapped__")
         self._var_args = next((p.name for p in parameters if p.kind is p.VAR_POSITIONAL), "")
         stored = [
@@ -141,17 +143,18 @@ class Parameters:
             if not self._var_args:
                 raise TypeError(f"takes {len(self._names)} positional arguments but {len(args)} were given")
             arguments[self._var_args] = args[len(self._names) :]
-        if twice := arguments.keys() & kwargs.keys():
-            raise TypeError(f"got multiple values for argument {min(twice)!r}")
-        arguments.update(kwargs)
+        for name, value in kwargs.items():
+            if name in arguments:
+                raise TypeError(f"got multiple values for argument {name!r}")
+            arguments[name] = value
         return arguments
 
     def split(self, arguments: dict[str, Any], count: int | None) -> tuple[list[Any], dict[str, Any]]:
-        """Returns args and kwargs. Without the `count` of the call, required arguments go by position."""
+        """Returns args and kwargs."""
         more = arguments.pop(self._var_args, None) or []
         args = []
         for index, parameter in enumerate(self._positional):
-            is_positional = parameter.default is parameter.empty if count is None else index < count
+            is_positional = index < (self.required if count is None else count)
             if parameter.name not in arguments or not (
                 is_positional or more or parameter.kind is parameter.POSITIONAL_ONLY
             ):

@@ -38,25 +38,24 @@ class Settings:
     """
 
     def __init__(self) -> None:
-        self._source: Any = None
-        self._namespace = ""
         self._changes: dict[str, Any] = {}
+        self.read_from(None, None)
 
     def read_from(self, source: object, namespace: str | None) -> None:
         """`source` is an object, a mapping, or an import path that is imported at first use."""
         self._source, self._namespace = source, (namespace or "").rstrip("_")
+        self._read: Callable[[str, object], Any] | None = None
 
     def get(self, name: str, default: Any = None) -> Any:
         """Returns a setting, also if it was given under its name from before Celery 4."""
-        spellings, source = _spellings(name, self._namespace), self._load_source()
-        for spelling in spellings:
+        spellings = _spellings(name, self._namespace)
+        for spelling in (name, spellings[-1]):
             if spelling in self._changes:
                 return self._changes[spelling]
-        if source is not None:
-            read = source.get if issubclass(type(source), Mapping) else partial(getattr, source)
-            for spelling in spellings:
-                if (value := read(spelling, _MISSING)) is not _MISSING:
-                    return value
+        read = self._read or self._open_source()
+        for spelling in spellings:
+            if (value := read(spelling, _MISSING)) is not _MISSING:
+                return value
         if name == "beat_schedule":  # programs add entries to it
             return self._changes.setdefault(name, {})
         return self.get("TIME_ZONE") if name == "timezone" else _DEFAULTS.get(name, default)
@@ -70,10 +69,11 @@ class Settings:
         """Raises NotSupported with all settings that would change behaviour in Celery and have no effect here."""
         unsupported.check_values("the settings", self.get, unsupported.SETTINGS)
 
-    def _load_source(self) -> Any:
-        if type(self._source) is str:
-            self._source = resolve_name(self._source)
-        return self._source
+    def _open_source(self) -> Callable[[str, object], Any]:
+        source: Any = resolve_name(self._source) if type(self._source) is str else self._source
+        # isinstance() would evaluate Django's lazy settings.
+        self._read = source.get if issubclass(type(source), Mapping) else partial(getattr, source)
+        return self._read
 
     def __getitem__(self, name: str) -> Any:
         if (value := self.get(name, _MISSING)) is _MISSING:
@@ -82,7 +82,8 @@ class Settings:
 
     def __setitem__(self, name: str, value: object) -> None:
         prefix = f"{self._namespace}_"
-        self._changes[name.removeprefix(prefix).lower() if name.startswith(prefix) else name] = value
+        key = name.removeprefix(prefix).lower() if name.startswith(prefix) else name
+        self._changes[key if key in _DEFAULTS or key in unsupported.SETTINGS else name] = value
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_") or (value := self.get(name, _MISSING)) is _MISSING:
@@ -100,11 +101,12 @@ class Settings:
 
 
 @cache
-def _spellings(name: str, namespace: str) -> tuple[str, ...]:
+def _spellings(name: str, namespace: str) -> tuple[str, str]:
+    """Returns the name in a namespace, and the name from before Celery 4."""
     area, _, rest = name.partition("_")
     old = _OLD_PREFIXES[area] + rest.upper() if area in _OLD_PREFIXES else f"CELERY_{name.upper()}"
-    prefixed = [f"{namespace}_{name.upper() if namespace.isupper() else name}"] if namespace else []
-    return tuple(dict.fromkeys((*prefixed, name, _OLD_NAMES.get(name, old))))
+    current = f"{namespace}_{name.upper() if namespace.isupper() else name}" if namespace and name.islower() else name
+    return current, _OLD_NAMES.get(name, old)
 
 
 Router = Callable[..., Any]

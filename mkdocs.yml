@@ -107,6 +107,7 @@ nav:
           - reference/batches.md
           - reference/fairness.md
           - reference/django.md
+          - reference/celery.md
           - reference/search.md
           - reference/incidents.md
           - reference/access.md

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from leaseforge import Client
-from tests.support import free_port
+from tests.support import eventually_sync, free_port
 from tests.support.docs import save_file
 from tests.support.processes import StartProcess
 
@@ -36,6 +36,17 @@ def project(tmp_path: Path) -> Path:
     for source in re.findall(r"^```python\n(.*?)^```$", GUIDES, re.MULTILINE | re.DOTALL):
         save_file(source if django.VERSION >= (6, 0) else source.replace("django.tasks", "django_tasks"), tmp_path)
     return tmp_path
+
+
+def test_celery_application_runs_its_beat_entry(project: Path, redis_url: str, processes: StartProcess) -> None:
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off", "LEASEFORGE_EAGER": "true"}
+    worker = processes([sys.executable, "-m", "leaseforge_cli", "worker", "mailer"], cwd=project, env=env)
+
+    with Client(redis_url) as client:
+        eventually_sync(client.schedules)
+        sent = client.result(client.run_schedule("digest").job_id, timeout=30)
+        assert client.result(sent, timeout=30) == "sent to ada@example.com after 0 retries"
+    assert worker.output().count("eager_ignored") == 1
 
 
 def test_ported_chord_sums_the_results(project: Path, redis_url: str, processes: StartProcess) -> None:

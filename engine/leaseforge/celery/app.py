@@ -158,7 +158,7 @@ class Celery(TaskSource):
         attributes = {
             "typing": self._strict_typing and base.typing,
             **{option: value for option, value in options.items() if option not in ("base", "bind")},
-            "leaseforge_options": {**base.leaseforge_options, **own},
+            "task_options": {**base.task_options, **own},
             "name": name,
             "run": run,
             "_sees_request": is_bound or base is not Task,

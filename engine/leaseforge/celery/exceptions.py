@@ -1,9 +1,11 @@
 """The exceptions of Celery's API."""
 
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import leaseforge
+from leaseforge.celery.unsupported import NotSupported as NotSupported
+from leaseforge.celery.unsupported import refuse_names
 
 SoftTimeLimitExceeded = leaseforge.InterruptedByTimeout
 """Raised in a task 2 s after its time limit. Unlike in Celery, `except Exception` does not catch it."""
@@ -12,10 +14,6 @@ OperationalError = leaseforge.StoreUnavailable
 
 class CeleryError(Exception):
     """Base class of these exceptions."""
-
-
-class NotSupported(CeleryError, leaseforge.TaskError):
-    """The program uses a part of Celery that has no translation. The message names it and its replacement."""
 
 
 class EncodeError(CeleryError, TypeError):
@@ -71,3 +69,7 @@ class TaskRevokedError(TaskError):
 def as_aware(time: datetime) -> datetime:
     """Celery reads a time without a zone as UTC."""
     return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+if not TYPE_CHECKING:
+    __getattr__ = refuse_names(__name__)

@@ -41,7 +41,7 @@ def task_options(task: "Task", route: Mapping[str, Any]) -> dict[str, Any]:
         "queue": conf.task_default_queue,
         "keep_result": (conf.result_expires or None) if keeps_result else None,
         **job_options(conf, merged),
-        **task.leaseforge_options,
+        **task.task_options,
         "name": task.name,
         "context": False,
         # `Task.retry` counts the retries, because each call may give another limit.

@@ -22,6 +22,10 @@ class Request:
     delivery_info: dict[str, Any] | None = None
     hostname: str | None = None
     eta: str | None = None
+    replaced_task_nesting = 0
+    children: tuple[Any, ...] = ()
+    # These describe Celery's messages.
+    properties = origin = reply_to = utc = shadow = stamps = stamped_headers = group_index = logfile = loglevel = None
     correlation_id = expires = parent_id = root_id = group = chord = chain = callbacks = errbacks = timelimit = None
 
     def __init__(self, /, **fields: Any) -> None:

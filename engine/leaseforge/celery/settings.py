@@ -53,7 +53,7 @@ class Settings:
             if spelling in self._changes:
                 return self._changes[spelling]
         read = self._read or self._open_source()
-        for spelling in spellings:
+        for spelling in spellings if self._is_django else (*spellings, name):
             if (value := read(spelling, _MISSING)) is not _MISSING:
                 return value
         if name == "beat_schedule":  # programs add entries to it
@@ -71,7 +71,8 @@ class Settings:
 
     def _open_source(self) -> Callable[[str, object], Any]:
         source: Any = resolve_name(self._source) if type(self._source) is str else self._source
-        # isinstance() would evaluate Django's lazy settings.
+        # Django's settings have capitals only, and each miss is slow. isinstance() would evaluate them.
+        self._is_django = type(source).__name__ == "LazySettings"
         self._read = source.get if issubclass(type(source), Mapping) else partial(getattr, source)
         return self._read
 

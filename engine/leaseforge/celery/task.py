@@ -57,7 +57,7 @@ class Task:
     expires: float | datetime | None = None
     time_limit: float | None = None
     soft_time_limit: float | None = None
-    leaseforge_options: ClassVar[Mapping[str, Any]] = {}
+    task_options: ClassVar[Mapping[str, Any]] = {}
     """Options of `leaseforge.task`, such as `isolate` or `key`. The decorator takes them directly."""
 
     def run(self, *args: Any, **kwargs: Any) -> Any:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import NoReturn
 
-from leaseforge.celery.exceptions import NotSupported
+from leaseforge import TaskError
 
 _CHAIN = "call the tasks from one task, with leaseforge.Steps().call(name, task.s(...).job())"
 _CHORD = "call the tasks from one task, with leaseforge.Steps().map(name, [task.s(...).job(), ...])"
@@ -23,10 +23,13 @@ NAMES = {
     **dict.fromkeys(("on_configure", "on_after_configure", "on_after_finalize"), "call your function directly"),
     **dict.fromkeys(("start", "worker_main"), "run `leaseforge worker`, or use leaseforge.Worker([app])"),
     **dict.fromkeys(("save", "restore"), "store the ids of the results, or use leaseforge.Client().batch"),
+    **dict.fromkeys(("connection", "broker_connection", "connection_for_read", "connection_for_write"), _INSPECT),
+    **dict.fromkeys(("connection_or_acquire", "producer_or_acquire", "amqp", "pool"), _INSPECT),
+    **dict.fromkeys(("solar", "BaseSchedule"), "use crontab or an interval, and let the task decide whether to work"),
+    "WorkerLostError": "remove it, because a job runs again after a crash",
     "link_error": "use on_failure of a base class",
     "purge": "use leaseforge.Client().purge(queue)",
     "rate_limit": _RATE,
-    "solar": "use crontab or an interval",
 }
 SIGNALS = {
     **{f"task_{name}": _MIDDLEWARE for name in ("prerun", "postrun", "success", "failure", "retry", "received")},
@@ -48,6 +51,7 @@ OPTIONS = {
     **dict.fromkeys(("Request", "Strategy"), _MIDDLEWARE),
     "serializer": _JSON,
     "pydantic": "use leaseforge.task, which decodes models by their annotations",
+    "MessageGroupId": "use key",
     "shadow": "use tags",
 }
 SETTINGS = {
@@ -63,6 +67,10 @@ SETTINGS = {
     "worker_pool": "remove it: tasks run in threads, or with isolate=True in processes",
 }
 _HARMLESS = ("json", "threads", "celery.beat:PersistentScheduler")
+
+
+class NotSupported(TaskError):
+    """The program uses a part of Celery that has no translation. The message names it and its replacement."""
 
 
 def refusal(name: str, advice: str | None = None) -> NotSupported:

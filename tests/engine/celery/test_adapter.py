@@ -60,6 +60,16 @@ def test_payload_is_plain_json_by_name(client, invoice):
     }
 
 
+def test_form_has_the_arguments_without_self(app):
+    @app.task(bind=True)
+    def invite(self, address: int, team=7): ...
+
+    [task] = Registry([app])
+
+    [schema] = json.loads(task.payload_schema)["$defs"].values()
+    assert (schema["properties"], schema["required"]) == ({"address": {}, "team": {"default": 7}}, ["address"])
+
+
 def test_jobs_of_other_producers_and_edited_jobs_run(app, client, invoice):
     edited = {"order": 7, "due": "soon", "$meta": {"types": [["date", "due"], ["uuid", "gone"]]}}
     jobs = [client.enqueue("invoice", payload, queue="celery") for payload in ({"order": 7}, edited, {"wrong": 1})]
@@ -204,6 +214,7 @@ def test_shared_task_follows_the_application_that_is_created_later():
         (SimpleNamespace(CELERY_TASK_DEFAULT_QUEUE="jobs", CELERY_BROKER_POOL_LIMIT=3), "CELERY"),
         (SimpleNamespace(CELERY_DEFAULT_QUEUE="jobs"), None),
         ({"task_default_queue": "jobs"}, None),
+        ({"task_default_queue": "jobs"}, "CELERY"),
         ({"task_routes": ([("inv*", {"queue": "jobs", "routing_key": "x"})],)}, None),
         (
             {"task_routes": [lambda name, args, kwargs, options, task: {"queue": "jobs"} if args[0] == 7 else None]},
@@ -283,7 +294,10 @@ def with_settings(app, **settings):
         (lambda app, task: task.s(1).link_error, "link_error: use on_failure"),
         (lambda app, task: task.apply_async([1], link=task.s()), "link=.* in a call"),
         (lambda app, task: task.apply_async([1], serializer="pickle"), "serializer='pickle'"),
-        (lambda app, task: task.apply_async([1], MessageGroupId="a"), "MessageGroupId='a' in a call: use headers"),
+        (lambda app, task: task.apply_async([1], MessageGroupId="a"), "MessageGroupId='a' in a call: use key"),
+        (lambda app, task: task.apply_async([1], tenant="a"), "tenant='a' in a call: use headers"),
+        (lambda app, task: app.broker_connection, "broker_connection: use the console"),
+        (lambda app, task: leaseforge.celery.exceptions.WorkerLostError, "runs again after a crash"),
         (lambda app, task: importlib.import_module("leaseforge.celery.signals").task_failure, "middleware"),
         (lambda app, task: app.control.inspect, "inspect: use the console"),
         (lambda app, task: app.on_after_configure, "call your function directly"),

@@ -11,6 +11,7 @@ import pytest
 
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.jobs import Options
+from leaseforge.model.retry_policy import Retry
 from leaseforge.tasks.context import Context, Interrupted
 from leaseforge.tasks.decorator import task
 from leaseforge_worker.jobs.job import Stop
@@ -33,6 +34,25 @@ async def test_a_coroutine_over_its_time_is_cancelled_and_fails(running: Callabl
     assert (settlement.error_kind, settlement.timed_out, job.cancelled) == ("timeout", True, True)
     assert settlement.error_message == "still running after 20 ms"
     assert runner.attempts.stopper.abandoned == 0
+
+
+@pytest.mark.parametrize(("retry", "permanent"), [(None, "permanent"), (Retry(after=7), "")])
+async def test_timeout_without_retries_is_final_unless_the_task_asks_for_one(running, retry, permanent):
+    @task(timeout=0.02, retry_timeouts=False)
+    async def forever(ctx: Context) -> None:
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError as error:
+            raise retry or error from None
+
+    runner = running(forever)
+    job = runner.start("forever")
+    await eventually(lambda: job.entered)
+    runner.clock.now += 0.02
+    settlement = await runner.end(job)
+
+    assert (settlement.timed_out, settlement.permanent) == (True, permanent)
+    assert retry is None or settlement.delay_ms == 7000
 
 
 async def test_the_jobs_own_timeout_wins(running: Callable[..., Runner]) -> None:

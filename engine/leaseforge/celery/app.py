@@ -126,6 +126,9 @@ class Celery(TaskSource):
         self._tasks[instance.name] = instance
         return instance
 
+    def finalize(self) -> None:
+        """Does nothing, because a task is created at its first use."""
+
     def gen_task_name(self, name: str, module: str) -> str:
         """Returns the name of a task that has no option `name`."""
         return f"{self.main if module == '__main__' and self.main else module}.{name}"

@@ -44,7 +44,7 @@ class EagerCall:
 
 @dataclass(slots=True)
 class Attempt:
-    """What a task has asked for in its running attempt."""
+    """The retry and the state that a task has requested in its running attempt."""
 
     retry: Retry | None = None
     next_job: leaseforge.NewJob | None = None
@@ -90,7 +90,8 @@ def _run_with_hooks(task: "Task", call: EagerCall, ctx: leaseforge.Context) -> A
             return None
         stored = None if request.ignore_result else _store_result(task, value, is_eager=ctx.is_eager)
     except Ignore:
-        state, value = call.outcome = attempt.state or (states.IGNORED, None)
+        call.outcome = states.IGNORED, None
+        state, value = attempt.state or call.outcome
         return pack_result(repr(value) if isinstance(value, BaseException) else value, state=state)
     except Reject as error:
         call.outcome = states.REJECTED, error

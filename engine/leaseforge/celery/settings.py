@@ -76,6 +76,9 @@ class Settings:
         self._read = source.get if issubclass(type(source), Mapping) else partial(getattr, source)
         return self._read
 
+    def __contains__(self, name: str) -> bool:
+        return self.get(name, _MISSING) is not _MISSING
+
     def __getitem__(self, name: str) -> Any:
         if (value := self.get(name, _MISSING)) is _MISSING:
             raise KeyError(name)

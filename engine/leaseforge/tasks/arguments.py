@@ -21,7 +21,7 @@ from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation, leni
 
 Arguments = dict[str, Any]
 META_FIELD = "$meta"
-"""A field of the payload that is no argument. Libraries keep their data about the call in it."""
+"""A field of the payload that is not an argument. Libraries keep their data about the call in it."""
 _META_KEY = payloads.encode_json(META_FIELD)
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _OPTIONS = (*JobOptions.__annotations__, "countdown", "eta")

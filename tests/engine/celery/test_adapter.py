@@ -226,6 +226,7 @@ def test_settings_choose_the_queue(app, invoice, source, namespace):
     app.config_from_object(source, namespace=namespace)
 
     assert invoice.s(7).job().queue == "jobs"
+    assert ("task_routes" in app.conf, "unknown" in app.conf) == (True, False)
 
 
 @pytest.mark.parametrize(("broker", "priority"), [("redis://cache", -3), ("amqp://rabbit", 3)])

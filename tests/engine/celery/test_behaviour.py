@@ -227,6 +227,7 @@ def test_ignore_keeps_the_reported_state(shop):
 
     eventually_sync(lambda: result.state == "SKIPPED")
     assert result.info == {"reason": "closed"}
+    assert shop.skip.apply().state == "IGNORED"
 
 
 def test_unknown_id_is_pending_and_an_ignored_result_is_none(shop, name):

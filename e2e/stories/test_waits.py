@@ -42,7 +42,7 @@ def test_forty_approvals_take_five_clicks(visit, product, queue):
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    """An installation of its own, whose worker runs the workflows."""
+    """A separate installation, whose worker runs the workflows."""
     with running(tmp_path_factory.mktemp("workflows")) as product, Client(product.redis_url) as client:
         env = {"LEASEFORGE_REDIS_URL": product.redis_url, "LEASEFORGE_METRICS_ADDR": "127.0.0.1:0"}
         root = Path(workflows.__file__).parents[1]

@@ -24,6 +24,7 @@ MIN_LAST_COLUMN = 20
 
 json_option = click.option("--json", "as_json", is_flag=True, help="print the response of the server as JSON")
 erase_option = click.option("--erase", is_flag=True, help="delete for good, without undo")
+ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
 yes_option = click.option("--yes", is_flag=True, help="skip the confirmation")
 reason_option = click.option("--reason", metavar="TEXT", help="reason for the audit trail")
 

@@ -15,6 +15,7 @@ from leaseforge_cli.api_client.output import (
     count_of,
     erase_option,
     for_each,
+    ids_argument,
     json_option,
     limit_option,
     print_page,
@@ -22,7 +23,7 @@ from leaseforge_cli.api_client.output import (
     search_options,
     yes_option,
 )
-from leaseforge_cli.commands.jobs import error_text, ids_argument
+from leaseforge_cli.commands.jobs import error_text
 from leaseforge_cli.commands.queues import print_purge
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 

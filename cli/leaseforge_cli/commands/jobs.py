@@ -19,6 +19,7 @@ from leaseforge_cli.api_client.output import (
     count_of,
     erase_option,
     for_each,
+    ids_argument,
     json_option,
     limit_option,
     parse_time,
@@ -32,7 +33,7 @@ from leaseforge_cli.api_client.output import (
 )
 from leaseforge_cli.commands.enqueue import DELAY
 from leaseforge_cli.commands.import_jobs import import_jobs
-from leaseforge_cli.commands.steps import approve, from_step_option, ids_argument, reject, signal, skip, steps
+from leaseforge_cli.commands.steps import approve, from_step_option, reject, signal, skip, steps
 
 COLUMNS: Columns = {
     "id": lambda job: job["id"],

@@ -14,6 +14,7 @@ from leaseforge_cli.api_client.output import (
     count_of,
     duration,
     for_each,
+    ids_argument,
     json_option,
     limit_option,
     print_json,
@@ -21,7 +22,6 @@ from leaseforge_cli.api_client.output import (
     reason_option,
     yes_option,
 )
-from leaseforge_cli.commands.jobs import ids_argument
 from leaseforge_cli.exit_codes import CommandFailed
 
 COLUMNS: Columns = {

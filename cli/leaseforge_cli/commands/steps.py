@@ -18,6 +18,7 @@ from leaseforge_cli.api_client.output import (
     count_of,
     duration,
     for_each,
+    ids_argument,
     json_option,
     print_fields,
     print_json,
@@ -33,7 +34,6 @@ from_step_option = click.option(
     metavar="NUMBER|NAME",
     help="run this step and all later ones again",
 )
-ids_argument = click.argument("ids", nargs=-1, required=True, metavar="ID...")
 step_option = click.option(
     "--step", type=click.IntRange(1), metavar="NUMBER", help="answer only this step; default: the open wait"
 )

@@ -65,7 +65,7 @@ def _with_ancestors(members: Sequence[FamilyMember]) -> Iterator[tuple[FamilyMem
 
 
 def _is_open(member: FamilyMember, then: Job) -> bool:
-    """Whether the batch of `then` still waits for this job."""
+    """Returns true if the batch of `then` still waits for this job."""
     return bool(member.job and member.job.batch == then.id and member.job.state not in (*ENDED, JobState.DELETED))
 
 

@@ -15,7 +15,7 @@ _ANSWERS = {StepKind.RUN: "", StepKind.SLEEP: "Slept", StepKind.SIGNAL: "Signal 
 
 @dataclass(frozen=True, slots=True)
 class StepSummary:
-    """What became of a step. `tone` is a state class of the stylesheet. An open wait ends now."""
+    """The outcome of a step. `tone` is a state class of the stylesheet. An open wait ends now."""
 
     tone: str
     note: str
@@ -63,7 +63,8 @@ def _describe_outcome(job: Job, step: Step, now: datetime) -> tuple[str, str]:
         return tone, f"{completed:,} of {plural(len(step.children), 'job')} completed{others}"
     if step.state is StepState.WAITING:
         deadline = relative(step.deadline or now, now)
-        return tone, f"Continues {deadline}" if step.kind is StepKind.SLEEP else f"Times out {deadline}"
+        expected = f"Expects {step.value_type}. " if step.value_type else ""
+        return tone, f"Continues {deadline}" if step.kind is StepKind.SLEEP else f"{expected}Times out {deadline}"
     return tone, error_text(JobError(step.error.kind, step.error.message)) if step.error else _ANSWERS.get(
         step.kind, ""
     )

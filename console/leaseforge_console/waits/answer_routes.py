@@ -1,4 +1,4 @@
-"""Answers the selected waits. Each job gets the action for one job, and an entry of its own in the audit log."""
+"""Answers the selected waits. Each job gets the action for one job, and a separate audit entry."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace

@@ -50,7 +50,7 @@ def has_failed_with(parent: Job, child: Job) -> bool:
 
 
 def _find_group_of_parents(group: ErrorGroup) -> Plan[tuple[str, str]]:
-    """Returns queue and key, or empty texts if a job of the group needs a retry of its own."""
+    """Returns queue and key, or empty texts if a job of the group needs a separate retry."""
     children = (yield from find_jobs(JobQuery().narrow(queue=group.queue, group=group.key), limit=SAMPLE_SIZE)).items
     calls = [job_call(job.parent.queue, job.parent.id, content=False) for job in children if job.parent]
     if len(calls) < len(children):

@@ -165,3 +165,12 @@ async def test_lists_of_jobs_offer_neither_run_now_nor_move_for_waits(operator, 
     offered = dict(re.findall(r'value="(promote|move|cancel)"[^>]*data-for-states="([^"]*)"', delayed))
     assert 'data-states="step"' in delayed
     assert {action for action, states in offered.items() if "step" in states} == {"cancel"}
+
+
+def test_a_queue_without_steps_is_not_read(queue, monkeypatch):
+    monkeypatch.setattr(queries.limits, "CHUNK", 1)
+    queue.add(delay_ms=60_000)
+
+    assert queue.run(queries.scan_waits_call(queue.name, b"", b"")) == [[], []]
+    add_waits(queue, 1, StepKind.SLEEP)
+    assert queue.run(queries.scan_waits_call(queue.name, b"", b""))[0]

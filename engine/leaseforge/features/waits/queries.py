@@ -1,4 +1,4 @@
-"""Counts and reads the jobs that wait at a step. There is no index, so a count reads all scheduled jobs."""
+"""Counts and reads the jobs that wait at a step. A count reads all scheduled jobs."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence

@@ -150,7 +150,7 @@ def test_the_jobs_that_a_script_names_are_written_to_the_journal(subtests: pytes
             collectors = r"\b(changed|steps_changed|change_state|update_job|count_member|quarantine)\("
             names_jobs = re.search(collectors, code) is not None
 
-            is_flushed = library.load(name).text.endswith("flush_changes() end\nreturn reply\n")
+            is_flushed = re.search(r"flush_changes\(\) end\n(end|return reply)\n", library.load(name).text) is not None
             assert is_flushed == (names_jobs and name not in WITHOUT_ENTRY)
             if library is SCRIPTS and name not in WITHOUT_ENTRY:
                 assert names_jobs or not re.search(r"\bdelete_jobs\(|\badd_to_history\(", code)
@@ -231,6 +231,19 @@ def test_a_deferred_function_is_created_later_with_all_that_only_it_uses(tmp_pat
     assert "deferred().rare()" in functions(first)["main"]
     assert list(functions(later)) == ["inner", "rare"]
     assert later.startswith("local TABLE = { 1,\n  2 }\n")
+
+
+def test_a_flush_for_deferred_functions_runs_only_after_they_were_created(tmp_path: Path) -> None:
+    (tmp_path / "main.lua").write_text(
+        "-- defers rare\n-- flush 1 after rare: first()\n-- flush 2 after usual: second()\n"
+        "local function rare()\nend\nlocal function usual()\nend\n"
+        "local function main(K, A)\n  return A[1] and rare() or usual()\nend"
+    )
+
+    text = ScriptLibrary(tmp_path, base=SCRIPTS).load("main").text
+
+    assert "flush_all = function()\nfirst()\nsecond()\nend\n" in text
+    assert text.endswith("if flush_all then flush_all() else\nsecond()\nend\nreturn reply\n")
 
 
 @pytest.mark.parametrize("name", ["missing", "shared"])

@@ -162,18 +162,16 @@ class ScriptLibrary:
             *(statement for file in ("prelude", *names) for statement in _statements(self.source(file))),
             f"local K = {{ {table} }}",
         ]
-        ending = [f"local reply = {name}(K, ARGV)"]
-        if flushes := sorted(flush for file in names for flush in parse_header(self.source(file)).flushes):
-            used, _ = _split_by_use(statements, ending)
-            defined = set(map(_defined_name, used))
-            ending += [flush.code for flush in flushes if defined.intersection(flush.collectors)]
-        ending.append("return reply\n")
+        call = f"local reply = {name}(K, ARGV)"
+        flushes = sorted(flush for file in names for flush in parse_header(self.source(file)).flushes)
+        ending = [call, *_flush_code(flushes, statements, call)]
         used, _ = _split_by_use(statements, ending)
+        code = _defer(used, call, flushes, header.defers) if header.defers else used + ending
         shebang = f"#!lua flags={header.flags}\n" if header.flags else "#!lua\n"
         if header.flags == "optional-writes":
             # While Redis rejects writes, it rejects a whole script with a shebang. Without one, only the writes fail.
             shebang = "-- no shebang\n"
-        text = shebang + "\n".join(_defer(used, ending, header.defers) if header.defers else used + ending)
+        text = shebang + "\n".join([*code, "return reply\n"])
         sha = hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
         return Script(name, text, sha, header, tuple(self.key_types[key] for key in header.keys))
 
@@ -212,24 +210,43 @@ def _split_by_use(
     return used[::-1], unused[::-1]
 
 
-def _defer(statements: list[str], ending: list[str], names: tuple[str, ...]) -> list[str]:
-    """Moves the named functions, and all that only they use, into a function `deferred` that creates them once."""
-    common, rare = _split_by_use(statements, ending, without=names)
-    common, ending = ([_call_deferred(code, names) for code in part] for part in (common, ending))
+def _flush_code(flushes: list[Flush], statements: list[str], call: str, without: tuple[str, ...] = ()) -> list[str]:
+    """The code of the flushes that `call` needs if the functions in `without` are never called."""
+    if not flushes:
+        return []
+    used, _ = _split_by_use(statements, [call], without)
+    defined = set(map(_defined_name, used))
+    return [flush.code for flush in flushes if defined.intersection(flush.collectors)]
+
+
+def _defer(statements: list[str], call: str, flushes: list[Flush], names: tuple[str, ...]) -> list[str]:
+    """Moves the named functions, and all that only they use, into a function `deferred` that creates them once.
+
+    That includes their flushes: a call that needs no deferred function ends with the other flushes only.
+    """
+    common_flushes = _flush_code(flushes, statements, call, without=names)
+    common, rare = _split_by_use(statements, [call, *common_flushes], without=names)
+    common, common_flushes = ([_call_deferred(code, names) for code in part] for part in (common, common_flushes))
     functions = {_defined_name(statement) for statement in rare if statement.startswith("local function ")}
     for name in names:
-        if name not in functions or any(name in _names_in(code) for code in common + ending):
+        if name not in functions or any(name in _names_in(code) for code in common + common_flushes):
             raise ValueError(f"cannot defer {name}: it must be a function that the script only calls by name")
     return [
-        "local deferred",
+        "local deferred, flush_all",
         *common,
         "deferred = function()",
         *rare,
+        "flush_all = function()",
+        *_flush_code(flushes, statements, call),
+        "end",
         f"local functions = {{ {', '.join(f'{name} = {name}' for name in names)} }}",
         "deferred = function() return functions end",
         "return functions",
         "end",
-        *ending,
+        call,
+        "if flush_all then flush_all() else",
+        *common_flushes,
+        "end",
     ]
 
 

@@ -12,8 +12,7 @@
 -- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
 -- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.
 -- uses queue, debounce
--- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_batches, flush_index, flush_changes
--- defers store_debounced, hold_paused_jobs
+-- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_changes, store_debounced, hold_paused_jobs
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from', 'expires_at', 'reply_as' }

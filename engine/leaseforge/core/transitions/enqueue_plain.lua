@@ -11,7 +11,7 @@
 -- ARGV[3...] id text | payload bytes
 -- returns the same as enqueue
 -- uses enqueue
--- defers enqueue_one_by_one, is_journal_full, flush_batches, flush_changes
+-- defers enqueue_one_by_one, is_journal_full, changed
 
 -- Passes the jobs to `enqueue`, which decides about each of them.
 local function enqueue_one_by_one(K, A)
@@ -24,7 +24,8 @@ local function enqueue_one_by_one(K, A)
 end
 
 local function enqueue_plain(K, A)
-  local job_type, created_by, size, keys, meta = A[1], A[2], #A / 2 - 1, {}, read_meta()
+  -- `keys` and `entries` start with room for one job, because growing a table costs time.
+  local job_type, created_by, size, keys, meta = A[1], A[2], #A / 2 - 1, { false }, read_meta()
   for n = 1, size do
     keys[n] = RECORDS .. A[2 * n + 1]
   end
@@ -35,18 +36,24 @@ local function enqueue_plain(K, A)
   redis.call('ZCARD', K.ready)
   local seq = redis.call('HINCRBY', K.meta, 'seq', text(size)) - size
 
-  local entries, fields = {}, created_by == '' and NO_FIELDS or { 'created_by', created_by }
+  local entries, fields = { false, false }, created_by == '' and NO_FIELDS or { 'created_by', created_by }
   for n = 1, size do
     local id = A[2 * n + 1]
     entries[2 * n - 1] = '0'
     entries[2 * n] = store_ready_job(keys[n], id, job_type, A[2 * n + 2], fields, seq + n)
-    changed(id)
-    if created_by ~= '' then
-      index_creator(id, created_by, NOW_TEXT)
+    if meta.journal then
+      changed(id)
     end
   end
   add_to_ready(K, entries)
-  count_state(job_type, nil, 'ready', size)
-  count('enqueued', size)
+  -- Each of these is needed once, so collecting them would only cost time.
+  write_type_count(job_type, 'ready', size)
+  write_count(K, 'enqueued', size)
+  if created_by ~= '' then
+    for n = 1, size do
+      entries[2 * n - 1], entries[2 * n] = NOW_TEXT, A[2 * n + 1]
+    end
+    write_index('creator:' .. created_by, unpack(entries))
+  end
   return { meta.seq and 0 or 1, NOW }
 end

@@ -83,21 +83,26 @@ local function count_durations(K, kind, job_type, times)
   return total
 end
 
+local BUCKET = PREFIX .. 'stats:10:' .. string.sub(NOW_TEXT, 1, -5)
+
+local function add_to_bucket(name, n)
+  if ignore_damage(redis.pcall('HINCRBY', BUCKET, name, text(n))) == n then
+    redis.call('PEXPIRE', BUCKET, '7200000')
+  end
+end
+
+-- Like `count`, but writes at once.
+local function write_count(K, name, n)
+  ignore_damage(redis.pcall('HINCRBY', K.counts, name, text(n)))
+  add_to_bucket(name, n)
+end
+
 -- Writes all counts. The loader calls it at the end of each script that counts.
 local function flush(K)
-  if next(totals) == nil and next(by_type) == nil then
-    return
-  end
-  local bucket = PREFIX .. 'stats:10:' .. text(math.floor(NOW / 10000))
-  local is_new = false
   for name, n in pairs(totals) do
-    ignore_damage(redis.pcall('HINCRBY', K.counts, name, text(n)))
-    is_new = ignore_damage(redis.pcall('HINCRBY', bucket, name, text(n))) == n or is_new
+    write_count(K, name, n)
   end
   for name, n in pairs(by_type) do
-    is_new = ignore_damage(redis.pcall('HINCRBY', bucket, name, text(n))) == n or is_new
-  end
-  if is_new then
-    redis.call('PEXPIRE', bucket, '7200000')
+    add_to_bucket(name, n)
   end
 end

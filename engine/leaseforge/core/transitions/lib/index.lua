@@ -26,16 +26,19 @@ local function count_state(job_type, from, to, n)
   end
 end
 
+local function write_type_count(job_type, state, change)
+  local key, field = PREFIX .. 'type_counts', state .. ':' .. job_type
+  local total = ignore_damage(redis.pcall('HINCRBY', key, field, text(change)))
+  if type(total) == 'number' and total <= 0 then
+    redis.call('HDEL', key, field)
+  end
+end
+
 local function flush_type_counts()
-  local key = PREFIX .. 'type_counts'
   for job_type, states in pairs(state_changes) do
     for state, change in pairs(states) do
       if change ~= 0 then
-        local field = state .. ':' .. job_type
-        local total = ignore_damage(redis.pcall('HINCRBY', key, field, text(change)))
-        if type(total) == 'number' and total <= 0 then
-          redis.call('HDEL', key, field)
-        end
+        write_type_count(job_type, state, change)
       end
     end
   end
@@ -57,11 +60,16 @@ local function index_remove(name, id)
   index_add(name, id, false)
 end
 
+-- Writes scores and ids to an index at once.
+local function write_index(name, ...)
+  ignore_damage(redis.pcall('ZADD', PREFIX .. 'index:' .. name, ...))
+end
+
 local function flush_index()
   -- The two lists are reused, because a new table costs time.
   local added, removed = {}, {}
   for name, entries in pairs(index_changes) do
-    local key, a, r = PREFIX .. 'index:' .. name, 0, 0
+    local a, r = 0, 0
     for id, score in pairs(entries) do
       if score then
         added[a + 1], added[a + 2], a = score, id, a + 2
@@ -71,10 +79,10 @@ local function flush_index()
     end
     -- `unpack` takes at most 8,000 values.
     for first = 1, a, 4000 do
-      ignore_damage(redis.pcall('ZADD', key, unpack(added, first, math.min(a, first + 3999))))
+      write_index(name, unpack(added, first, math.min(a, first + 3999)))
     end
     if r > 0 then
-      ignore_damage(redis.pcall('ZREM', key, unpack(removed, 1, r)))
+      ignore_damage(redis.pcall('ZREM', PREFIX .. 'index:' .. name, unpack(removed, 1, r)))
     end
   end
 end
@@ -88,10 +96,6 @@ local function index_tags(id, json, score)
   end
 end
 
-local function index_creator(id, created_by, score)
-  index_add('creator:' .. created_by, id, score)
-end
-
 -- Adds the entries that a job keeps for life, made from the fields of its record. The score is its `created_at`;
 -- false removes them.
 local function index_job(id, job, score)
@@ -102,7 +106,7 @@ local function index_job(id, job, score)
     index_tags(id, job.search, score)
   end
   if job.created_by then
-    index_creator(id, job.created_by, score)
+    index_add('creator:' .. job.created_by, id, score)
   end
   if job.root then
     index_add('family:' .. job.root, id, score)

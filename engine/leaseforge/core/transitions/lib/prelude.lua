@@ -9,8 +9,9 @@ do
 end
 
 -- Formats a whole number. Lua's own conversion would write a large one, such as a time, in scientific notation.
+-- Most counts are 1, and `format` is slow.
 local function text(n)
-  return string.format('%d', n)
+  return n == 1 and '1' or string.format('%d', n)
 end
 
 local NOW_TEXT = text(NOW)

@@ -13,9 +13,15 @@ local function int_or_zero(value)
   return n and n > -9e15 and n < 9e15 and n or 0
 end
 
+-- A cache for `plus_one`: the jobs of one call mostly have the same counters.
+local successors = {}
+
 -- Adds 1 to a counter from a record and returns it as text.
 local function plus_one(value)
-  return value and text(int_or_zero(value) + 1) or '1'
+  if value and not successors[value] then
+    successors[value] = text(int_or_zero(value) + 1)
+  end
+  return successors[value] or '1'
 end
 
 -- Reads the field `expires_at`. A job without it never expires.

@@ -29,7 +29,7 @@ from leaseforge_auth.access.jobs import check_readable, may_read_payload
 from leaseforge_auth.errors import QueueNotPermitted
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.context import ActionContext
-from leaseforge_control.actions.enqueue import enqueue_job, store_jobs
+from leaseforge_control.actions.enqueue import accept_job, store_jobs
 from leaseforge_control.errors import TooBusy
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import content_size, run_sized
@@ -71,7 +71,7 @@ class QueueService(QueueServiceServicer):
     async def EnqueueTask(self, request: messages.EnqueueTaskRequest, context: Any) -> messages.EnqueueTaskResponse:
         """Stores one job, together with those of other calls."""
         job = await run_sized(len(request.payload), job_from, request, CALLER.get())
-        accepted = await enqueue_job(self._context(), self._enqueuer, job)
+        accepted = await accept_job(self._context(), self._enqueuer, job)
         self._meters.enqueued(ResultCode.CREATED if accepted.is_new else ResultCode.DUPLICATE)
         return messages.EnqueueTaskResponse(task_id=accepted.id, status=QUEUED, timestamp=int(time.time()))
 

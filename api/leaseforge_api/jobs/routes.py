@@ -45,7 +45,7 @@ from leaseforge_auth.access.jobs import can_view, check_readable, may_read_paylo
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.enqueue import enqueue_job, enqueue_jobs
+from leaseforge_control.actions.enqueue import accept_job, enqueue_jobs
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.jobs.offload import run_sized
 
@@ -72,7 +72,7 @@ async def answer_enqueue(scope: Scope, data: JobRequest, idempotency_key: str | 
     state = Litestar.from_scope(scope).state
     enqueuer: Enqueuer = state["enqueuer"]
     job = job_from(data, created_by=identity.username, idempotency_key=idempotency_key, trace=trace_of(scope))
-    accepted = await enqueue_job(context_of(scope, state["store"]), enqueuer, job)
+    accepted = await accept_job(context_of(scope, state["store"]), enqueuer, job)
     stored = accepted.job
     if isinstance(stored, NewJob):
         with_payload = may_read_payload(identity, stored)

@@ -30,7 +30,7 @@ from leaseforge_auth.access.jobs import can_view
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import AUTH, permission
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.enqueue import enqueue_job
+from leaseforge_control.actions.enqueue import accept_job
 from leaseforge_control.actions.jobs import retry_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
 
@@ -75,7 +75,7 @@ async def enqueue(
         idempotency_key=idempotency_key,
         trace=trace_of(request.scope),
     )
-    accepted = await enqueue_job(context_of(request.scope, request.app.state.store), enqueuer, job)
+    accepted = await accept_job(context_of(request.scope, request.app.state.store), enqueuer, job)
     headers = {"Location": f"{request.app.state.root_path}/jobs/{accepted.id}", "X-Job-Id": accepted.id}
     return Response("job enqueued\n", media_type="text/plain", headers=headers)
 

@@ -28,7 +28,7 @@ from leaseforge_console.job_detail.payload_form import PayloadForm, payload_form
 from leaseforge_console.job_detail.views import find_blocker
 from leaseforge_console.layout import PageInfo
 from leaseforge_control.actions import catalog
-from leaseforge_control.actions.enqueue import enqueue_job
+from leaseforge_control.actions.enqueue import accept_job
 from leaseforge_control.jobs.enqueuer import Enqueuer
 from leaseforge_control.reads.queries import limit_query
 
@@ -81,7 +81,7 @@ async def create_job(ctx: Ctx, enqueuer: NamedDependency[Enqueuer]) -> Response[
         if fault is not None or field_errors:
             raise BadInput([])
         before = await ctx.snapshot()
-        enqueued = await enqueue_job(ctx.action, enqueuer, job)
+        enqueued = await accept_job(ctx.action, enqueuer, job)
     except BadInput as error:
         problems = {name: message for name, message in by_field(error).items() if name != "payload"}
         # Only the JSON editor can show an error of the whole payload.

@@ -15,7 +15,7 @@ from leaseforge_control.actions.context import ActionContext, log
 from leaseforge_control.jobs.enqueuer import Accepted, Enqueuer
 
 
-async def enqueue_job(context: ActionContext, enqueuer: Enqueuer, job: NewJob) -> Accepted:
+async def accept_job(context: ActionContext, enqueuer: Enqueuer, job: NewJob) -> Accepted:
     """Stores one job, together with those of other requests. Raises the errors of `Enqueuer.enqueue`."""
     context.authorize(job.queue)
     return await enqueuer.enqueue(job)

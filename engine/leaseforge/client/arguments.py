@@ -1,30 +1,32 @@
-"""Lets the methods of the clients take Enum members, and subclasses of str, int and float."""
+"""Lets the methods of the clients take Enum members, subclasses of str, int and float, and old arguments."""
 
 import functools
 import inspect
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from leaseforge.client.compat import call_with_old_arguments
 from leaseforge.model.payloads import to_plain
 
 C = TypeVar("C", bound=type)
 
 
-def accept_enums(client: C) -> C:
-    """Converts the arguments of public methods. `check_job` does it for `enqueue`, which pays for no wrapper."""
+def convert_arguments(client: C) -> C:
+    """Wraps the constructor and the public methods. `enqueue` converts its own arguments, and pays for no wrapper."""
     for name, method in list(vars(client).items()):
-        if inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
+        if not inspect.isfunction(method) or inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method):
             continue
-        if inspect.isfunction(method) and not name.startswith("_") and name not in ("enqueue", "run"):
+        if name == "__init__" or not (name.startswith("_") or name in ("enqueue", "run")):
             setattr(client, name, _wrap_method(method))
     return client
 
 
 def _wrap_method(method: Callable[..., Any]) -> Callable[..., Any]:
-    def call(*args: Any, **options: Any) -> Any:
-        return method(*map(to_plain, args), **{name: to_plain(value) for name, value in options.items()})
+    def call(client: Any, /, *args: Any, **options: Any) -> Any:
+        options = {name: to_plain(value) for name, value in options.items()}
+        return call_with_old_arguments(client, method, tuple(map(to_plain, args)), options)
 
-    async def call_async(*args: Any, **options: Any) -> Any:
-        return await call(*args, **options)
+    async def call_async(client: Any, /, *args: Any, **options: Any) -> Any:
+        return await call(client, *args, **options)
 
     return functools.wraps(method)(call_async if inspect.iscoroutinefunction(method) else call)

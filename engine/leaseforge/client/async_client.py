@@ -9,8 +9,7 @@ from typing import Any, Self, TypeVar, Unpack, overload
 from uuid import UUID
 
 from leaseforge.client import bulk, plans, results
-from leaseforge.client.arguments import accept_enums
-from leaseforge.client.compat import accept_old_calls
+from leaseforge.client.arguments import convert_arguments
 from leaseforge.client.enqueue_batcher import EnqueueBatcher
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
@@ -18,6 +17,7 @@ from leaseforge.compat import BY_KEYWORD
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
@@ -30,6 +30,7 @@ from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import (
     ENDED,
     Durability,
+    Enqueued,
     ErrorGroup,
     Job,
     JobOptions,
@@ -54,8 +55,7 @@ _MAX_CONNECTIONS = 16
 """Small hosted plans allow 30 connections. Further calls wait for a free one."""
 
 
-@accept_enums
-@accept_old_calls
+@convert_arguments
 class AsyncClient:
     """Enqueues and manages jobs. Use a client in one event loop at a time, and close it before the loop ends.
 
@@ -122,12 +122,16 @@ class AsyncClient:
         been stored: repeat the call with the same `id` or `idempotency_key`.
         """
         job = build_job(task, payload, options)
+        return plans.job_ref(job, await self._store_job(job))
+
+    async def _store_job(self, job: NewJob) -> Enqueued:
+        """Stores a checked job. `task.aenqueue` calls this too."""
         if job.durability is not Durability.LOCAL:
-            return await self.run(plans.enqueue(job, None, {}))
+            return await self.store.run(enqueue_job(job))
         with tracing.trace_enqueue([job]) as span:
             enqueued, _ = await self._batcher().enqueue(span.jobs[0])
             span.stored([enqueued])
-        return plans.job_ref(job, enqueued)
+        return enqueued
 
     async def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Enqueues jobs made with `task.job(...)` and returns them in the same order.

@@ -1,10 +1,8 @@
 """The client calls of the first release."""
 
-import functools
-import inspect
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from leaseforge.client import plans
 from leaseforge.compat import add_old_attribute, rename, warn
@@ -16,8 +14,6 @@ from leaseforge.features.bulk.model import BulkCounts
 from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan
-
-C = TypeVar("C", bound=type)
 
 _FIRST_ARGUMENTS = {
     **dict.fromkeys(("job", "retry", "requeue", "cancel", "delete"), "job_id"),
@@ -32,35 +28,20 @@ _ACTIONS: dict[str, Callable[..., Plan[ResultCode]]] = {
 }
 
 
-def accept_old_calls(client: C) -> C:
-    """Lets a client class take the old arguments. `enqueue` converts its own, so that it pays for no wrapper."""
-    for name in _FIRST_ARGUMENTS:
-        setattr(client, name, _wrap_method(getattr(client, name)))
-    create = vars(client)["__init__"]
-
-    @functools.wraps(create)
-    def init(*args: Any, **arguments: Any) -> None:
-        rename(arguments, "retry_s", "timeout", "seconds")
-        create(*args, **arguments)
-
-    setattr(client, "__init__", init)  # noqa: B010 - mypy refuses the assignment
-    return client
-
-
-def _wrap_method(method: Callable[..., Any]) -> Callable[..., Any]:
+def call_with_old_arguments(
+    client: Any, method: Callable[..., Any], args: tuple[Any, ...], arguments: dict[str, Any]
+) -> Any:
+    """Calls a method of a client, or runs the plan that does what the method did in the first release."""
     name = method.__name__
-
-    def call(client: Any, /, *args: Any, **arguments: Any) -> Any:
-        if not args and (first := _FIRST_ARGUMENTS[name]) in arguments:
+    if name == "__init__":
+        rename(arguments, "retry_s", "timeout", "seconds")
+    elif first := _FIRST_ARGUMENTS.get(name):
+        if not args and first in arguments:
             warn(f"{name}({first}=)", "a positional argument")
             args = (arguments.pop(first),)
-        plan = _find_old_plan(name, args[0], arguments) if len(args) == 1 else None
-        return method(client, *args, **arguments) if plan is None else client.run(plan)
-
-    async def call_async(client: Any, /, *args: Any, **arguments: Any) -> Any:
-        return await call(client, *args, **arguments)
-
-    return functools.wraps(method)(call_async if inspect.iscoroutinefunction(method) else call)
+        if len(args) == 1 and (plan := _find_old_plan(name, args[0], arguments)) is not None:
+            return client.run(plan)
+    return method(client, *args, **arguments)
 
 
 def _find_old_plan(name: str, first: Any, arguments: dict[str, Any]) -> Plan[Any] | None:

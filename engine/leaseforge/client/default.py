@@ -6,20 +6,22 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, TypeVar
 from weakref import WeakKeyDictionary, WeakSet
 
 from leaseforge.client import eager_mode
 from leaseforge.client import url as urls
 from leaseforge.client.async_client import AsyncClient
-from leaseforge.client.plans import check_timeout, enqueue_checked
+from leaseforge.client.plans import check_timeout, job_ref
 from leaseforge.client.sync_client import Client
+from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.times import Seconds
 from leaseforge.tasks.current import running_attempt
+from leaseforge.tasks.enqueuer import JobHandle
 
 Result = TypeVar("Result")
 _Loop = asyncio.AbstractEventLoop
@@ -151,43 +153,38 @@ def _forget_clients() -> None:
 os.register_at_fork(after_in_child=_forget_clients)
 
 
-class DefaultEnqueuer:
-    """The default client as the `Enqueuer` of tasks."""
+def enqueue(job: NewJob[Result]) -> JobHandle[Result]:
+    """Stores the checked job of `task.enqueue`."""
+    eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
+    client = eager or _current_clients().sync
+    if deferral is not None and deferral.defer(partial(client.enqueue, job)):
+        return JobHandle(job.id, job.queue, True, job.task)
+    if eager is not None:
+        return JobHandle(**vars(eager.enqueue(job)))
+    try:
+        return job_ref(job, client.store.run(enqueue_job(job)), JobHandle)
+    except StoreUnavailable as error:
+        _advise_on_url(error)
+        raise
 
-    def enqueue(self, job: NewJob[Result]) -> JobRef[Result]:
-        """Stores a job."""
-        eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
-        client = eager or _current_clients().sync
-        if deferral is not None and deferral.defer(partial(client.enqueue, job)):
-            return JobRef(job.id, job.queue, True, job.task)
-        if eager is not None:
-            return eager.enqueue(job)
-        try:
-            return client.run(enqueue_checked(job))
-        except StoreUnavailable as error:
-            _advise_on_url(error)
-            raise
 
-    async def aenqueue(self, job: NewJob[Result]) -> JobRef[Result]:
-        """Stores a job."""
-        if deferral is not None and await deferral.adefer(partial(default_client().enqueue, job)):
-            return JobRef(job.id, job.queue, True, job.task)
-        if eager_mode.mode is not False and (eager := eager_mode.find_client()):
-            return cast("JobRef[Result]", await eager.aenqueue(job))
-        client = await _current_clients().of_running_loop()
-        try:
-            return await client.enqueue(job)
-        except StoreUnavailable as error:
-            _advise_on_url(error)
-            raise
+async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
+    """`enqueue` for asyncio."""
+    if deferral is not None and await deferral.adefer(partial(default_client().enqueue, job)):
+        return JobHandle(job.id, job.queue, True, job.task)
+    if eager_mode.mode is not False and (eager := eager_mode.find_client()):
+        return JobHandle(**vars(await eager.aenqueue(job)))
+    client = await _current_clients().of_running_loop()
+    try:
+        return job_ref(job, await client._store_job(job), JobHandle)
+    except StoreUnavailable as error:
+        _advise_on_url(error)
+        raise
 
-    def result(self, job: JobRef[Result], timeout: Seconds | None) -> Result:
-        """Waits for a job's result."""
+
+async def aresult(job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
+    """Waits for a job's result."""
+    if eager_mode.find_client():
         return default_client().result(job, timeout=timeout)
-
-    async def aresult(self, job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
-        """Waits for a job's result."""
-        if eager_mode.find_client():
-            return self.result(job, timeout)
-        client = await _current_clients().of_running_loop()
-        return await client.result(job, timeout=timeout)
+    client = await _current_clients().of_running_loop()
+    return await client.result(job, timeout=timeout)

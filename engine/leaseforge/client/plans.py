@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict, TypeVar, overload
 from uuid import UUID
 
 from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
@@ -13,7 +13,7 @@ from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.steps import list_steps
 from leaseforge.core.transitions import job_actions, queue_actions, steps, waiting
-from leaseforge.core.transitions.enqueue import enqueue_checked_jobs, enqueue_jobs
+from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
 from leaseforge.features.search.family import Family, get_family
@@ -30,7 +30,6 @@ from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import (
     Enqueued,
     Job,
-    JobOptions,
     JobRef,
     JobState,
     LogLine,
@@ -46,9 +45,9 @@ from leaseforge.model.steps import MAX_STEPS, Step, encode_value
 from leaseforge.model.validation import check_action_id, encode_payload
 from leaseforge.store.call import Plan
 from leaseforge.tasks.current import current_context
-from leaseforge.tasks.definition import AnyTask, build_job
 
 Out = TypeVar("Out")
+Ref = TypeVar("Ref", bound=JobRef[Any])
 DEFAULT_WITHIN_S = producer.DEFAULT_WITHIN_MS / 1000
 MIN_REPLY_TIMEOUT_S = 0.25
 MAX_REPLY_TIMEOUT_S = 2.5
@@ -93,17 +92,6 @@ def id_and_queue(job: object) -> tuple[str, str | None]:
     raise BadInput([FieldProblem("job", f"must be a JobRef, a UUID or an id as a string, not {type(job).__name__}")])
 
 
-def enqueue(task: AnyTask | NewJob | str, payload: object, options: JobOptions) -> Plan[JobRef]:
-    """Builds and stores one job."""
-    return enqueue_checked(build_job(task, payload, options))
-
-
-def enqueue_checked(job: NewJob[Out]) -> Plan[JobRef[Out]]:
-    """Stores a job that has just been built, without checking it again."""
-    [reply] = yield from enqueue_checked_jobs([job])
-    return job_ref(job, reply)
-
-
 def enqueue_many(jobs: Iterable[NewJob[Out]]) -> Plan[list[JobRef[Out]]]:
     """Stores many jobs, then raises IdempotencyConflict for the first refused one."""
     jobs = list(_check_new_jobs(jobs))
@@ -144,11 +132,15 @@ def _check_new_jobs(jobs: Iterable[NewJob[Out]], field: str = "jobs") -> Iterato
         yield job
 
 
-def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]:
+@overload
+def job_ref(job: NewJob[Out], reply: Enqueued) -> JobRef[Out]: ...
+@overload
+def job_ref(job: NewJob[Any], reply: Enqueued, kind: type[Ref]) -> Ref: ...
+def job_ref(job: NewJob[Any], reply: Enqueued, kind: type[JobRef[Any]] = JobRef) -> JobRef[Any]:
     """Returns the reference to a stored job. Raises IdempotencyConflict if the job was refused."""
     if reply.answer is ResultCode.REFUSED:
         raise IdempotencyConflict(job.idempotency_key or "", reply.id)
-    return JobRef(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)
+    return kind(reply.id, reply.queue, reply.answer is ResultCode.CREATED, job.task)
 
 
 def read_job(job: JobOrId) -> Plan[Job]:

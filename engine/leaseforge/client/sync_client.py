@@ -6,14 +6,14 @@ from typing import Any, Self, TypeVar, Unpack, overload
 from uuid import UUID
 
 from leaseforge.client import bulk, plans, results
-from leaseforge.client.arguments import accept_enums
-from leaseforge.client.compat import accept_old_calls
+from leaseforge.client.arguments import convert_arguments
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
 from leaseforge.compat import BY_KEYWORD
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
+from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.mark_error_known import mark_error_known
 from leaseforge.core.transitions.queue_actions import resume_queue
 from leaseforge.features.bulk.model import BulkAction, BulkChange, BulkOperation
@@ -29,14 +29,13 @@ from leaseforge.model.schedule import Schedule
 from leaseforge.model.steps import Step
 from leaseforge.store.call import Call, Plan
 from leaseforge.store.sync_store import connect_sync
-from leaseforge.tasks.definition import Task
+from leaseforge.tasks.definition import Task, build_job
 
 In = TypeVar("In")
 Out = TypeVar("Out")
 
 
-@accept_enums
-@accept_old_calls
+@convert_arguments
 class Client:
     """Enqueues and manages jobs. Threads can share a client.
 
@@ -87,7 +86,8 @@ class Client:
         Raises BadInput, IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may have
         been stored: repeat the call with the same `id` or `idempotency_key`.
         """
-        return self.run(plans.enqueue(task, payload, options))
+        job = build_job(task, payload, options)
+        return plans.job_ref(job, self.store.run(enqueue_job(job)))
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Enqueues jobs made with `task.job(...)` and returns them in the same order.

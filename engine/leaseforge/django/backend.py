@@ -12,7 +12,7 @@ import msgspec
 from django.utils.module_loading import autodiscover_modules
 
 from leaseforge.client import Client, eager_mode
-from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_checked_jobs
+from leaseforge.core.transitions.enqueue import EnqueueReply, enqueue_call, enqueue_jobs
 from leaseforge.django.adapter import adapt, new_result, task_job
 from leaseforge.django.aliases import check_options, client_for
 from leaseforge.django.apps import OnCommit
@@ -111,5 +111,5 @@ def _enqueue(job: NewJob[Any]) -> Plan[tuple[str, datetime]]:
 
         return replace(call, read=read)
 
-    [enqueued] = yield from enqueue_checked_jobs([job], make_call)
+    [enqueued] = yield from enqueue_jobs([job], make_call)
     return enqueued.id, datetime.fromtimestamp(replies[-1].as_of_ms / 1000, UTC)

@@ -1,10 +1,10 @@
 """Creates new jobs, and checks their fields: ids, names, payloads and options."""
 
+import dataclasses
 import math
 import os
 import re
 from collections.abc import Iterator
-from dataclasses import fields
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, cast
@@ -27,7 +27,7 @@ ENCODED_TYPES = (*_BINARY, msgspec.Raw)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_VARIANTS = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
-_UNSET_OPTIONS = (None,) * 5
+_OPTION_FIELDS = tuple(field.name for field in dataclasses.fields(Options))
 _QUEUE_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}", re.ASCII)
 
 
@@ -35,67 +35,34 @@ def new_job(
     type: str,
     payload: Any = None,
     *,
-    queue: str = "default",
-    priority: int = 0,
-    delay_ms: int = 0,
-    at: datetime | None = None,
     id: str | UUID | None = None,
-    idempotency_key: str | None = None,
-    max_attempts: int | None = None,
-    timeout_ms: int | None = None,
-    backoff_base_ms: int | None = None,
-    backoff_cap_ms: int | None = None,
-    keep_result_ms: int | None = None,
-    tags: tuple[str, ...] | list[str] = (),
     content_type: str | None = None,
-    traceparent: str | None = None,
-    created_by: str | None = None,
-    unique_key: str | None = None,
-    unique_ttl_ms: int = 86_400_000,
-    tracestate: str | None = None,
+    tags: tuple[str, ...] | list[str] = (),
     durability: Durability | str = Durability.LOCAL,
-    key: str | None = None,
-    key_limit: int | None = None,
-    debounce_ms: int | None = None,
-    debounce_for_ms: int | None = None,
-    expires_ms: int | None = None,
-    expires_at: datetime | None = None,
+    **fields: Any,
 ) -> NewJob:
     """Creates a job for the task `type` and checks all its fields. Nothing is stored yet.
 
+    `fields` are those of `NewJob` and of `Options`.
     A payload of bytes is stored unchanged, with the content type application/octet-stream by default. Any other
     payload is encoded as JSON. With `durability="journal"`, enqueueing returns when the job is also in Postgres.
     Raises BadInput with all invalid fields, or PayloadTooLarge.
     """
     body = encode_payload(payload)
-    options = (max_attempts, timeout_ms, backoff_base_ms, backoff_cap_ms, keep_result_ms)
-    # Positional arguments, because keyword arguments are slower.
+    options = {name: value for name in _OPTION_FIELDS if (value := fields.pop(name, None)) is not None}
     job: NewJob = NewJob(
         _random_id() if id is None else str(id) if isinstance(id, UUID) else id,
         type,
         body,
         content_type or (BYTES if isinstance(payload, _BINARY) else JSON),
-        queue,
-        priority,
-        delay_ms,
-        at,
-        idempotency_key,
-        NO_OPTIONS if options == _UNSET_OPTIONS else Options(*options),
-        tuple(tags) if isinstance(tags, list) else tags,
-        traceparent,
-        created_by,
-        unique_key,
-        unique_ttl_ms,
-        tracestate,
-        durability if isinstance(durability, Durability) else _parse_durability(durability),
-        key,
-        key_limit,
+        options=Options(**options) if options else NO_OPTIONS,
+        tags=tuple(tags) if isinstance(tags, list) else tags,
+        durability=durability if isinstance(durability, Durability) else _parse_durability(durability),
+        has_chosen_id=id is not None,
+        **fields,
     )
-    job.debounce_ms, job.debounce_for_ms = debounce_ms, debounce_for_ms
-    job.has_chosen_id = id is not None
-    job.expires_ms, job.expires_at = expires_ms, expires_at
     check_job(job)
-    if idempotency_key is not None and not isinstance(payload, ENCODED_TYPES):
+    if job.idempotency_key is not None and not isinstance(payload, ENCODED_TYPES):
         job.sorted_payload = sort_sets(payload, body)
     return job
 
@@ -131,7 +98,7 @@ def check_job(job: NewJob) -> NewJob:
 
 
 def _make_plain(job: NewJob) -> None:
-    for field in fields(job):
+    for field in dataclasses.fields(job):
         if field.name != "durability":
             setattr(job, field.name, to_plain(getattr(job, field.name)))
     if isinstance(job.type, str):
@@ -139,7 +106,14 @@ def _make_plain(job: NewJob) -> None:
     if isinstance(job.tags, tuple):
         job.tags = tuple(map(to_plain, job.tags))
     if job.options is not NO_OPTIONS:
-        job.options = Options(*(to_plain(getattr(job.options, field.name)) for field in fields(job.options)))
+        job.options = Options(*(to_plain(getattr(job.options, name)) for name in _OPTION_FIELDS))
+
+
+def set_key(job: NewJob, key: object, key_limit: object) -> None:
+    """Gives a checked job its key and the key's limit. Raises BadInput."""
+    job.key, job.key_limit = to_plain(key), to_plain(key_limit)
+    if problems := list(_fairness_problems(job)):
+        raise BadInput(problems)
 
 
 def check_action_id(action_id: str) -> None:

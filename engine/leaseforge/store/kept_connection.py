@@ -1,16 +1,19 @@
 """Keeps connections out of redis-py's pool, because taking and returning one costs more than sending a command.
 
-The pool still creates, checks and closes them. Taking one from the pool costs more than sending a command.
+The pool still creates, checks and closes them.
 """
 
 import os
 import threading
+import time
 from typing import Any
 
 import hiredis
 from redis.exceptions import ResponseError
 
 from leaseforge.store.connections import Client
+
+_RECENT_S = 0.05
 
 
 class KeptConnections:
@@ -41,11 +44,16 @@ class KeptConnections:
 
 
 class SyncKeptConnection:
-    """One connection for a blocking client. While it is busy, other threads use the pool. Safe to use after a fork."""
+    """One connection for a blocking client. While it is busy, other threads use the pool. Safe to use after a fork.
 
-    def __init__(self, client: Client) -> None:
+    If the caller retries, a connection that has just answered is not checked again. The check costs a system call.
+    """
+
+    def __init__(self, client: Client, *, has_retries: bool) -> None:
         self._client = client
         self._connection: Any = None
+        self._trusted_s = _RECENT_S if has_retries else 0.0
+        self._trusted_until = 0.0
         self._busy = threading.Lock()
 
     def execute_command(self, *command: Any) -> Any:
@@ -55,7 +63,9 @@ class SyncKeptConnection:
         try:
             connection = self._checked()
             connection.send_packed_command([hiredis.pack_command(command)], check_health=False)
-            return connection.read_response()
+            reply = connection.read_response()
+            self._trusted_until = time.monotonic() + self._trusted_s
+            return reply
         except BaseException as error:
             # A signal handler can raise between sending and reading. The reply must not reach the next caller.
             if self._connection is not None and not isinstance(error, ResponseError):
@@ -68,8 +78,9 @@ class SyncKeptConnection:
         pool = self._client.connection_pool
         if self._connection is None or self._connection.pid != os.getpid():
             self._connection = pool.get_connection()
-        else:
-            if self._connection.should_reconnect():
-                self._connection.disconnect()
+        elif self._connection.should_reconnect():
+            self._connection.disconnect()
+            pool.ensure_connection(self._connection)
+        elif time.monotonic() >= self._trusted_until:
             pool.ensure_connection(self._connection)
         return self._connection

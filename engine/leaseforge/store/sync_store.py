@@ -214,7 +214,7 @@ class SyncStore(BaseStore):
             with self._opening:
                 if self._opened is None:
                     client = self._open(self.address, self.timeout_s)
-                    self._kept = SyncKeptConnection(client)
+                    self._kept = SyncKeptConnection(client, has_retries=self.retry_s > 0)
                     self._opened = client
         return self._opened
 

@@ -20,10 +20,10 @@ from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.schedule import Schedule
-from leaseforge.model.validation import check_job, name_problems
+from leaseforge.model.validation import check_job, name_problems, set_key
 from leaseforge.tasks.arguments import ArgumentsCodec
 from leaseforge.tasks.codec import Codec, PayloadCodec
-from leaseforge.tasks.enqueuer import JobHandle, aenqueue_job, enqueue_job
+from leaseforge.tasks.enqueuer import JobHandle, load_default
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware
@@ -167,7 +167,8 @@ class Task(Generic[In, Out]):
     def enqueue(self, payload: In, /, **options: Unpack[JobOptions]) -> JobHandle[Out]: ...
     def enqueue(self, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobHandle[Any]:
         """Stores a job at once, with the default client. Raises the errors of `Client.enqueue`."""
-        return enqueue_job(self.create_job(payload, options))
+        handle: JobHandle[Any] = load_default().enqueue(self.create_job(payload, options))
+        return handle
 
     @overload
     async def aenqueue(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobHandle[Result]: ...
@@ -175,7 +176,8 @@ class Task(Generic[In, Out]):
     async def aenqueue(self, payload: In, /, **options: Unpack[JobOptions]) -> JobHandle[Out]: ...
     async def aenqueue(self, payload: object = NO_PAYLOAD, /, **options: Unpack[JobOptions]) -> JobHandle[Any]:
         """`enqueue` for asyncio."""
-        return await aenqueue_job(self.create_job(payload, options))
+        handle: JobHandle[Any] = await load_default().aenqueue(self.create_job(payload, options))
+        return handle
 
     @overload
     def job(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> NewJob[Result]: ...
@@ -219,8 +221,7 @@ class Task(Generic[In, Out]):
         if key_limit is None:
             key_limit = self.key_limit
         if key is not None or key_limit is not None:
-            job.key, job.key_limit = key, key_limit
-            check_job(job)
+            set_key(job, key, key_limit)
         job.task, job.search = self.original, search_tags(full_payload, self.search)
         return job
 
@@ -287,11 +288,13 @@ class FunctionTask(Task[Any, Out], Generic[P, Out]):
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[Out]:  # type: ignore[override]
         """Stores a job at once, with the default client. Raises the errors of `Client.enqueue`."""
-        return enqueue_job(self.job(*args, **kwargs))
+        handle: JobHandle[Out] = load_default().enqueue(self.job(*args, **kwargs))
+        return handle
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[Out]:  # type: ignore[override]
         """`enqueue` for asyncio."""
-        return await aenqueue_job(self.job(*args, **kwargs))
+        handle: JobHandle[Out] = await load_default().aenqueue(self.job(*args, **kwargs))
+        return handle
 
     def job(self, /, *args: P.args, **kwargs: P.kwargs) -> NewJob[Out]:  # type: ignore[override]
         """Creates a job for `client.enqueue_many`, `ctx.enqueue` or `run_task`. Nothing is stored yet.
@@ -318,7 +321,7 @@ AnyTask = Task[Any, Any]
 
 
 def _key_text(key: object) -> Any:
-    """Lets a key function return an id as it is. `check_job` refuses other types."""
+    """Lets a key function return an id as it is. `set_key` refuses other types."""
     key = to_plain(key)
     return str(key) if type(key) is int or isinstance(key, UUID) else key
 

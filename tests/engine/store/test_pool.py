@@ -105,6 +105,20 @@ async def test_a_connection_the_server_has_closed_is_opened_anew_without_a_failu
     await store.aclose()
 
 
+@pytest.mark.parametrize("retry_s", [0.0, 5.0])
+def test_a_blocking_call_succeeds_if_the_server_has_just_closed_the_connection(
+    live_queue: LiveQueue, retry_s: float
+) -> None:
+    before = connections(live_queue)
+    with connect_sync(live_queue.url, retry_s=retry_s) as store:
+        for _ in range(3):
+            store.run(enqueue_job(new_job("work", queue=live_queue.name)))
+            for client in connections(live_queue) - before:
+                live_queue.raw.client_kill_filter(_id=client)
+
+    assert live_queue.count("enqueued") == 3
+
+
 async def test_a_call_succeeds_at_once_after_the_server_restarted(kind: str, tmp_path: Path) -> None:
     server = start_server(tmp_path).embedded
     jobs = [new_job("work") for _ in range(4)]

@@ -1,9 +1,9 @@
 -- enqueue: (nothing) -> ready | scheduled
 --
--- Stores up to 1,000 new jobs. Only lib/debounce.lua changes an existing job. A job counts as a duplicate if its id exists, if its
--- idempotency key was used in the last 24 h for the same request, or if a live job holds its unique key. The answer
--- then names the first job. An idempotency key that was used for another request is refused. A deleted job with the
--- same id is erased.
+-- Stores up to 1,000 new jobs. Only lib/debounce.lua changes an existing job. A job counts as a duplicate if its id
+-- exists, if its idempotency key was used in the last 24 h for the same request, or if a live job holds its unique key.
+-- The answer then names the first job. An idempotency key that was used for another request is refused. A deleted job
+-- with the same id is erased.
 --
 -- Without allow-oom: Redis refuses the whole call when its memory is full. A full journal refuses it too.
 --
@@ -12,7 +12,8 @@
 -- returns 1 if the queue had never had a job, the time in ms, then each exception; or only journal_full
 -- An exception is a job that was not created under its id: position from 1, answer (created, duplicate, refused), id.
 -- uses queue, debounce
--- defers decide, store_extra, delete_jobs, take_turn, is_journal_full, flush_changes, store_debounced, hold_paused_jobs
+-- defers find_duplicate, store_extra, delete_jobs, take_turn, is_journal_full, flush_changes
+-- defers store_debounced, hold_paused_jobs
 
 local OPTIONAL = { 'content_type', 'options', 'tags', 'search', 'traceparent', 'tracestate', 'created_by', 'root',
   'parent', 'parent_queue', 'parent_type', 'batch', 'batch_queue', 'key', 'key_limit', 'moved_from', 'expires_at', 'reply_as' }
@@ -116,10 +117,10 @@ local function add_to_ready(K, entries)
 end
 
 -- Returns whether a request equals the one that used its idempotency key first. idempotency.py explains the hashes.
-local function is_repeat(extra, first_hash, taken)
+local function is_repeat(extra, first_hash, seen_in_call)
   local sorted, name = extra.body_sorted or extra.body, 'idem:' .. extra.idem .. ':sorted'
   return first_hash == extra.body or first_hash == extra.body_layout_1 or first_hash == sorted
-    or (taken[name] or redis.pcall('GET', PREFIX .. name)) == sorted
+    or (seen_in_call[name] or redis.pcall('GET', PREFIX .. name)) == sorted
 end
 
 -- Keeps the keys of lists and of single jobs apart. The first to use a digest leaves its mark between hash and id, and
@@ -131,46 +132,47 @@ local function choose_idem(extra)
   return (is_of_other_kind or redis.call('EXISTS', PREFIX .. 'idem:' .. second) == 1) and second or extra.idem
 end
 
--- Returns the answer for a job and the id that it names. `taken` holds the ids, idempotency keys and unique keys of the
--- jobs that this call creates. A third value is true if the request debounces the named job.
-local function decide(id, job_type, extra, taken)
+-- Returns the answer for a job and the id that it names. `seen_in_call` holds the ids, idempotency keys and unique keys
+-- of the jobs that this call creates. A third value is true if the request debounces the named job.
+local function find_duplicate(id, job_type, extra, seen_in_call)
   local exists = redis.call('EXISTS', record_key(id)) == 1
-  local holder = extra.unique and (taken['unique:' .. extra.unique] or unique_holder(id, extra.unique))
+  local holder = extra.unique and (seen_in_call['unique:' .. extra.unique] or unique_holder(id, extra.unique))
   -- A moved job was accepted before, so only its idempotency key may make it a duplicate.
-  if extra.spare_id and id ~= extra.spare_id and (exists or taken[id]) then
-    return decide(extra.spare_id, job_type, extra, taken)
+  if extra.spare_id and id ~= extra.spare_id and (exists or seen_in_call[id]) then
+    return find_duplicate(extra.spare_id, job_type, extra, seen_in_call)
   end
   if extra.spare_id and holder then
     extra.unique, holder = nil, nil
   end
-  if taken[id] or (exists and redis.pcall('HGET', record_key(id), 'state') ~= 'deleted') then
+  if seen_in_call[id] or (exists and redis.pcall('HGET', record_key(id), 'state') ~= 'deleted') then
     return 'duplicate', id
   end
   if extra.idem_mark then
     extra.idem = choose_idem(extra)
   end
-  local used = extra.idem and (taken['idem:' .. extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem))
+  local used = extra.idem
+    and (seen_in_call['idem:' .. extra.idem] or redis.call('GET', PREFIX .. 'idem:' .. extra.idem))
   if used then
-    return is_repeat(extra, string.sub(used, 1, 64), taken) and 'duplicate' or 'refused', string.sub(used, 66)
+    return is_repeat(extra, string.sub(used, 1, 64), seen_in_call) and 'duplicate' or 'refused', string.sub(used, 66)
   end
   if extra.debounce_for then
-    local earlier = find_debounced(id, taken)
+    local earlier = find_debounced(id, seen_in_call)
     if earlier then
       return 'duplicate', earlier
     end
-    holder = choose_debounced(id, job_type, extra, holder, taken)
+    holder = choose_debounced(id, job_type, extra, holder, seen_in_call)
   elseif holder then
     return 'duplicate', holder
   end
   if extra.idem then
-    taken['idem:' .. extra.idem] = extra.body .. ' ' .. (holder or id)
-    taken['idem:' .. extra.idem .. ':sorted'] = extra.body_sorted
+    seen_in_call['idem:' .. extra.idem] = extra.body .. ' ' .. (holder or id)
+    seen_in_call['idem:' .. extra.idem .. ':sorted'] = extra.body_sorted
   end
   if holder then
     return 'duplicate', holder, true
   end
   if extra.unique and deadline_of(extra.expires_at) > NOW then
-    taken['unique:' .. extra.unique] = id
+    seen_in_call['unique:' .. extra.unique] = id
   end
   return 'created', id
 end
@@ -194,7 +196,7 @@ local function enqueue(K, A)
   end
   local any_exists = size > 0 and redis.call('EXISTS', unpack(keys)) > 0
 
-  local exceptions, taken, ids, extras, due_times = {}, {}, {}, {}, {}
+  local exceptions, seen_in_call, ids, extras, due_times = {}, {}, {}, {}, {}
   local created, to_ready, debounced = 0, 0, nil
   for n = 1, size do
     local answer, id, delay, packed = 'created', A[6 * n - 5], A[6 * n - 1], A[6 * n]
@@ -203,9 +205,9 @@ local function enqueue(K, A)
       extra = cmsgpack.unpack(packed)
       extras[n] = extra
     end
-    if any_exists or taken[id] or extra.idem or extra.unique then
+    if any_exists or seen_in_call[id] or extra.idem or extra.unique then
       local is_debounce
-      answer, id, is_debounce = decide(id, A[6 * n - 4], extra, taken)
+      answer, id, is_debounce = find_duplicate(id, A[6 * n - 4], extra, seen_in_call)
       if answer ~= 'created' or id ~= A[6 * n - 5] then
         exceptions[#exceptions + 1], keys[n] = { n, answer, id }, RECORDS .. id
       end
@@ -215,7 +217,7 @@ local function enqueue(K, A)
       end
     end
     if answer == 'created' then
-      ids[n], taken[id], created = id, true, created + 1
+      ids[n], seen_in_call[id], created = id, true, created + 1
       local due = extra.at_ms or (delay == '0' and NOW or NOW + tonumber(delay))
       if due > NOW then
         due_times[n] = text(due)

@@ -72,11 +72,11 @@ def store_jobs(
 ) -> Plan[EnqueueReply]:
     """Registers the queue and stores up to 1,000 validated jobs in it, all or none. Raises TooManyQueues."""
     # The queue is registered first: a crash between the two calls leaves an empty queue, not hidden jobs.
-    fields = yield from register_queue(queue)
+    fields: FieldsByType = yield _register_call(queue, limits.MAX_QUEUES)
     if fields:
         jobs = [with_search_tags(job, fields) for job in jobs]
     call = make_call(queue, jobs)
-    stored = yield from (Replicated(call) if replicated else call)
+    stored: EnqueueReply = yield Replicated(call) if replicated else call
     if stored.is_new_queue:
         # The store may have lost its data, and with it the list of queues, since this process registered the queue.
         yield from register_queue(queue, after_first_job=True)
@@ -104,7 +104,7 @@ def register_queue(queue: str, *, after_first_job: bool = False) -> Plan[FieldsB
 
 
 @lru_cache(maxsize=1024)
-def _register_call(queue: str, limit: int, *, after_first_job: bool) -> Call[FieldsByType]:
+def _register_call(queue: str, limit: int, *, after_first_job: bool = False) -> Call[FieldsByType]:
     args = (("limit", limit), ("name", queue), ("version", LAYOUT_VERSION))
     call = script_call("register_queue", SYSTEM, args, partial(_read_registration, queue))
     return call if after_first_job else replace(call, registers=queue)
@@ -202,12 +202,15 @@ def _at_ms(at: datetime) -> int:
 
 
 def enqueue_job(job: NewJob) -> Plan[Enqueued]:
-    """Stores one job: created, or duplicate with the id of the first job.
+    """Stores one job that has just been built or checked: created, or duplicate with the id of the first job.
 
-    Raises BadInput, IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may or may not
-    be stored. Repeat the request with the same id or idempotency key: it is stored once.
+    Raises IdempotencyConflict, StoreFull or StoreUnavailable. After StoreUnavailable the job may or may not be stored.
+    Repeat the request with the same id or idempotency key: it is stored once.
     """
-    [enqueued] = yield from enqueue_jobs([job])
+    if job.durability is Durability.LOCAL and not tracing.is_on():
+        [enqueued] = (yield from store_jobs(job.queue, [job])).jobs
+    else:
+        [enqueued] = yield from enqueue_jobs([job])
     if enqueued.answer is ResultCode.REFUSED:
         raise IdempotencyConflict(job.idempotency_key or "", enqueued.id)
     return enqueued
@@ -224,11 +227,7 @@ def enqueue_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> 
     """
     if not jobs:
         return []
-    return (yield from enqueue_checked_jobs(list(map(check_job, jobs)), make_call))
-
-
-def enqueue_checked_jobs(jobs: Sequence[NewJob], make_call: MakeCall = enqueue_call) -> Plan[list[Enqueued]]:
-    """Like `enqueue_jobs`, for one or more jobs that `build_job` or `check_job` has just returned."""
+    jobs = list(map(check_job, jobs))
     journaled = _queues_with(Durability.JOURNAL, jobs)
     if journaled:
         yield from check_journal_is_on()

@@ -1,6 +1,6 @@
 -- Debounce: a request replaces the payload and the options of the job that holds its unique key, and delays that job.
 --
--- `taken` is the table of enqueue.lua: it also knows the jobs and requests of this call, which are not stored yet.
+-- `seen_in_call` comes from enqueue.lua. It holds the jobs and requests of this call, which are not stored yet.
 -- uses state, counters
 
 -- A client may repeat a request for 5 s. The repeat must not bring an older payload back.
@@ -13,19 +13,20 @@ local function request_key(id)
 end
 
 -- Returns the job that the request `id` has already changed, or nothing.
-local function find_debounced(id, taken)
-  return taken['request:' .. id] or redis.call('MGET', request_key(id))[1]
+local function find_debounced(id, seen_in_call)
+  return seen_in_call['request:' .. id] or redis.call('MGET', request_key(id))[1]
 end
 
 -- Returns `holder` if the request may change it. Otherwise the request creates a job, which takes over the unique key.
-local function choose_debounced(id, job_type, extra, holder, taken)
-  local job = holder and (taken['debounced:' .. holder] or (not taken[holder] and load_job(holder)))
+local function choose_debounced(id, job_type, extra, holder, seen_in_call)
+  local job = holder and (seen_in_call['debounced:' .. holder] or (not seen_in_call[holder] and load_job(holder)))
   if job and job.debounce_until and job.state == 'scheduled' and not job.waits and not job.attempts
       and job.type == job_type and job.created_by == extra.created_by then
-    taken['request:' .. id] = holder
+    seen_in_call['request:' .. id] = holder
     return holder
   end
-  taken['debounced:' .. id] = { debounce_until = true, state = 'scheduled', type = job_type, created_by = extra.created_by }
+  seen_in_call['debounced:' .. id] = { debounce_until = true, state = 'scheduled', type = job_type,
+    created_by = extra.created_by }
   return nil
 end
 

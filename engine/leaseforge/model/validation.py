@@ -131,7 +131,7 @@ def check_key(key: str) -> str:
     return key
 
 
-def check_reason(reason: str) -> str:
+def check_reason(reason: object) -> str:
     """Returns the reason for a pause without spaces around it. Raises BadInput."""
     if not isinstance(reason, str) or len(reason) > limits.MAX_REASON:
         raise BadInput([FieldProblem("reason", f"must be text of at most {limits.MAX_REASON} characters")])

@@ -12,13 +12,14 @@ from leaseforge.core.transitions.job_actions import (
     cancel_job,
     delete_job,
     promote_job,
+    reprioritise_job,
     requeue_job,
+    reschedule_job,
+    restart_job,
     restore_job,
     retry_job,
 )
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue, purge_queue, resume_queue
-from leaseforge.core.transitions.restart import restart_job
-from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import sweep_call
 from leaseforge.model.errors import QueueNotFound
 from leaseforge.model.jobs import JobState

@@ -12,11 +12,11 @@ from leaseforge.core.transitions.job_actions import (
     delete_job,
     promote_job,
     requeue_job,
+    restart_job,
     restore_job,
     retry_job,
 )
 from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from leaseforge.core.transitions import job_actions, queue_actions, waiting
+from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import InvalidTransition, JobNotFound
@@ -67,8 +67,8 @@ class Scenario:
             job_actions.promote_job(job, action_id=action_id),
             job_actions.requeue_job(job, action_id=action_id),
             job_actions.restore_job(job, action_id=action_id),
-            waiting.reprioritise_job(job, self.random.randrange(2), action_id=action_id),
-            waiting.reschedule_job(job, delay=60, action_id=action_id),
+            job_actions.reprioritise_job(job, self.random.randrange(2), action_id=action_id),
+            job_actions.reschedule_job(job, delay=60, action_id=action_id),
             job_actions.delete_job(job),
             queue_actions.purge_queue(self.line.name, sequence=len(self.keys) // 2, as_of_ms=self.line.now_ms()),
         ]

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from leaseforge.core.queries.jobs import get_job, get_job_summary
-from leaseforge.core.transitions import job_actions, waiting
+from leaseforge.core.transitions import job_actions
 from leaseforge.model.errors import JobNotFound
 from leaseforge.model.jobs import Job, JobState, ResultCode
 from leaseforge.model.steps import check_step
@@ -68,7 +68,7 @@ async def reprioritise_job(
 ) -> ResultCode:
     """Changes the priority of a waiting job."""
     job = await authorize_job(context, job_id, queue)
-    plan = waiting.reprioritise_job(job_id, priority, queue=job.queue, action_id=action_id)
+    plan = job_actions.reprioritise_job(job_id, priority, queue=job.queue, action_id=action_id)
     context.note(priority=priority)
     return await _run(context, log_events.JOB_REPRIORITISED, job_id, plan)
 
@@ -84,7 +84,7 @@ async def reschedule_job(
 ) -> ResultCode:
     """Holds a waiting job until `at` or for `delay` seconds."""
     job = await authorize_job(context, job_id, queue)
-    plan = waiting.reschedule_job(job_id, at=at, delay=delay, queue=job.queue, action_id=action_id)
+    plan = job_actions.reschedule_job(job_id, at=at, delay=delay, queue=job.queue, action_id=action_id)
     context.note(due=at.isoformat() if at else f"in {delay} s")
     return await _run(context, log_events.JOB_RESCHEDULED, job_id, plan)
 

@@ -1,6 +1,6 @@
 """Actions on a running job: show its stack, restart it."""
 
-from leaseforge.core.transitions import restart
+from leaseforge.core.transitions import job_actions
 from leaseforge.features.workers.stacks import JobStack, fetch_stack
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import Job, ResultCode
@@ -27,6 +27,8 @@ async def restart_job(
     """Ends the lease of a running job and queues it again. Raises JobNotFound, InvalidTransition."""
     job = await authorize_job(context, job_id, queue)
     context.note(worker=job.worker)
-    result = await context.store.run(restart.restart_job(job_id, queue=job.queue, action_id=action_id, attempt=attempt))
+    result = await context.store.run(
+        job_actions.restart_job(job_id, queue=job.queue, action_id=action_id, attempt=attempt)
+    )
     context.finish(log_events.JOB_RESTARTED, job_id=job_id)
     return result

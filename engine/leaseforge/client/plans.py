@@ -12,7 +12,7 @@ from leaseforge.core.queries.jobs import get_job, get_job_log, get_job_summary
 from leaseforge.core.queries.moves import follow_job
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.queries.steps import list_steps
-from leaseforge.core.transitions import job_actions, queue_actions, steps, waiting
+from leaseforge.core.transitions import job_actions, queue_actions, steps
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.batches import producer
 from leaseforge.features.search.composition import Composition, get_composition
@@ -202,12 +202,12 @@ def run_now(job: JobOrId, action_id: str | None) -> Plan[bool]:
 
 def reprioritise(job: JobOrId, priority: int, action_id: str | None) -> Plan[bool]:
     """Changes the priority of a waiting job."""
-    return _try_action(job, partial(waiting.reprioritise_job, priority=priority, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.reprioritise_job, priority=priority, action_id=_or_random(action_id)))
 
 
 def reschedule(job: JobOrId, at: datetime | None, delay: Seconds | None, action_id: str | None) -> Plan[bool]:
     """Changes the due time of a waiting job."""
-    return _try_action(job, partial(waiting.reschedule_job, at=at, delay=delay, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.reschedule_job, at=at, delay=delay, action_id=_or_random(action_id)))
 
 
 def delete(job: JobOrId, *, erase: bool = False) -> Plan[bool]:

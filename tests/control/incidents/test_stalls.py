@@ -6,9 +6,8 @@ from datetime import timedelta
 import pytest
 
 from leaseforge import Schedule
-from leaseforge.core.transitions.job_actions import cancel_job
+from leaseforge.core.transitions.job_actions import cancel_job, restart_job
 from leaseforge.core.transitions.queue_actions import configure_queue, pause_queue
-from leaseforge.core.transitions.restart import restart_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.features.leases.stalls import find_stalls

@@ -1,4 +1,4 @@
-"""Actions of operators on jobs: retry, requeue, cancel, promote, delete and restore.
+"""Actions of operators on one job, such as retry, cancel, restart, reschedule and delete.
 
 A function that ends in `_call` runs one script on a queue. The others find the job's queue themselves and raise errors:
 `store.run(retry_job(job_id, action_id="1"))`.
@@ -8,8 +8,9 @@ already_done.
 """
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
@@ -17,13 +18,16 @@ import msgspec
 
 from leaseforge.core.queries.jobs import find_jobs_by_id, get_job_summary
 from leaseforge.core.queries.search_fields import list_search_fields, search_tags
+from leaseforge.model import limits
 from leaseforge.model.decoding import TracedTransition, read_traced_transitions
 from leaseforge.model.errors import (
+    BadInput,
+    FieldProblem,
     InvalidTransition,
     JobNotFound,
     UniqueKeyTaken,
 )
-from leaseforge.model.jobs import JobState, ResultCode
+from leaseforge.model.jobs import JobState, ResultCode, Seconds, to_ms
 from leaseforge.model.steps import StepNotFound, step_selector
 from leaseforge.model.validation import check_action_id, check_replay
 from leaseforge.observability import tracing
@@ -260,3 +264,79 @@ def act_on_job(
         if result.answer is not ResultCode.NOT_FOUND:
             return result.answer
     raise JobNotFound(job_id)
+
+
+def restart_call(queue: str, job_id: str, *, action_id: str, attempt: int | None = None) -> Call[ActionResult]:
+    """Running to ready: ok, already_done, not_found or conflict."""
+    args = (("id", job_id), ("action_id", action_id), ("attempt", attempt or 0))
+    return script_call("restart", queue, args, read_action)
+
+
+def restart_job(
+    job_id: str, *, queue: str | None = None, action_id: str, attempt: int | None = None
+) -> Plan[ResultCode]:
+    """Fences the worker of a running job and makes the job ready, without counting a failure: ok or already_done.
+
+    With `attempt`, it ends only that attempt. A job with a pending cancellation becomes cancelled.
+    Raises JobNotFound, InvalidTransition.
+    """
+    check_action_id(action_id)
+    act = partial(restart_call, action_id=action_id, attempt=attempt)
+    try:
+        return (yield from act_on_job("restart", job_id, queue, act))
+    except InvalidTransition as error:
+        if error.state == JobState.RUNNING:
+            raise InvalidTransition(job_id, "running another attempt", "restart") from None
+        raise
+
+
+def reprioritise_job(job_id: str, priority: int, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:
+    """Changes the priority: ok or already_done. Raises BadInput, JobNotFound, InvalidTransition."""
+    check_action_id(action_id)
+    if problems := list(priority_problems(priority)):
+        raise BadInput(problems)
+    return act_on_job("reprioritise", job_id, queue, partial(reprioritise_call, action_id=action_id, priority=priority))
+
+
+def reschedule_job(
+    job_id: str, *, at: datetime | None = None, delay: Seconds | None = None, queue: str | None = None, action_id: str
+) -> Plan[ResultCode]:
+    """Delays a job until `at` or for `delay`: ok or already_done. Raises BadInput, JobNotFound, InvalidTransition."""
+    check_action_id(action_id)
+    if (at is None) == (delay is None):
+        raise BadInput([FieldProblem("at", "give either a time or a delay")])
+    if at is not None and (problems := list(due_time_problems(at))):
+        raise BadInput(problems)
+    delay_ms = 0 if delay is None else to_ms(delay, "delay")
+    if not 0 <= delay_ms <= limits.MAX_DELAY_MS:
+        raise BadInput([FieldProblem("delay", "must be from 0 to 10 years")])
+    at_ms = 0 if at is None else round(at.timestamp() * 1000)
+    call = partial(reschedule_call, action_id=action_id, at_ms=at_ms, delay_ms=delay_ms)
+    return act_on_job("reschedule", job_id, queue, call)
+
+
+def reprioritise_call(queue: str, job_id: str, *, action_id: str, priority: int) -> Call[ActionResult]:
+    """Changes the priority: ok, already_done, not_found or conflict."""
+    args = (("id", job_id), ("action_id", action_id), ("priority", priority))
+    return script_call("reprioritise", queue, args, read_action)
+
+
+def reschedule_call(queue: str, job_id: str, *, action_id: str, at_ms: int, delay_ms: int) -> Call[ActionResult]:
+    """Ready, scheduled or retrying to scheduled: ok, already_done, not_found or conflict."""
+    args = (("id", job_id), ("action_id", action_id), ("at_ms", at_ms), ("delay_ms", delay_ms))
+    return script_call("reschedule", queue, args, read_action)
+
+
+def priority_problems(priority: object) -> Iterator[FieldProblem]:
+    """Yields the reason why a priority is invalid."""
+    low, high = limits.MIN_PRIORITY, limits.MAX_PRIORITY
+    if type(priority) is not int or not low <= priority <= high:
+        yield FieldProblem("priority", f"must be a whole number from {low:,} to {high:,}")
+
+
+def due_time_problems(at: object) -> Iterator[FieldProblem]:
+    """Yields the reason why a due time is invalid."""
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        yield FieldProblem("at", "must be a time with a time zone")
+    elif abs((at - datetime.now(UTC)).total_seconds()) * 1000 > limits.MAX_DELAY_MS:
+        yield FieldProblem("at", "must be within 10 years")

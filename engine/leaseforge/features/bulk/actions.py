@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from leaseforge.core.queries.jobs import Page, check_page
 from leaseforge.core.queries.queues import get_queue
-from leaseforge.core.transitions.waiting import due_time_problems, priority_problems
+from leaseforge.core.transitions.job_actions import due_time_problems, priority_problems
 from leaseforge.features.bulk.calls import (
     ALL,
     OPEN,

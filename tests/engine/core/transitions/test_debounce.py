@@ -7,8 +7,7 @@ import pytest
 
 from leaseforge import BadInput, named_job
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import promote_job
-from leaseforge.core.transitions.waiting import reschedule_job
+from leaseforge.core.transitions.job_actions import promote_job, reschedule_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.batches.producer import create_batch
 from leaseforge.model.jobs import JobState, ResultCode

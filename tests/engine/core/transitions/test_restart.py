@@ -1,6 +1,6 @@
 import pytest
 
-from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.job_actions import restart_job
 from leaseforge.core.transitions.worker import Outcome, Settlement, progress_call, renew_call
 from leaseforge.model.errors import InvalidTransition
 from leaseforge.model.jobs import ResultCode

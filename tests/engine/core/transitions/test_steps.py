@@ -6,10 +6,16 @@ from typing import Any
 import pytest
 
 from leaseforge.core.queries.steps import get_step, list_approvals, list_steps
-from leaseforge.core.transitions.job_actions import DeleteOptions, cancel_job, delete_job, promote_job, restore_job
-from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.job_actions import (
+    DeleteOptions,
+    cancel_job,
+    delete_job,
+    promote_job,
+    reschedule_job,
+    restart_job,
+    restore_job,
+)
 from leaseforge.core.transitions.steps import decide_step, load_steps_call, signal_job, skip_step
-from leaseforge.core.transitions.waiting import reschedule_job
 from leaseforge.core.transitions.worker import Outcome, Settlement
 from leaseforge.model.errors import BadInput, JobNotFound, ScriptFault
 from leaseforge.model.jobs import JobState, ResultCode

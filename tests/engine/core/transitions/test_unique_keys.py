@@ -6,9 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from leaseforge.core.transitions.enqueue import enqueue_job, enqueue_jobs
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restore_job, retry_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, reschedule_job, restore_job, retry_job
 from leaseforge.core.transitions.queue_actions import purge_queue
-from leaseforge.core.transitions.waiting import reschedule_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import UniqueKeyTaken
 from leaseforge.model.jobs import Enqueued, JobState, ResultCode

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from leaseforge import Client
-from leaseforge.core.transitions.waiting import reprioritise_job, reschedule_job
+from leaseforge.core.transitions.job_actions import reprioritise_job, reschedule_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.errors import BadInput
 from tests.support.bulk_rounds import TOMORROW

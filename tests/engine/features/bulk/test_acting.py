@@ -4,8 +4,7 @@ from typing import Any
 
 import pytest
 
-from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
-from leaseforge.core.transitions.restart import restart_job
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, restart_job, retry_job
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.features.bulk import actions
 from leaseforge.features.bulk.calls import act_call, read_progress_call

@@ -108,7 +108,7 @@ build: .venv/.installed-dev ## make the sdist and the wheel in dist/ and try the
 test-newest: .venv/.installed-dev ## try the wheel with the newest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=newest $(BIN)/pytest tests/contracts/test_wheel.py
 
-test-oldest: .venv/.installed-dev ## try the wheel with the oldest base packages that pyproject.toml allows
+test-oldest: .venv/.installed-dev ## try the wheel with the oldest packages that pyproject.toml allows
 	LEASEFORGE_TEST_PACKAGES=oldest $(BIN)/pytest tests/contracts/test_wheel.py
 
 images: ## build the container images of server and worker (ENGINE=podman for another builder)

@@ -2,7 +2,7 @@
 
 `make build` runs this with the wheel it made (LEASEFORGE_TEST_WHEEL) and the locked packages. `make test-newest` runs
 it with the newest packages that pyproject.toml allows (LEASEFORGE_TEST_PACKAGES=newest), and `make test-oldest` with
-the oldest base packages. Otherwise the wheel borrows the packages of the developer's environment, without a network.
+the oldest ones. Otherwise the wheel borrows the packages of the developer's environment, without a network.
 """
 
 import os
@@ -98,8 +98,10 @@ def scripts(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         borrowed = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
         (Path(purelib) / "borrowed.pth").write_text("\n".join(sorted(borrowed)) + "\n")
     if is_oldest:
-        base = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-        run(*pip, *(requirement.split(",")[0].replace(">=", "==") for requirement in base))
+        project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+        extras = project["optional-dependencies"]
+        requirements = (*project["dependencies"], *extras["server"], *extras["local"])
+        run(*pip, *(requirement.split(",")[0].replace(">=", "==") for requirement in requirements))
     run(*pip, "--no-deps", "--no-index", wheel)
     return environment / "bin"
 

@@ -126,11 +126,10 @@ def _sidebar_counts(snapshot: Snapshot) -> dict[str, Count]:
     kinds = [incident.kind for incident in snapshot.unmuted_incidents]
     new, late, blocked = snapshot.new_failures, kinds.count("schedule_late"), kinds.count("schedule_blocked")
     stuck = sum(incident.count or 0 for incident in snapshot.unmuted_incidents if incident.kind == "job_stuck")
-    held = sum(queue.held for queue in snapshot.queues)
     return {
         "failed": Count(new, "new", is_bad=True) if new else Count(snapshot.total(JobState.DEAD)),
         "leases": Count(stuck, "stuck", is_bad=True) if stuck else Count(snapshot.total(JobState.RUNNING)),
-        "delayed": Count(snapshot.total(JobState.SCHEDULED) + snapshot.total(JobState.RETRYING) - held),
+        "delayed": Count(snapshot.delayed),
         "schedules": Count(late, "late", is_bad=True) if late else Count(blocked, "blocked", is_bad=True),
         "system": Count(kinds.count("memory_high"), "low on memory", is_bad=True),
         "operations": Count(snapshot.operations.unfinished, "open", is_bad=bool(snapshot.operations.stopped)),
@@ -144,8 +143,14 @@ def find_abandoned_jobs(snapshot: Snapshot) -> frozenset[str]:
 
 
 def visible_incidents(snapshot: Snapshot, identity: Identity) -> tuple[Incident, ...]:
-    """Returns the unmuted incidents whose page the user may open."""
-    return tuple(incident for incident in snapshot.unmuted_incidents if identity.can(incident.action.permission))
+    """Returns the unmuted incidents whose page the user may open, the user's own first."""
+    visible = (incident for incident in snapshot.unmuted_incidents if identity.can(incident.action.permission))
+    return tuple(sorted(visible, key=lambda incident: not is_own(incident, identity)))
+
+
+def is_own(incident: Incident, identity: Identity) -> bool:
+    """Returns whether an incident is about one of the user's queues, or about the whole installation."""
+    return not incident.queue or identity.has_queue(incident.queue)
 
 
 def read_theme(cookies: Mapping[str, str]) -> str:

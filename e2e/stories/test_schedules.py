@@ -24,8 +24,16 @@ def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Conso
     page.get_by_role("button", name="Run now").click()
     expect(page.locator("#schedule tbody")).to_contain_text("manual")
     page.get_by_role("link", name="Pause…").click()
+    console.dialog.get_by_label("Reason").fill("Stocktaking")
     console.dialog.get_by_role("button", name="Pause").click()
-    expect(page.locator("#schedule")).to_contain_text("Paused")
+    expect(page.locator("#schedule")).to_contain_text("Reason: Stocktaking")
+
+    console.open(f"/schedules?queue={queue}")
+    page.get_by_role("switch", name=queue).click()
+    expect(console.dialog).to_contain_text("Reason: Stocktaking")
+    console.dialog.get_by_role("button", name="Resume").click()
+    expect(page.get_by_role("switch", name=queue)).to_be_checked()
+    page.get_by_role("link", name=queue, exact=True).click()
 
     page.get_by_role("link", name="Delete…").click()
     with console.watch.expecting(404):

@@ -95,7 +95,7 @@ def test_stalled_batch_ends_after_its_open_member_is_restarted(visit, site):
     expect(console.page.locator("#timeline .child").first).to_contain_text("Running")
     console.go_to("Overview")
 
-    open_blocking_job(console, "does not advance")
+    open_blocking_job(console, "sync_stock is stuck")
     show_stack_and_restart(console, "waits for the warehouse")
 
     wait_for_state(product, batch_id, JobState.COMPLETED)

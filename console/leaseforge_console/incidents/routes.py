@@ -1,6 +1,7 @@
 """The list of open and closed incidents, and the actions on them."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Annotated, Any
 
 from litestar import Response, get, post
@@ -10,18 +11,20 @@ from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.store.async_store import Store
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import UsersDep
+from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
 from leaseforge_console.context import Ctx
 from leaseforge_console.flash import Link
-from leaseforge_console.layout import PageInfo
+from leaseforge_console.layout import PageInfo, is_own
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions import incidents as actions
 from leaseforge_control.incidents.model import Incident, IncidentRecord
-from leaseforge_control.incidents.store import get_incident, list_incidents
+from leaseforge_control.incidents.rules import rank
+from leaseforge_control.incidents.store import get_incident, list_incidents, list_open
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -42,16 +45,31 @@ class IncidentsPage:
     """Incidents that keep Redis from storing them."""
 
 
-async def load_incidents(store: Store, snapshot: Snapshot, is_closed: bool, offset: int) -> IncidentsPage:
-    """Reads a page of incidents."""
-    total, records = await store.run(list_incidents(is_closed=is_closed, offset=offset, limit=PAGE_SIZE))
-    path = "/incidents?state=closed" if is_closed else "/incidents"
+async def load_closed(store: Store, _snapshot: Snapshot, offset: int) -> IncidentsPage:
+    """Reads a page of closed incidents, newest first."""
+    total, records = await store.run(list_incidents(is_closed=True, offset=offset, limit=PAGE_SIZE))
+    pager = offset_pager("/incidents?state=closed", offset, PAGE_SIZE, total, "incident")
+    return IncidentsPage(records, pager, True, [])
+
+
+async def load_open(store: Store, _snapshot: Snapshot) -> list[IncidentRecord]:
+    """Reads all open incidents, newest first."""
+    return await store.run(list_open())
+
+
+def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Identity, offset: int) -> IncidentsPage:
+    """Sorts like the overview. Known incidents and those whose cause is gone come last."""
+
+    def order(record: IncidentRecord) -> tuple[bool, bool, int]:
+        return bool(record.cleared_at or record.known_by), not is_own(record.incident, identity), rank(record.incident)
+
     unstored = [
         incident
         for incident in snapshot.incidents
-        if incident.kind == "replicas_missing" and incident.key not in snapshot.incident_records and not is_closed
+        if incident.kind == "replicas_missing" and incident.key not in snapshot.incident_records
     ]
-    return IncidentsPage(records, offset_pager(path, offset, PAGE_SIZE, total, "incident"), is_closed, unstored)
+    pager = offset_pager("/incidents", offset, PAGE_SIZE, len(records), "incident")
+    return IncidentsPage(sorted(records, key=order)[offset : offset + PAGE_SIZE], pager, False, unstored)
 
 
 @get("/incidents", **permission(Permission.SYSTEM_READ))
@@ -61,8 +79,11 @@ async def show_incidents(
     offset: Annotated[int, QueryParameter(ge=0, le=10_000)] = 0,
 ) -> Response[Any]:
     """Lists incidents, including muted ones and those whose cause is gone."""
-    topic = Topic(load_incidents, (tab == "closed", offset))
-    return await ctx.render_live("incidents/index.html", LivePage(topic, _PAGE, lambda _snapshot, page: page))
+    if tab == "closed":
+        closed = LivePage(Topic(load_closed, (offset,)), _PAGE, lambda _snapshot, page: page)
+        return await ctx.render_live("incidents/index.html", closed)
+    build = partial(open_page, identity=ctx.identity, offset=offset)
+    return await ctx.render_live("incidents/index.html", LivePage(Topic(load_open, ()), _PAGE, build))
 
 
 @post("/incidents/{incident_id:str}/acknowledge", **performs(catalog.INCIDENT_ACKNOWLEDGE))
@@ -80,12 +101,17 @@ async def confirm_mute(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
 
 @post("/incidents/{incident_id:str}/mute", **performs(catalog.INCIDENT_MUTE))
 async def mute_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
-    """Mutes an incident."""
+    """Mutes an incident, or marks it as known."""
     length = (await ctx.form()).text("length") or "hour"
+    undo = Link("Undo", f"/incidents/{incident_id}/unmute", is_post=True)
+    if length == "known":
+        await actions.mark_known(ctx.action, incident_id)
+        return ctx.redirect(
+            ctx.page_behind_dialog(_LIST), "Marked as known. Expired jobs are still counted.", link=undo
+        )
     if length not in _MUTE_S:
         raise BadInput([FieldProblem("length", f"must be one of {', '.join(_MUTE_S)}")])
     await actions.mute(ctx.action, incident_id, _MUTE_S[length])
-    undo = Link("Undo", f"/incidents/{incident_id}/unmute", is_post=True)
     return ctx.redirect(ctx.page_behind_dialog(_LIST), "Muted the incident.", link=undo)
 
 

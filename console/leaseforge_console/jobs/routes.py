@@ -54,9 +54,11 @@ async def load_jobs(reader: Reader, snapshot: Snapshot, query: JobQuery, cursor:
     claimed_ahead = 0
     if query.states == (JobState.RUNNING,) and not is_search(query):
         claimed_ahead = sum(queue.claimed_ahead for queue in snapshot.queues if query.allows("queue", queue.name))
+    has_filters = is_search(query.without("state"))
+    held = 0 if has_filters else sum(queue.held for queue in snapshot.queues if query.allows("queue", queue.name))
     running = [job for job in found.items if job.state is JobState.RUNNING]
     leases = {lease.job.id: lease for lease in await reader.run(describe_leases(running, snapshot))}
-    return JobList(query, cursor, found, counts, total, claimed_ahead, leases)
+    return JobList(query, cursor, found, counts, total, claimed_ahead, leases, held)
 
 
 async def _load_shared(store: Store, snapshot: Snapshot, query: JobQuery, cursor: str) -> JobList:

@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
+from leaseforge.model.jobs import JobState
 from leaseforge.model.query import WORD, JobQuery, Term
 from leaseforge.model.ranges import RANGE_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
@@ -53,6 +54,8 @@ class JobList:
     claimed_ahead: int
     leases: dict[str, LeaseInfo]
     """The running jobs of the page, by id."""
+    held: int = 0
+    """Scheduled jobs that wait for their key. Like all pages, the tabs count them as waiting. 0 in a search."""
 
     @property
     def tabs(self) -> list[Tab]:
@@ -60,9 +63,17 @@ class JobList:
         rest, by_state = self.query.without("state"), self.counts.by_state
 
         def tab(label: str, query: JobQuery) -> Tab:
-            is_current = set(query.terms) == set(self.query.terms)
             count = None if by_state is None else sum(by_state.get(state, 0) for state in query.states)
-            return Tab(label.capitalize(), jobs_path(query), is_current, self.total if is_current else count)
+            if self.held and count is not None and query.states in ((JobState.READY,), (JobState.SCHEDULED,)):
+                sign, change = ("", self.held) if JobState.READY in query.states else ("-", -self.held)
+                query, count = JobQuery((*query.terms, Term("state", "held", sign))), max(count + change, 0)
+            is_current = set(query.terms) == set(self.query.terms)
+            return Tab(
+                label.capitalize(),
+                jobs_path(query),
+                is_current,
+                count if self.total is None or not is_current else self.total,
+            )
 
         return [tab("all", rest), *(tab(label, rest.narrow(state=state)) for state, label in STATE_LABELS.items())]
 

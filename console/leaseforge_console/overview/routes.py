@@ -8,6 +8,7 @@ from litestar import Response, get
 from litestar.params import FromQuery
 
 from leaseforge.core.queries.queues import read_each
+from leaseforge.core.queries.steps import approvals_call
 from leaseforge.features.search.composition import Composition, composition_call
 from leaseforge.features.statistics.history import (
     DAY_S,
@@ -15,7 +16,6 @@ from leaseforge.features.statistics.history import (
     BucketSize,
     find_data_age,
     fit_period,
-    get_rates,
     get_throughput,
     get_waiting,
 )
@@ -26,43 +26,63 @@ from leaseforge.store.async_store import Store
 from leaseforge.store.call import Call, Plan
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_auth.access.route_access import permission
+from leaseforge_console import charts
 from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.overview import views
-from leaseforge_console.steps.waits import count_approvals
+from leaseforge_console.overview.attention import Backlog, find_stuck_queues
 from leaseforge_control.live.poller import Topic
 from leaseforge_control.live.snapshot import Snapshot
+from leaseforge_control.live.snapshot_cache import MIN_CACHED_SIZE
+
+MAX_BACKLOGS = 8
+"""Further queues are listed without a chart."""
 
 
 async def load_overview(store: Store, snapshot: Snapshot, cache: TimedCache, seconds: int) -> views.OverviewData:
-    """Reads the statistics of the last `seconds`, and those of the stuck queues."""
-    stuck = views.find_stuck_queues(snapshot)
-    names = [queue.name for queue, _ in stuck]
+    """Reads the statistics of the last `seconds`, and what waits in the queues."""
     age_s = await store.run(find_data_age())
     length, step = fit_period(seconds, age_s)
     has_last_week = (age_s or 0) >= WEEK_S
-    read: Callable[[str], Call[Any]] = partial(composition_call, state=JobState.READY)
-    plan: Plan[list[Composition | None]] = read_each(names, read, lambda *_: None)
-    compositions = await cache.get(("overview waiting", *names), lambda: store.run(plan), ttl_s=10)
     return views.OverviewData(
         seconds=seconds,
-        approvals=await count_approvals(store, snapshot, cache),
-        queues=views.queue_rows(stuck, await store.run(get_rates(names)), await store.run(get_waiting(names))),
+        backlogs=await _read_backlogs(store, snapshot, cache),
+        approvals=await _count_approvals(store, snapshot, cache),
         throughput=await store.run(get_throughput(seconds=length, step=step)),
         last_week=await store.run(get_throughput(seconds=DAY_S, step=BucketSize.HOUR, ago_s=WEEK_S)),
-        compositions=compositions,
         releases=await store.run(list_deploys()),
         types=await cache.get("overview types", lambda: store.run(compare_types()), ttl_s=60) if has_last_week else (),
     )
+
+
+async def _read_backlogs(store: Store, snapshot: Snapshot, cache: TimedCache) -> dict[str, Backlog]:
+    queues = [queue for queue, _ in find_stuck_queues(snapshot)[:MAX_BACKLOGS]]
+    names = [queue.name for queue in queues]
+    read: Callable[[str], Call[Any]] = partial(composition_call, state=JobState.READY)
+    plan: Plan[list[Composition | None]] = read_each(names, read, lambda *_: None)
+    compositions = await cache.get(("overview waiting", *names), lambda: store.run(plan), ttl_s=10)
+    histories = await store.run(get_waiting(names))
+    return {
+        queue.name: Backlog(charts.spark([*history.values, queue.waiting]), composition)
+        for queue, history, composition in zip(queues, histories, compositions, strict=True)
+    }
+
+
+async def _count_approvals(store: Store, snapshot: Snapshot, cache: TimedCache) -> dict[str, int]:
+    names = [queue.name for queue in snapshot.queues if queue.counts[JobState.SCHEDULED] > queue.held]
+    plan = read_each(names, lambda queue: approvals_call(queue, 1), lambda *_: (0, []))
+    ttl_s = 10 if len(names) >= MIN_CACHED_SIZE else 0
+    replies = await cache.get(("approvals", *names), lambda: store.run(plan), ttl_s=ttl_s)
+    return {name: total for name, (total, _) in zip(names, replies, strict=True) if total}
 
 
 @get("/", **permission(Permission.QUEUES_READ))
 async def show_overview(
     ctx: Ctx, seconds: FromQuery[int] = views.DEFAULT_RANGE_S, offset: FromQuery[int] = 0
 ) -> Response[Any]:
-    """Shows what is broken and what to do first. `offset` pages the incidents."""
+    """Shows what is broken and what to do first. `offset` pages the list."""
     topic = Topic(load_overview, (ctx.console.cache, seconds if seconds in views.RANGES else views.DEFAULT_RANGE_S))
     build = partial(views.overview_page, identity=ctx.identity, offset=offset)
     return await ctx.render_live("overview/index.html", LivePage(topic, PageInfo("Overview", "overview"), build))

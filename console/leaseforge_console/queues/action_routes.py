@@ -4,11 +4,13 @@ import hmac
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import urlencode
 
 from litestar import Response, get, post
 from litestar.params import FromPath
 
 from leaseforge.core.queries.queues import QueueInfo, get_queue
+from leaseforge.features.search.composition import composition_call
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState
 from leaseforge.model.times import parse_local_time
@@ -18,6 +20,7 @@ from leaseforge_auth.errors import CrossSiteRequest
 from leaseforge_console import edits, undo
 from leaseforge_console.context import Ctx, RequestContext
 from leaseforge_console.filters import TIME_ZONE, plural, time_input, when
+from leaseforge_console.flash import Flash, Link
 from leaseforge_console.forms import FormData, FromForm, by_field
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.paths import HOME
@@ -52,7 +55,7 @@ async def confirm_pause(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
 
 @post("/queues/{queue:str}/pause", **performs(catalog.QUEUE_PAUSE))
 async def pause_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
-    """Pauses the queue or one of its keys, or changes the end of the pause."""
+    """Pauses the queue or one of its keys, or changes the pause."""
     form = await ctx.form()
     text, asks_for_key = form.text("until"), bool(form.text("asks_for_key"))
     key = trim(form.text("key")) if asks_for_key else form.text("key") or None
@@ -64,13 +67,17 @@ async def pause_queue(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
     end = f" until {when(until, datetime.now(UTC))}" if until else ""
     name = _name_of(queue, key)
     message = f"Paused {name}{end}. Running jobs continue." if is_new else f"{name} was already paused."
+    if is_new and key is not None and (warning := await _check_key_has_jobs(ctx, queue, key)):
+        undo_link = Link("Resume…", f"/queues/{queue}/resume?{urlencode({'key': key})}")
+        return ctx.redirect(_return_path(ctx, queue), Flash("bad", f"Paused {name}{end}. {warning}", undo_link))
     return ctx.redirect(_return_path(ctx, queue), message)
 
 
 @get("/queues/{queue:str}/resume", **confirms(catalog.QUEUE_RESUME))
 async def confirm_resume(ctx: Ctx, queue: FromPath[str]) -> Response[str]:
-    """Shows how many jobs will start, and asks for a reason."""
-    return await _render_dialog(ctx, "queues/confirm_resume.html", "resume", await ctx.store.run(get_queue(queue)))
+    """Repeats why the queue or its `key` is paused, and shows how many jobs will start."""
+    info, key = await ctx.store.run(get_queue(queue)), ctx.request.query_params.get("key") or None
+    return await _render_dialog(ctx, "queues/confirm_resume.html", "resume", info, key=key, pause=info.find_pause(key))
 
 
 @post("/queues/{queue:str}/resume", **performs(catalog.QUEUE_RESUME))
@@ -138,6 +145,18 @@ async def change_settings(ctx: Ctx, queue: FromPath[str]) -> Response[Any]:
         return await _render_review(ctx, info, changes, error)
     await actions.configure_queue(ctx.action, queue, changes)
     return ctx.redirect(f"{HOME}/queues/{queue}", f"Saved the settings of {queue}.")
+
+
+async def _check_key_has_jobs(ctx: RequestContext, queue: str, key: str) -> str:
+    """Returns a warning if the paused key holds no job, because any text can be paused."""
+    paused = (await ctx.store.run(get_queue(queue))).find_pause(key)
+    if paused is None or paused.held:
+        return ""
+    waiting = await ctx.reader.run(composition_call(queue, JobState.READY))
+    similar = next(
+        (each.value for each in waiting.keys if each.value != key and each.value.casefold() == key.casefold()), None
+    )
+    return "No waiting job has this key. " + (f"Did you mean {similar}?" if similar else "Check its spelling.")
 
 
 def _name_of(queue: str, key: str | None) -> str:

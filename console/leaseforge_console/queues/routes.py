@@ -95,12 +95,17 @@ async def _load_queue(
     seconds, _ = fit_period(seconds, await store.run(find_data_age()))
     step = BucketSize.TEN_SECONDS if seconds <= BucketSize.HOUR else None
     info = _find_queue(snapshot, name)
+    expired = []
+    if info.totals.get("expired"):
+        throughput = await store.run(get_throughput(seconds=seconds, step=step, queue=name))
+        expired = [point.expired for point in throughput.points]
     return views.QueueData(
         row=views.queue_row(info, snapshot),
         waits=count_by_kind((await counter.read(snapshot, name)).groups),
         rate=(await store.run(get_rates([name])))[0],
         last_day=await store.run(get_throughput(seconds=86_400, step=BucketSize.HOUR, queue=name)),
         waiting=(await store.run(get_waiting([name], seconds=seconds, step=step)))[0],
+        expired=expired,
         running=await store.run(list_jobs(name, JobState.RUNNING, limit=views.PANEL_ROWS)),
         held_keys=await store.run(held_keys_call(name, 0, views.PANEL_ROWS + len(info.paused_keys))),
     )

@@ -1,7 +1,7 @@
 """View models of the list of queues and of one queue."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from leaseforge.core.queries.held_keys import HeldKey
@@ -29,18 +29,22 @@ _MIN_FLOOD_JOBS = 20
 
 @dataclass(frozen=True, slots=True)
 class QueueRow:
-    """A queue and its workers. They may share their `slots` with other queues. `incident` is its worst one."""
+    """A queue and its workers. They may share their `slots` with other queues. `incident` is its worst one.
+
+    `expired` counts the last hour.
+    """
 
     info: QueueInfo
     diagnosis: Diagnosis | None
     workers: int
     slots: int
     incident: Incident | None = None
+    expired: int = 0
 
     @property
     def needs_a_look(self) -> bool:
-        """True if jobs wait for a reason, or the queue has an incident."""
-        return bool(self.diagnosis or self.incident)
+        """True if jobs wait for a reason, or the queue has an incident or a paused key."""
+        return bool(self.diagnosis or self.incident or self.info.paused_keys)
 
     @property
     def cause(self) -> WaitCause | None:
@@ -79,8 +83,9 @@ def queue_row(info: QueueInfo, snapshot: Snapshot) -> QueueRow:
     """Joins a queue with its workers."""
     workers = snapshot.workers_of(info.name)
     slots = sum(worker.slots for worker in workers)
+    slots = min(slots, info.limits.max_running or slots)
     incident = next((each for each in snapshot.incidents if each.queue == info.name and _counts(each, snapshot)), None)
-    return QueueRow(info, diagnose(info, workers), len(workers), min(slots, info.limits.max_running or slots), incident)
+    return QueueRow(info, diagnose(info, workers), len(workers), slots, incident, snapshot.expired.get(info.name, 0))
 
 
 def _counts(incident: Incident, snapshot: Snapshot) -> bool:
@@ -173,6 +178,8 @@ class QueueData:
     rate: Rate
     last_day: Throughput
     waiting: Waiting
+    expired: Sequence[int]
+    """For each step of `waiting`. Empty if no job has ever expired."""
     running: Page[Job]
     held_keys: Page[HeldKey]
 
@@ -213,6 +220,8 @@ def queue_page(data: QueueData, groups: Mapping[str, list[Slice]], group: str, t
     main_tag = min(tags, key=lambda tag: tag.share.fraction == 1, default=None)
     main_group = main_tag.label.partition(":")[0].capitalize() if main_tag else _KEYS if keys else ""
     group = next((label for label in (group, main_group) if label in groups), "Type")
-    series = Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,}")
-    plot = chart("Waiting jobs", data.waiting.start, data.waiting.step_s, [series])
+    series = [Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,}")]
+    if any(data.expired):
+        series.append(Series("Expired", data.expired, "l2", f"{sum(data.expired):,}"))
+    plot = chart("Waiting jobs", data.waiting.start, data.waiting.step_s, series)
     return QueuePage(data, plot, time_range, groups, group, main_tag, keys[0] if keys else None)

@@ -178,14 +178,21 @@ async def pause_all(ctx: Ctx) -> Response[Any]:
 async def confirm_resume_all(ctx: Ctx) -> Response[Any]:
     """Names the schedules that "Resume all" resumes."""
     ctx.identity.require_queues(ALL_QUEUES)
-    names = [info.name for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
-    return await ctx.render_dialog("schedules/confirm_resume_all.html", names, _PAGE)
+    paused = [info for info in await actions.list_all_schedules(ctx.store) if info.paused_until]
+    return await ctx.render_dialog("schedules/confirm_resume_all.html", paused, _PAGE)
 
 
 @post("/resume-schedules", **performs(catalog.SCHEDULE_RESUME_ALL))
 async def resume_all(ctx: Ctx) -> Response[Any]:
     """Resumes the schedules that are paused until a time."""
     return ctx.redirect(_LIST, f"Resumed {plural(await actions.resume_all_schedules(ctx.action), 'schedule')}.")
+
+
+@get("/schedules/{schedule:str}/resume", **confirms(catalog.SCHEDULE_RESUME))
+async def confirm_resume(ctx: Ctx, schedule: FromPath[str], queue: FromQuery[str | None] = None) -> Response[Any]:
+    """Repeats who paused the schedule, and why."""
+    view = ScheduleView(await ctx.reader.run(get_schedule(schedule, queue=queue)))
+    return await ctx.render_dialog("schedules/confirm_resume.html", view, _PAGE)
 
 
 @post("/schedules/{schedule:str}/resume", **performs(catalog.SCHEDULE_RESUME))
@@ -241,6 +248,7 @@ routes = [
     pause_all,
     confirm_resume_all,
     resume_all,
+    confirm_resume,
     resume_schedule,
     run_schedule,
     skip_next_run,

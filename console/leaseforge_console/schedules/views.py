@@ -42,9 +42,14 @@ class ScheduleView:
         """The precision that shows two runs as different times."""
         return "seconds" if to_ms(self.info.when.every or 0) % 60_000 else "minutes"
 
+    @property
+    def base_path(self) -> str:
+        """The path without the queue."""
+        return f"/schedules/{quote(self.info.name, safe='')}"
+
     def path(self, action: str = "") -> str:
         """The path of its page, or of an action such as `/pause`."""
-        return f"/schedules/{quote(self.info.name, safe='')}{action}?queue={quote(self.info.queue)}"
+        return f"{self.base_path}{action}?queue={quote(self.info.queue)}"
 
     @property
     def action_id(self) -> str:

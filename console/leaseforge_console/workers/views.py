@@ -10,7 +10,7 @@ from leaseforge.features.statistics.releases import Release
 from leaseforge.features.workers.crashes import InterruptedJob
 from leaseforge.features.workers.leases import ReportedJobLease
 from leaseforge.features.workers.model import Command, WorkerInfo, WorkerState
-from leaseforge.model.jobs import JobState
+from leaseforge.features.workers.versions import describe_older, is_older
 from leaseforge.observability import log_events
 from leaseforge_console.filters import size
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery
@@ -35,6 +35,7 @@ TABLE: Table[WorkerInfo] = Table(
         ("quiet", "Quiet", lambda worker: worker.state is WorkerState.QUIET),
         ("stopping", "Stopping", lambda worker: worker.state is WorkerState.STOPPING),
         ("lost", "Crashed", lambda worker: worker.state is WorkerState.LOST),
+        ("older", "Older Leaseforge", is_older),
         (
             "idle",
             "Free slots",
@@ -73,6 +74,11 @@ class Worker:
         return path_of(self.info.id)
 
     @property
+    def is_older(self) -> bool:
+        """True if it runs an older Leaseforge than this server."""
+        return is_older(self.info)
+
+    @property
     def commands(self) -> tuple[Command, ...]:
         """The commands that would change something, given the pending one."""
         state, pending = self.info.state, self.info.wanted
@@ -109,7 +115,7 @@ def worker_details(
         return (entry.lease is None or entry.lease.left.total_seconds() >= 0, entry.job.started_ms)
 
     sole_queues = [
-        (queue.name, queue.counts.get(JobState.READY, 0))
+        (queue.name, queue.waiting)
         for queue in snapshot.queues
         if (queue.name in info.queues or info.has_all_queues)
         and all(worker.id == info.id for worker in snapshot.workers_of(queue.name))
@@ -127,6 +133,12 @@ class WorkerList:
     crashes: Sequence[Worker]
     release: str
     unserved: Sequence[QueueInfo]
+
+    @property
+    def older(self) -> tuple[str, str] | None:
+        """The title and the text of the notice about workers of an older Leaseforge."""
+        workers = [worker for worker in self.alive if is_older(worker)]
+        return describe_older(workers) if workers else None
 
 
 def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Release]], query: TableQuery) -> WorkerList:

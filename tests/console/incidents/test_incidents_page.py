@@ -1,5 +1,7 @@
 """The list of incidents, and the actions on the overview."""
 
+from datetime import UTC, datetime, timedelta
+
 from litestar import Litestar
 
 from leaseforge import Schedule
@@ -7,7 +9,9 @@ from leaseforge.features.schedules.actions import save_schedule
 from leaseforge.model.keys import queue_key
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from leaseforge_control.incidents.store import list_open
+from leaseforge_control.incidents.model import Incident
+from leaseforge_control.incidents.rules import SEE_WORKERS
+from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.support import evaluate_incidents, kill_job
 from tests.console.browsing import Visitor, live_regions
 from tests.support.raw_client import raw_client
@@ -54,3 +58,15 @@ async def test_late_schedule_offers_run_now(
 
     assert 'action="/console/schedules/digest%2Facme/run?queue=default"' in (await operator.get("/console")).text
     assert "Run now" not in (await viewer.get("/console")).text
+
+
+async def test_critical_incident_is_listed_above_a_newer_warning(viewer, store):
+    critical = Incident("no_worker", "Old and critical", "", SEE_WORKERS, is_critical=True)
+    await store.run(sync_incidents([critical], datetime.now(UTC) - timedelta(minutes=1)))
+    await store.run(
+        sync_incidents([critical, Incident("job_stuck", "New warning", "", SEE_WORKERS)], datetime.now(UTC))
+    )
+
+    text = await viewer.text("/console/incidents")
+
+    assert text.index("Old and critical") < text.index("New warning")

@@ -6,17 +6,20 @@ from unittest.mock import Mock
 import pytest
 
 from leaseforge.core.queries.error_groups import list_error_groups
+from leaseforge.core.queries.queues import PausedKey
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.features.statistics.history import WEEK_S
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
 from leaseforge_console.layout import visible_incidents
-from leaseforge_console.overview import views
+from leaseforge_console.overview import attention, views
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Signals
-from tests.api.support import kill_job, report_worker
+from leaseforge_control.incidents.store import list_open
+from tests.api.support import evaluate_incidents, expire_jobs, kill_job, report_worker
 from tests.console import sample
 from tests.console.browsing import Visitor, live_regions, words
+from tests.support.raw_client import raw_client
 
 
 async def test_empty_installation_explains_how_to_enqueue(viewer: Visitor) -> None:
@@ -54,7 +57,7 @@ async def test_incidents_are_paged(viewer: Visitor, store: Store, monkeypatch: p
     first, second = [live_regions((await viewer.get(f"/console?offset={offset}")).text) for offset in (0, 10)]
 
     assert [page["incidents"].count("No worker runs q") for page in (first, second)] == [10, 2]
-    assert first["queues"].count("No worker runs this queue") == views.MAX_QUEUES
+    assert "Jobs wait in" not in first["incidents"] + second["incidents"]
 
 
 def test_errors_are_hidden_from_users_who_may_not_read_failed_jobs() -> None:
@@ -70,7 +73,7 @@ def test_queues_that_cannot_run_come_first_and_healthy_ones_are_left_out() -> No
     waits = {"healthy": 1, "slow": 50, "slower": 90, "unserved": 2}
     queues = [sample.queue(name, ready=5, oldest_s=seconds) for name, seconds in waits.items()]
 
-    stuck = views.find_stuck_queues(sample.snapshot(*queues, sample.worker("healthy", "slow", "slower")))
+    stuck = attention.find_stuck_queues(sample.snapshot(*queues, sample.worker("healthy", "slow", "slower")))
 
     assert [queue.name for queue, _ in stuck] == ["unserved", "slower", "slow"]
 
@@ -101,3 +104,52 @@ def test_unknown_type_links_to_its_jobs() -> None:
     [incident] = rules.find_incidents(snapshot, Signals(waiting_types={"mail": {"resize": 3}}))
 
     assert incident.action.path == "/jobs?q=queue%3Amail+type%3Aresize+state%3Aready"
+
+
+def test_one_list_has_each_problem_once_and_the_users_queues_first():
+    forgotten = PausedKey("acme", 9, None, "ada", sample.ago(2 * 86_400))
+    snapshot = sample.snapshot(
+        sample.queue("billing", ready=5, oldest_s=90),
+        sample.queue("mail", ready=5, oldest_s=30, paused=True),
+        sample.queue("mail.bulk", ready=5, oldest_s=90),
+        replace(sample.queue("mail.news", scheduled=9), held=9, paused_keys=(forgotten,)),
+        sample.queue("pdf", ready=5, oldest_s=30),
+    )
+    snapshot = replace(snapshot, incidents=rules.find_incidents(snapshot, Signals()))
+    identity = Mock(can=lambda _: True, has_queue=lambda queue: queue.startswith("mail"))
+
+    items = attention.list_items(snapshot, {"billing": 39, "mail": 1}, identity)
+
+    assert [(item.incident.title, item.is_own) for item in items] == [
+        ("No worker runs mail.bulk", True),
+        ("A key is still paused in mail.news", True),
+        ("mail is paused", True),
+        ("1 job waits for approval in mail", True),
+        ("No worker runs billing", False),
+        ("Jobs wait in pdf", False),
+        ("39 jobs wait for approval in billing", False),
+    ]
+    assert [incident.queue for incident in visible_incidents(snapshot, identity)] == [
+        "mail.bulk",
+        "mail.news",
+        "billing",
+    ]
+
+
+async def test_expired_jobs_are_still_counted_after_they_are_marked_as_known(operator, store, redis_url):
+    with raw_client(redis_url) as raw:
+        await expire_jobs(store, raw, "sms", 25)
+    await evaluate_incidents(store)
+    [record] = [record for record in await store.run(list_open()) if record.incident.queue]
+
+    overview, queues = await operator.text("/console"), await operator.text("/console/queues")
+    queue = await operator.text("/console/queues/sms")
+    await operator.post(f"/console/incidents/{record.id}/mute", length="known")
+
+    assert "Most echo jobs expire 25 of 25 did not start in time in sms." in overview
+    assert "Needs a look sms 25 jobs expired in the last hour" in queues
+    assert "Failure rate \N{EN DASH} last 24 h Expired 25 last hour" in queue
+    assert "Expired 25" in queue.partition("Waiting jobs")[2]
+    assert "Most echo jobs expire" not in await operator.text("/console")
+    assert "Running normally sms 25 jobs expired in the last hour" in await operator.text("/console/queues")
+    assert "Marked as known by operator. Known" in await operator.text("/console/incidents")

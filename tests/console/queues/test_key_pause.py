@@ -14,7 +14,7 @@ from leaseforge.features.statistics.history import sample_waiting_call
 from leaseforge.features.workers.registration import register_worker
 from leaseforge.model.validation import new_job
 from tests.api.support import worker_report
-from tests.console.browsing import hidden_fields
+from tests.console.browsing import hidden_fields, words
 
 PAGE = "/console/queues/mail"
 KEY = "a&b <c>"
@@ -53,17 +53,47 @@ async def test_typed_key_is_trimmed_and_an_empty_one_does_not_pause_the_queue(
 
 
 async def test_pages_explain_a_paused_key_and_miss_no_worker(operator, store, job_id):
-    await store.run(pause_queue("mail", key=KEY, user="ada"))
+    await store.run(pause_queue("mail", key=KEY, user="ada", reason="Legal <hold>"))
 
     overview, queue = await operator.text("/console"), await operator.text(PAGE)
 
-    assert f"{KEY} is paused in mail. 20 jobs wait. Paused by ada with no end time. Resume" in overview
+    note = r"Paused by ada [\w ]+, with no end time\. Reason: Legal <hold>"
+    assert re.search(f"{KEY} is paused in mail {note} 20 jobs held Resume…", overview)
+    assert (overview.count(KEY), bool(re.search(note, queue))) == (1, True)
     assert f"Paused key {KEY} holds back 20 jobs" in queue
     assert "No worker runs" not in overview + queue + await operator.text("/console/workers")
     assert f"The key {KEY} is paused by ada." in await operator.text(f"/console/jobs/{job_id}")
 
-    await operator.post(f"{PAGE}/resume", {"key": KEY})
+    dialog = f"{PAGE}/resume?key={quote(KEY)}"
+    assert re.search(f"20 held jobs can start again. {note}", await operator.text(dialog))
+    await operator.submit(dialog)
     assert await pauses(store) == (False, [])
+    assert "The key is not paused." in await operator.text(dialog)
+
+
+@pytest.mark.parametrize(
+    ("typed", "message"),
+    [
+        (KEY.upper(), f"No waiting job has this key. Did you mean {KEY}?"),
+        ("x", "Check its spelling."),
+        (KEY, "Running jobs continue."),
+    ],
+)
+async def test_key_without_jobs_gets_a_notice(operator, job_id, typed, message):
+    page = await operator.submit(f"{PAGE}/pause?key=", key=typed)
+
+    assert message in words(page.text)
+
+
+async def test_reason_of_a_paused_queue_is_on_all_its_pages_and_in_the_question(operator, viewer, job_id):
+    await operator.submit(f"{PAGE}/pause", reason="Provider <down>")
+
+    texts = [await viewer.text(path) for path in ("/console", "/console/queues", PAGE)]
+    dialog = await operator.text(f"{PAGE}/resume")
+
+    for text in (*texts, dialog):
+        assert len(re.findall(r"Paused by operator [\w ]+, with no end time\. Reason: Provider <down>", text)) == 1
+    assert "20 waiting jobs can start again." in dialog
 
 
 async def test_pages_explain_the_rate_of_a_key(viewer, store, job_id):
@@ -85,7 +115,7 @@ async def test_held_jobs_count_as_waiting_and_not_as_delayed(viewer, store, job_
     queue, delayed = await viewer.text(PAGE), await viewer.text("/console/delayed")
 
     assert re.findall(r"(?:Delayed|Scheduled) \d+", queue) == ["Delayed 3", "Scheduled 3"]
-    assert "23 jobs, 20 of them waiting for their key" in delayed
+    assert "23 jobs: 3 delayed, 20 held for their key" in delayed
     assert await store.run(sample_waiting_call("mail")) == 20
 
 

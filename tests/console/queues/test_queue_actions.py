@@ -152,4 +152,4 @@ async def test_pause_takes_an_end_in_the_future(operator: Visitor, store: Store)
 
     info = await store.run(get_queue("mail"))
     assert info.paused_until == until
-    assert f"Paused by {info.paused_by} until {until.day} " in await operator.text("/console/queues")
+    assert f", until {until.day} " in await operator.text("/console/queues")

@@ -80,8 +80,11 @@ async def test_schedule_from_code_can_be_paused_but_not_edited(operator: Visitor
     assert (await operator.post(f"{PAGE}/edit", FORM)).status_code == 409
     for until in ("soon", "2001-01-01T00:00"):
         assert (await operator.post(f"{PAGE}/pause", until=until)).status_code == 422
-    await operator.post(f"{PAGE}/pause", until="2100-01-01T06:00")
-    assert "Paused until 1 Jan 2100, 06:00" in await operator.text(PAGE)
+    await operator.post(f"{PAGE}/pause", until="2100-01-01T06:00", reason="Audit")
+    for path in (PAGE, "/console/schedules", "/console/resume-schedules", f"{PAGE}/resume"):
+        text = await operator.text(path)
+        assert "Paused by operator " in text
+        assert "until 1 Jan 2100, 06:00. Reason: Audit" in text
     await operator.post(f"{PAGE}/resume")
     assert not (await store.run(get_schedule(NAME))).is_paused
 

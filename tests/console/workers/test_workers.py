@@ -266,3 +266,22 @@ async def test_job_that_ended_since_the_last_heartbeat_is_not_listed(viewer: Vis
 
     assert "reported 1 job. Since then, 1 has ended." in text
     assert "Attempt" not in text
+
+
+async def test_workers_of_an_older_leaseforge_are_marked(viewer, store):
+    await report_worker(store, "new")
+    assert "an older Leaseforge" not in await viewer.text("/console/workers")
+    await store.run(register_worker(msgspec.structs.replace(worker_report("old"), version="1.0.0rc1", host="past")))
+
+    text = await viewer.text("/console/workers?only=older")
+
+    assert "1 worker runs an older Leaseforge. Version 1.0.0rc1 ignores steps, expiry, paused keys" in text
+    assert ("past:1 Older Leaseforge 1.0.0rc1" in text, "here:1" in text) == (True, False)
+
+
+async def test_worker_of_all_queues_also_serves_one_that_it_has_not_found_yet(viewer, store):
+    await store.run(register_worker(msgspec.structs.replace(worker_report("all"), has_all_queues=True)))
+    await store.run(enqueue_job(new_job("echo", queue="brand-new")))
+
+    for path in ("", "/queues", "/queues/brand-new", "/workers"):
+        assert "No worker" not in await viewer.text(f"/console{path}")

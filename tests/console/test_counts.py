@@ -1,0 +1,94 @@
+"""A count that appears on several pages is the same on all of them."""
+
+import re
+from collections import defaultdict
+
+import pytest
+
+from leaseforge.core.transitions.enqueue import enqueue_jobs
+from leaseforge.core.transitions.queue_actions import pause_queue
+from leaseforge.model.validation import new_job
+from tests.api.support import expire_jobs
+from tests.console.browsing import live_regions, words
+from tests.console.furnished import furnish
+from tests.support.raw_client import raw_client
+
+N = r"(\d[\d,]*)"
+PLACES = {
+    "": {
+        "totals": {
+            name: rf"{name.capitalize()} {N}" for name in ("waiting", "running", "delayed", "failed", "workers")
+        },
+        "incidents": {
+            "held": rf"{N} jobs held",
+            "expired": rf"{N} expired in an hour",
+            "approvals": rf"{N} job waits for",
+        },
+    },
+    "/jobs": {
+        "": {name: rf"{name.capitalize()} {N}" for name in ("waiting", "running", "scheduled", "retrying", "failed")}
+    },
+    "/jobs?q=state:ready+state:held": {"": {"waiting": rf"{N} jobs"}},
+    "/jobs?q=state:held": {"": {"held": rf"{N} jobs"}},
+    "/jobs?q=state:expired": {"": {"expired": rf"{N} jobs"}},
+    "/jobs?q=state:approval": {"": {"approvals": rf"{N} job\b"}},
+    "/queues": {"": {"held": rf"holds back {N}", "expired": rf"{N} jobs expired"}},
+    "/queues/mail": {"held-keys": {"held": rf"Audit {N}"}, "queue-summary": {"expired": rf"Expired {N}"}},
+    "/queues/mail/resume?key=acme": {"": {"held": rf"{N} held jobs"}},
+    "/queues/approval": {"": {"approvals": rf"{N} for approval"}},
+    "/leases": {"": {"running": rf"{N} running job"}},
+    "/delayed": {"": {"delayed": rf"{N} delayed", "held": rf"{N} held"}},
+    "/workers": {"summary": {"workers": rf"{N} running"}},
+}
+"""For each page and live region ("" is all of the page's own text), where each count stands."""
+SIDEBAR = {"running": rf"Leases {N}", "delayed": rf"Delayed {N}", "failed": rf"Dead letters {N}"}
+OTHER_PAGES = (
+    "/failed",
+    "/waits",
+    "/schedules",
+    "/operations",
+    "/incidents",
+    "/metrics",
+    "/system",
+    "/alerts",
+    "/audit",
+    "/users",
+)
+STATES = ("waiting", "running", "scheduled", "retrying", "failed")
+
+
+def read_counts(text, patterns):
+    for name, pattern in patterns.items():
+        found = re.search(pattern, text)
+        assert found, f"no {pattern} in: {text}"
+        yield name, int(found[1].replace(",", ""))
+
+
+@pytest.mark.slow
+async def test_each_count_is_the_same_on_all_pages(admin, store, redis_url):
+    await furnish(store)
+    with raw_client(redis_url) as raw:
+        await expire_jobs(store, raw, "mail", 21)
+    await store.run(enqueue_jobs([new_job("echo", queue="mail", key="acme") for _ in range(17)]))
+    await store.run(pause_queue("mail", key="acme", reason="Audit"))
+    seen, sums = defaultdict(dict), defaultdict(int)
+
+    for path in (*PLACES, *OTHER_PAGES):
+        html = (await admin.get(f"/console{path}")).text
+        texts = live_regions(html) | {"": words(html.partition("<main")[2].partition("</main>")[0])}
+        places = PLACES.get(path, {}) | ({} if "/resume" in path else {"sidebar": SIDEBAR})
+        for region, patterns in places.items():
+            for name, count in read_counts(texts[region], patterns):
+                seen[name][path, region] = count
+    for queue in re.findall(r'<tr id="queue-([^"]+)"', (await admin.get("/console/queues")).text):
+        regions = live_regions((await admin.get(f"/console/queues/{queue}")).text)
+        table = regions["queue-details"].rpartition("State Jobs")[2]
+        counts = dict(read_counts(table, {name: rf"{name.capitalize()} {N}" for name in STATES}))
+        assert counts.items() >= set(read_counts(regions["queue-summary"], {"waiting": rf"Waiting {N}"}))
+        for name, count in counts.items():
+            sums[name] += count
+    for name, count in (sums | {"delayed": sums["scheduled"] + sums["retrying"]}).items():
+        seen[name]["sum of the queues"] = count
+
+    assert {name: places for name, places in seen.items() if len(set(places.values())) > 1 or len(places) < 2} == {}
+    assert [seen[name]["", region] for name, region in (("waiting", "totals"), ("held", "incidents"))] == [21, 17]

@@ -129,12 +129,16 @@ class AsyncResult:
 
     def forget(self) -> None:
         """Deletes the job if it has ended."""
-        if self._read_job() and self._ended and not is_eager(self.app.conf):
+        if self._read_job() and self._ended and not self._is_in_memory():
             self._client().delete(self._ref)
         self._ended = None
 
     def _client(self) -> leaseforge.Client:
         return eager_client() if is_eager(self.app.conf) else leaseforge.default_client()
+
+    def _is_in_memory(self) -> bool:
+        """True with `task_always_eager`, and in the eager mode of Leaseforge."""
+        return isinstance(self._client(), type(eager_client()))
 
     def _wait(self, timeout: float | None, interval: float) -> None:
         deadline = None if timeout is None else time.monotonic() + timeout
@@ -145,7 +149,7 @@ class AsyncResult:
             except TimeoutError as error:
                 raise exceptions.TimeoutError(str(error)) from None
             except leaseforge.JobNotFound as error:  # another program may be about to enqueue it
-                if left == 0 or is_eager(self.app.conf):
+                if left == 0 or self._is_in_memory():
                     raise exceptions.TimeoutError(str(error)) from None
                 time.sleep(min(interval, left or interval))
 
@@ -213,9 +217,6 @@ class EagerResult(AsyncResult):
         super().__init__(id, app=app, job=job)
         self._outcome = outcome
         self._read_job()  # now, because only the newest jobs are kept
-
-    def forget(self) -> None:
-        """Does nothing."""
 
     def _client(self) -> leaseforge.Client:
         return eager_client()

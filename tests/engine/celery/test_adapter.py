@@ -3,6 +3,7 @@
 import importlib
 import json
 import sys
+import uuid
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
@@ -128,6 +129,26 @@ def test_eager_mode_of_leaseforge_applies_too(invoice, monkeypatch):
     result = invoice.delay(7)
 
     assert (result.get(), AsyncResult(result.id).state) == ("(7, None, ())", "SUCCESS")
+    with pytest.raises(AsyncResult.TimeoutError, match="not found"):
+        AsyncResult(uuid.uuid4()).get()
+
+
+def test_revoke_stops_a_running_job_only_with_terminate_and_forget_deletes_it(app, client):
+    @app.task
+    def busy():
+        eventually_sync(lambda: leaseforge.current_context().cancelled)
+        raise ValueError
+
+    result = busy.delay()
+    with Worker([app], lease=1):
+        eventually_sync(lambda: client.job(result.id).state == "running")
+        app.control.revoke(result.id)
+        assert not client.job(result.id).cancel_requested
+        result.revoke(terminate=True)
+        eventually_sync(lambda: result.state == "REVOKED")
+    result.forget()
+
+    assert result.state == "PENDING"
 
 
 def test_jobs_of_a_worker_ignore_the_eager_setting(app, client, invoice):

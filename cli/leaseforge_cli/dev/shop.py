@@ -113,7 +113,7 @@ async def report_newsletter(ctx: Context) -> str:
 @task(
     name="shop.call_webhook",
     queue="shop-webhooks",
-    search=["customer", "event", "item"],
+    search=["customer", "item"],
     key=lambda customer: customer,
 )
 async def call_webhook(customer: str, event: str, item: int) -> str:

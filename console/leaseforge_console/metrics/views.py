@@ -96,12 +96,11 @@ class Slowdown:
 
 @dataclass(frozen=True, slots=True)
 class MetricsPage:
-    """`charts` is keyed by title, `sparks` by job type. `since` is set if the data is younger than the range."""
+    """`charts` is keyed by title, `sparks` by job type."""
 
     query: MetricsQuery
     ranges: dict[str, tuple[str, int]]
     comparisons: dict[str, str]
-    since: datetime | None
     types: list[str]
     queues: list[str]
     total: Summary
@@ -128,9 +127,6 @@ def build_page(query: MetricsQuery, table_query: TableQuery, data: MetricsData, 
         query=query,
         ranges=RANGES,
         comparisons=data.comparisons,
-        since=data.start
-        if data.start > data.now.read_at - timedelta(seconds=query.seconds - data.now.step_s)
-        else None,
         types=sorted({*data.now.by_type, query.type} - {""}),
         queues=queues,
         total=data.now.timeline(query.type).total,

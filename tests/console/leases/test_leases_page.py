@@ -99,6 +99,17 @@ async def test_stuck_jobs_are_marked_in_the_list_of_jobs_and_restarted_together(
     assert (await store.run(get_job(healthy.id))).state == "running"
 
 
+async def test_list_of_jobs_leaves_out_the_progress_of_an_earlier_attempt(operator, store):
+    job = await claim_job(store)
+    await store.run(progress_call(job.queue, job.id, job.token, percent=30))
+    assert "Running, 30%" in await operator.text("/console/jobs")
+
+    await operator.submit(f"/console/jobs/{job.id}/restart")
+    await claim_next(store, "default")
+
+    assert "30%" not in await operator.text("/console/jobs")
+
+
 async def test_stack_shows_and_copies_control_characters_as_escapes(operator, store, monkeypatch):
     async def fetch_stack(*_):
         return JobStack(StackStatus.OK, 'in "load"\n  \x1b[2J\u202e<b>', datetime.now(UTC))

@@ -74,7 +74,7 @@ SHOW_NO_CONTENT = """
 """
 NEED_POSTGRES = ["/api/jobs/history", "/console/jobs/history"]
 """They show jobs with the same code as the other lists."""
-DIALOGS_FOR_ANY_QUEUE = ["/console/jobs/new", "/console/new-schedule"]
+DIALOGS_FOR_ANY_QUEUE = ["/console/export", "/console/jobs/new", "/console/new-schedule"]
 
 QUERIES = {
     "/api/events": "job={job_id}",

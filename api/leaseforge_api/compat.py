@@ -7,10 +7,10 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, structs
 
-from leaseforge.compat import backoff_kind, fixed_delay, warn
 from leaseforge.compat.search import query_from_filter
 from leaseforge.features.bulk.model import BulkGroup, BulkRequest
 from leaseforge.model import limits
+from leaseforge.model.compat import backoff_kind, fixed_delay, warn
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import JobState, Options
 from leaseforge.model.query import JobQuery, parse_query

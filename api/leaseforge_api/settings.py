@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from leaseforge.compat import find_removed_settings
 from leaseforge.features.journal.settings import JournalSettings
+from leaseforge.model.compat import find_removed_settings
 from leaseforge.model.config import EngineSettings, host_and_port, read_settings, seconds, setting
 from leaseforge.model.errors import FieldProblem, SettingsError
 from leaseforge.model.typed_text import split_list

@@ -1,6 +1,6 @@
 """The first release's name for `leaseforge.observability.logging`."""
 
-from leaseforge.compat import warn
+from leaseforge.model.compat import warn
 from leaseforge.observability.logging import configure_logging as configure
 
 __all__ = ["configure"]

@@ -8,8 +8,8 @@ from functools import cache
 from types import ModuleType
 from typing import Self
 
-from leaseforge.compat import warn
 from leaseforge.compat.names import with_middleware
+from leaseforge.model.compat import warn
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry

@@ -1,6 +1,6 @@
 """The first release's name for `leaseforge_worker.demo.pdf`."""
 
-from leaseforge.compat import warn
+from leaseforge.model.compat import warn
 from leaseforge_worker.demo.pdf import one_page
 
 __all__ = ["one_page"]

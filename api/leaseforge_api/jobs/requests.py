@@ -7,8 +7,8 @@ from typing import Annotated, Literal, TypeVar
 from litestar.params import HeaderParameter
 from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
-from leaseforge.compat import note_backoff
 from leaseforge.model import limits
+from leaseforge.model.compat import note_backoff
 from leaseforge.model.errors import BadInput, FieldProblem, PayloadTooLarge
 from leaseforge.model.jobs import NewJob
 from leaseforge.model.json_depth import check_json_depth

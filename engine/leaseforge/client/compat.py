@@ -5,12 +5,12 @@ from dataclasses import replace
 from typing import Any
 
 from leaseforge.client import plans
-from leaseforge.compat import add_old_attribute, rename, warn
 from leaseforge.compat.names import OldJob, RefusedJob
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.core.transitions import job_actions, queue_actions
 from leaseforge.core.transitions.enqueue import enqueue_jobs
 from leaseforge.features.bulk.model import BulkCounts
+from leaseforge.model.compat import add_old_attribute, rename, warn
 from leaseforge.model.job_request import JobOrId
 from leaseforge.model.jobs import Durability, JobRef, JobState, NewJob, ResultCode
 from leaseforge.store.call import Plan

@@ -9,7 +9,6 @@ from leaseforge.client import bulk, plans, results
 from leaseforge.client.arguments import convert_arguments
 from leaseforge.client.plans import LimitChanges
 from leaseforge.client.url import find_redis_url
-from leaseforge.compat import BY_KEYWORD
 from leaseforge.core.queries.error_groups import list_error_groups
 from leaseforge.core.queries.held_keys import HeldKey, list_held_keys
 from leaseforge.core.queries.queues import QueueInfo, get_queue, list_queues
@@ -22,6 +21,7 @@ from leaseforge.features.schedules.model import ScheduleInfo, ScheduleRun
 from leaseforge.features.search.composition import Composition
 from leaseforge.features.search.counts import JobCounts, count_jobs
 from leaseforge.features.search.family import Family
+from leaseforge.model.compat import BY_KEYWORD
 from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import ENDED, ErrorGroup, Job, JobOptions, JobRef, JobState, LogLine, NewJob, Seconds
 from leaseforge.model.query import parse_query

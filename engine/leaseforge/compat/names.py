@@ -2,23 +2,15 @@
 
 from collections.abc import Iterable
 from dataclasses import fields
-from enum import StrEnum
 from typing import Any
 
-from leaseforge.compat import convert_backoff
 from leaseforge.model import jobs
+from leaseforge.model.compat import Backoff, convert_backoff
 from leaseforge.model.job_options import job_from_options
 from leaseforge.tasks import registry
 from leaseforge.tasks.definition import AnyTask
 from leaseforge.tasks.isolation import ImportPath, find_import_path, import_object
 from leaseforge.tasks.middleware import Middleware, check_middleware
-
-
-class Backoff(StrEnum):
-    """The kind of delay before a retry."""
-
-    FIXED = "fixed"
-    EXPONENTIAL = "exponential"
 
 
 class OldJob(jobs.NewJob[Any]):

@@ -15,7 +15,7 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from leaseforge.compat import read_variable
+from leaseforge.model.compat import read_variable
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.sockets import find_all_interfaces

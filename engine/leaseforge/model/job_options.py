@@ -4,8 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Unpack
 
-from leaseforge import compat
-from leaseforge.model import limits
+from leaseforge.model import compat, limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.hints import CELERY_OPTIONS, similar_name
 from leaseforge.model.jobs import JobOptions, NewJob, to_ms

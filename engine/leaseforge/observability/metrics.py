@@ -12,7 +12,7 @@ from importlib.metadata import version
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
-from leaseforge.compat import add_old_loops
+from leaseforge.model.compat import add_old_loops
 from leaseforge.model.typed_text import unquote
 from leaseforge.observability.heartbeats import LoopHeartbeats
 

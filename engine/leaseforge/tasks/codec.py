@@ -9,8 +9,7 @@ from typing import Any
 
 import msgspec
 
-from leaseforge import compat
-from leaseforge.model import payloads
+from leaseforge.model import compat, payloads
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.job_request import JobOptions
 from leaseforge.model.validation import ENCODED_TYPES, encode_payload

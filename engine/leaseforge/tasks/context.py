@@ -5,8 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar, Unpack, overload
 
-from leaseforge import compat
-from leaseforge.model import limits
+from leaseforge.model import compat, limits
 from leaseforge.model.claim import Claim
 from leaseforge.model.errors import AttemptEnded, BadInput, FieldProblem
 from leaseforge.model.job_request import NO_PAYLOAD

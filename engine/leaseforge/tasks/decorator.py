@@ -8,10 +8,10 @@ import re
 import traceback
 import warnings
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import partial, wraps
 from typing import Any, Unpack
 
-from leaseforge import compat
+from leaseforge.model import compat
 from leaseforge.model.errors import BadInput
 from leaseforge.model.hints import CELERY_OPTIONS, similar_name
 from leaseforge.model.job_options import named_job
@@ -33,8 +33,22 @@ _NOT_STORED_WITH_JOBS = {"key_limit", *vars(Options)}
 """Other shared options are stored with each job. Workers apply `Options` also to jobs enqueued by name."""
 
 
+def _accept_old_options(decorator: Callable[..., Any]) -> Callable[..., Any]:
+    """Lets `@task` take the options of the first release."""
+
+    @wraps(decorator)
+    def convert(*args: Any, **options: Any) -> Any:
+        try:
+            compat.convert_task_options(options)
+        except BadInput as error:
+            raise TaskError(f"@task: {error}") from None
+        return decorator(*args, **options)
+
+    return convert
+
+
 @as_task_decorator
-@compat.accept_old_task_options
+@_accept_old_options
 def task(
     function: Callable[..., Any] | None = None,
     /,

@@ -10,8 +10,8 @@ from operator import methodcaller
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
-from leaseforge import compat
 from leaseforge.core.queries.search_fields import check_search_fields, search_tags
+from leaseforge.model import compat
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.hints import CELERY_TASK_ATTRIBUTES, explain_missing_attributes
 from leaseforge.model.job_options import job_from_options

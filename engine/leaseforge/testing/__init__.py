@@ -9,7 +9,8 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from leaseforge import compat
+from leaseforge.compat import find_old_name
+from leaseforge.model.compat import add_old_attribute
 from leaseforge.model.jobs import to_ms
 from leaseforge.testing.eager import EagerClient
 from leaseforge.testing.task_runner import TaskNotCompleted, TaskResult, run_task, run_task_async
@@ -17,5 +18,5 @@ from leaseforge.testing.task_runner import TaskNotCompleted, TaskResult, run_tas
 __all__ = ["EagerClient", "TaskNotCompleted", "TaskResult", "run_task", "run_task_async"]
 
 if not TYPE_CHECKING:
-    __getattr__ = partial(compat.find_old_name, __name__)
-    compat.add_old_attribute(TaskResult, "retry_in_ms", "retry_in, in seconds", lambda result: to_ms(result.retry_in))
+    __getattr__ = partial(find_old_name, __name__)
+    add_old_attribute(TaskResult, "retry_in_ms", "retry_in, in seconds", lambda result: to_ms(result.retry_in))

@@ -4,7 +4,7 @@ import warnings
 
 import pytest
 
-from leaseforge import compat
+from leaseforge.model import compat
 
 
 @pytest.fixture(autouse=True)

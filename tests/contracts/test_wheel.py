@@ -37,6 +37,7 @@ PACKAGES = {
 AUTHORS_MODULES = ("api", "auth", "cli", "console", "control", "engine", "static", "templates", "tests", "worker")
 
 PASSWORD = "correct horse battery"
+IS_OLDEST = os.environ.get("LEASEFORGE_TEST_PACKAGES") == "oldest"
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -55,6 +56,14 @@ def run(*command: str | Path, cwd: Path | None = None) -> str:
     )
     assert ended.returncode == 0, f"{command}\n{ended.stdout}{ended.stderr}"
     return ended.stdout
+
+
+def oldest_versions() -> list[str]:
+    """The lower bounds of the base and of the extra `all`, as pins."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    requirements = (*project["dependencies"], *extras["server"], *extras["local"])
+    return [requirement.split(",")[0].replace(">=", "==") for requirement in requirements]
 
 
 @pytest.fixture(scope="module")
@@ -89,19 +98,15 @@ def scripts(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         run(*pip, f"{wheel}[all]")
         print(run(*with_pip, "freeze"))
         return environment / "bin"
-    is_oldest = os.environ.get("LEASEFORGE_TEST_PACKAGES") == "oldest"
-    if is_oldest or os.environ.get("LEASEFORGE_TEST_WHEEL"):
+    if IS_OLDEST or os.environ.get("LEASEFORGE_TEST_WHEEL"):
         run(*pip, "--no-deps", "--require-hashes", "-r", ROOT / "deploy/locks/run.lock")
     else:
         purelib = run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))").strip()
         # A .pth file is not read in a folder that another one named: the editable checkout stays out.
         borrowed = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
         (Path(purelib) / "borrowed.pth").write_text("\n".join(sorted(borrowed)) + "\n")
-    if is_oldest:
-        project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-        extras = project["optional-dependencies"]
-        requirements = (*project["dependencies"], *extras["server"], *extras["local"])
-        run(*pip, *(requirement.split(",")[0].replace(">=", "==") for requirement in requirements))
+    if IS_OLDEST:
+        run(*pip, *oldest_versions())
     run(*pip, "--no-deps", "--no-index", wheel)
     return environment / "bin"
 
@@ -228,3 +233,13 @@ def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_
 @pytest.mark.slow
 def test_the_installed_command_names_its_version(scripts: Path, wheel: Path) -> None:
     assert run(scripts / "leaseforge", "version").startswith(f"leaseforge {wheel.name.split('-')[1]}\n")
+
+
+if IS_OLDEST:
+
+    def test_forged_id_tokens_are_refused_with_the_oldest_packages(tmp_path: Path) -> None:
+        pins = [pin for pin in oldest_versions() if pin.startswith(("authlib", "cryptography", "joserfc", "pyjwt"))]
+        run(sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps", "--target", tmp_path, *pins)
+        tests = "tests/auth/oidc/test_forged_tokens.py"
+
+        run("env", f"PYTHONPATH={tmp_path}", sys.executable, "-m", "pytest", tests, cwd=ROOT)

@@ -21,7 +21,7 @@ from tests.support.processes import ProcessGroup
 pytestmark = pytest.mark.slow
 
 WORKERS = {
-    "celery": "celery -A shop worker --beat --concurrency 2 --queues celery,mail,reports --without-mingle",
+    "celery": "celery -A shop worker --beat --concurrency 2 --queues celery,mail,reports --without-mingle -l info",
     "leaseforge.celery": "leaseforge_cli worker shop",
 }
 VALUES = [datetime(2030, 1, 2, 3, 4, tzinfo=UTC), datetime(2030, 1, 2), date(2030, 1, 2), Decimal("1.10"), b"\xff"]
@@ -35,12 +35,12 @@ def shop(request, server, tmp_path_factory):
     url = server.clean_database()
     env = {"SHOP_BROKER": url, "LEASEFORGE_REDIS_URL": url, "LEASEFORGE_METRICS_ADDR": "off", "C_FORCE_ROOT": "1"}
     with ProcessGroup(folder) as start, pytest.MonkeyPatch.context() as patch, redirect_to(url):
-        start([sys.executable, "-m", *WORKERS[request.param].split()], cwd=folder, env=env)
+        worker = start([sys.executable, "-m", *WORKERS[request.param].split()], cwd=folder, env=env)
         patch.setenv("SHOP_BROKER", url)
         patch.syspath_prepend(folder)
         patch.delitem(sys.modules, "shop", raising=False)
         module = importlib.import_module("shop")
-        get(module.add.delay(0))
+        worker.wait_for_output("shop.add", within_s=90)  # both list their tasks when they start
         yield module
         del sys.modules["shop"]
 

@@ -48,12 +48,11 @@ class Settings:
 
     def get(self, name: str, default: Any = None) -> Any:
         """Returns a setting, also if it was given under its name from before Celery 4."""
-        spellings = _spellings(name, self._namespace)
-        for spelling in (name, spellings[-1]):
-            if spelling in self._changes:
-                return self._changes[spelling]
+        current, old = _spellings(name, self._namespace)
+        if name in self._changes or old in self._changes:
+            return self._changes[name if name in self._changes else old]
         read = self._read or self._open_source()
-        for spelling in spellings if self._is_django else (*spellings, name):
+        for spelling in (current, old) if self._is_django or not self._namespace else (current, old, name):
             if (value := read(spelling, _MISSING)) is not _MISSING:
                 return value
         if name == "beat_schedule":  # programs add entries to it

@@ -152,7 +152,7 @@ class ArgumentsCodec(Codec):
             return
         for name, value in sent.items():
             after = received.get(name)
-            if type(value) is type(after) in self._intact_types:
+            if type(value) is type(after) in self._intact_types or name == META_FIELD:
                 continue
             if self._unchecked or self._can_lose_data:
                 parameter = name if name in self._named or self._var_kwargs is None else self._var_kwargs.name
@@ -251,7 +251,9 @@ class ArgumentsCodec(Codec):
 
 
 def _without_meta(payload: bytes) -> bytes:
-    return payloads.encode_json({name: value for name, value in split_object(payload).items() if name != META_FIELD})
+    fields = split_object(payload)
+    fields.pop(META_FIELD, None)
+    return payloads.encode_json(fields)
 
 
 def _is_shown_in_forms(name: str, default: object) -> bool:

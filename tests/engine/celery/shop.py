@@ -1,5 +1,6 @@
 """A Celery application. test_behaviour.py runs it as it is, and with `leaseforge.celery` in its imports."""
 
+import enum
 import functools
 import json
 import os
@@ -21,6 +22,10 @@ log = get_task_logger(__name__)
 app = Celery("shop", broker=os.environ["SHOP_BROKER"], backend=os.environ["SHOP_BROKER"])
 app.conf.update(task_routes={"shop.mail_*": {"queue": "mail"}}, task_track_started=True, timezone="Asia/Tokyo")
 app.conf.beat_schedule = {"every second": {"task": "shop.tick", "schedule": 1.0, "args": ("beat",), "kwargs": {"n": 2}}}
+
+
+class Size(enum.IntEnum):
+    LARGE = 3
 
 
 class OutOfStock(Exception):

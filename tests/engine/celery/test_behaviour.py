@@ -91,6 +91,12 @@ def test_dates_decimals_and_ids_are_restored(anywhere):
     assert (list(args), kwargs) == (VALUES, {"nested": nested, "pair": [1, {"2": 3}]})
 
 
+def test_numbers_arrive_as_plain_numbers(anywhere):
+    args, _ = get(anywhere.echo_arguments.delay(0.1, 2**70, anywhere.Size.LARGE))
+
+    assert repr(list(args)) == repr([0.1, 2**70, 3])
+
+
 def test_other_objects_are_refused(anywhere):
     with pytest.raises(Exception, match="Object of type set is not JSON serializable"):
         anywhere.add.delay({1})

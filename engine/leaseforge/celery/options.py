@@ -23,7 +23,7 @@ BROKER_OPTIONS = frozenset(
 )
 """They concern only how Celery sends a message. So does its `timeout`."""
 STORED_OPTIONS = ("headers", "ignore_result")
-"""They go into the payload's field `$meta`."""
+"""They go into the payload's field `$leaseforge`."""
 _TRANSLATED = frozenset(
     {"countdown", "eta", "expires", "task_id", "time_limit", "soft_time_limit", "queue", "priority"}
 )

@@ -1,6 +1,6 @@
-"""Stores calls and results as plain JSON. The field `$meta` has what it takes to restore them as Celery does.
+"""Stores calls and results as plain JSON. The field `$leaseforge` has what it takes to restore them as Celery does.
 
-    {"order": 7, "due": "2030-01-31", "$meta": {"types": [["date", "due"]], "args": 1}}
+    {"order": 7, "due": "2030-01-31", "$leaseforge": {"types": [["date", "due"]], "args": 1}}
 
 `types` has the type and the path of each value that is stored as text. `args` counts the arguments that were passed by
 position, if these are not the required ones.
@@ -21,7 +21,7 @@ import msgspec
 
 from leaseforge.celery.exceptions import EncodeError
 
-META = "$meta"
+META = "$leaseforge"
 PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 
 _TEXT_TYPES: dict[str, tuple[type, Callable[[Any], str], Callable[[str], object]]] = {
@@ -68,7 +68,7 @@ def _to_key(key: object) -> str:
 
 
 def add_meta(fields: Mapping[str, Any], **meta: Any) -> dict[str, Any]:
-    """Returns the fields as JSON values, with the field `$meta` if it has content. Raises EncodeError."""
+    """Returns the fields as JSON values, with the field `$leaseforge` if it has content. Raises EncodeError."""
     types: list[list[Any]] = []
     stored: dict[str, Any] = to_json(fields, types)
     if types:
@@ -79,7 +79,7 @@ def add_meta(fields: Mapping[str, Any], **meta: Any) -> dict[str, Any]:
 
 
 def take_meta(fields: dict[str, Any]) -> dict[str, Any]:
-    """Removes the field `$meta` and returns it. Restores the types of the other fields."""
+    """Removes the field `$leaseforge` and returns it. Restores the types of the other fields."""
     meta = fields.pop(META, None)
     if not isinstance(meta, dict):
         return {}

@@ -20,7 +20,7 @@ from leaseforge.tasks.round_trip import SIMPLE_TYPES, turns_bytes_into_text
 from leaseforge.tasks.signatures import POSITIONAL, has_context_annotation, lenient_signature
 
 Arguments = dict[str, Any]
-META_FIELD = "$meta"
+META_FIELD = "$leaseforge"
 """A field of the payload that is not an argument. Libraries keep their data about the call in it."""
 _META_KEY = payloads.encode_json(META_FIELD)
 _BY_KEYWORD = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)

@@ -57,7 +57,7 @@ def test_payload_is_plain_json_by_name(client, invoice):
         "order": 7,
         "due": "2030-01-02",
         "lines": ["1.5"],
-        "$meta": {"types": [["date", "due"], ["decimal", "lines", 0]]},
+        "$leaseforge": {"types": [["date", "due"], ["decimal", "lines", 0]]},
     }
 
 
@@ -72,7 +72,7 @@ def test_form_has_the_arguments_without_self(app):
 
 
 def test_jobs_of_other_producers_and_edited_jobs_run(app, client, invoice):
-    edited = {"order": 7, "due": "soon", "$meta": {"types": [["date", "due"], ["uuid", "gone"]]}}
+    edited = {"order": 7, "due": "soon", "$leaseforge": {"types": [["date", "due"], ["uuid", "gone"]]}}
     jobs = [client.enqueue("invoice", payload, queue="celery") for payload in ({"order": 7}, edited, {"wrong": 1})]
 
     run_jobs(app)

@@ -6,7 +6,7 @@ from leaseforge.model.jobs import NO_OPTIONS, Members, Options
 from leaseforge.model.validation import JSON
 
 
-class Claim(msgspec.Struct, frozen=True, gc=False):
+class Claim(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """A claimed job. `token` identifies the claim, `fence` is its rising integer part, for handlers.
 
     `attempt` is 1 for the first attempt and is never reset. Times are Redis time in ms.

@@ -62,11 +62,12 @@ class JobRecorder:
 
     def settled(self, jobs: Sequence[ClaimedJob], settlements: Sequence[Settlement], answer: ExchangeResult) -> None:
         """Redis answered the settlements of a call."""
+        for ended_as in filter(None, set(answer.states)):
+            self.metrics.ended(ended_as, answer.states.count(ended_as))
         for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
             if state is not None:
-                self.metrics.ended(state)
                 if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
                     self._log_failure(job, settlement, state)
                 if self._is_verbose and state in _DEBUG_EVENTS:

@@ -174,7 +174,8 @@ class ChildRun:
         if self.steps is not None:
             self.steps.log.end_replay()
         self._progress.close()
-        self.send_progress()
+        if self._progress.has_unsent:
+            self.send_progress()
 
     def _send_step(self, request: StepRequest, deliver: Deliver) -> None:
         if isinstance(request, SaveStep):

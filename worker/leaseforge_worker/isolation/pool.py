@@ -259,7 +259,6 @@ class ChildPool:
         job = next(iter(self._waiting), None)
         if job is None:
             self._idle.append(child)
-            child.set_timer(self._loop.call_later(IDLE_S, self._shut_down, child, "it was idle"))
             return
         child.set_timer(None)
         child.job, child.isolation = job, self._waiting.pop(job)
@@ -281,6 +280,7 @@ class ChildPool:
                 child.ready = True
                 self._starting.discard(child)
                 self._occupy(child)
+                self._start_idle_timer(child)
                 self._start_some()
             case TaskUnavailable():
                 self._give_up(child, message.message)
@@ -302,6 +302,11 @@ class ChildPool:
                     self._detach(child)
                     self._occupy(child)
                 self._ended(job, message)
+                self._start_idle_timer(child)  # only now, because `_ended` mostly starts the next job
+
+    def _start_idle_timer(self, child: _Child) -> None:
+        if child in self._idle:
+            child.set_timer(self._loop.call_later(IDLE_S, self._shut_down, child, "it was idle"))
 
     def _send_renewals(self) -> None:
         """Sends renewed leases to the child processes that run the jobs."""

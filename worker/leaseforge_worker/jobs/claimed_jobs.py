@@ -24,7 +24,8 @@ class ClaimedJobs:
 
     def add(self, job: ClaimedJob) -> bool:
         """Adds a job. Returns False if this claim is already known."""
-        jobs, lease_id = self._queues[job.claim.queue], job.lease_id
+        claim = job.claim
+        jobs, lease_id = self._queues[claim.queue], (claim.id, claim.token)
         if lease_id in jobs:
             return False
         jobs[lease_id] = job
@@ -33,7 +34,8 @@ class ClaimedJobs:
 
     def discard(self, job: ClaimedJob) -> None:
         """Removes a job after its settlement, or after its lease is lost."""
-        if self._queues[job.claim.queue].pop(job.lease_id, None) is not None:
+        claim = job.claim
+        if self._queues[claim.queue].pop((claim.id, claim.token), None) is not None:
             self._count -= 1
 
     def queues(self) -> list[str]:

@@ -70,9 +70,9 @@ class WorkerMetrics:
             durations = self.calls.setdefault(name, Histogram(CALL_BOUNDS_S))
         durations.add(seconds)
 
-    def ended(self, state: str) -> None:
-        """Counts an accepted settlement by the new state of the job."""
-        self.settled[state] = self.settled.get(state, 0) + 1
+    def ended(self, state: str, jobs: int = 1) -> None:
+        """Counts accepted settlements by the new state of their jobs."""
+        self.settled[state] = self.settled.get(state, 0) + jobs
 
 
 @dataclass(frozen=True, slots=True)

@@ -230,7 +230,7 @@ class Slots:
         """Frees the slot of an ended attempt."""
         self.running.discard(job)
         if job.started_at:
-            self._prefetch.observe(self._clock() - job.started_at)
+            self._prefetch.observe((job.ended_at or self._clock()) - job.started_at)
         if len(self.running) + len(self._waiting) < self.count and self.has_free_slot():
             self._wake_next()
 

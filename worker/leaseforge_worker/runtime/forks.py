@@ -55,8 +55,10 @@ def exit_fork(error: BaseException | None) -> NoReturn:
 def flush_output() -> None:
     """Writes what `print` has buffered. A task may have closed or replaced the streams."""
     for stream in (sys.stdout, sys.stderr):
-        with suppress(Exception):
+        try:  # noqa: SIM105 -- `suppress` is slow, and this runs after each isolated job
             stream.flush()
+        except Exception:  # noqa: S110
+            pass
 
 
 def _before_fork() -> None:

@@ -39,6 +39,7 @@ _OPTIONAL_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
 def read_claim(queue: str, row: Sequence[Any]) -> Claim:
     """Reads one job of a claim's reply. Damaged fields count as unset, so that they do not block the whole claim."""
     job_id, token, attempt, payload, job_type, created_at, ready_at = row[:_FIXED_COLUMNS]
+    created_at_ms = int_or_zero(created_at)
     claim = Claim(
         job_id.decode("utf-8", "replace"),
         queue,
@@ -47,8 +48,8 @@ def read_claim(queue: str, row: Sequence[Any]) -> Claim:
         job_type.decode("utf-8", "replace") if job_type else "",
         payload,
         int(attempt),
-        int_or_zero(created_at),
-        int_or_zero(ready_at),
+        created_at_ms,
+        created_at_ms if ready_at == created_at else int_or_zero(ready_at),
     )
     return msgspec.structs.replace(claim, **_read_optional(row[-1])) if len(row) > _FIXED_COLUMNS else claim
 

@@ -43,7 +43,8 @@ def test_legal_hold_is_shown_with_its_reason_and_resuming_asks_first(visit, prod
 @pytest.mark.slow
 def test_mistyped_key_is_noticed_and_the_right_one_is_on_the_overview(visit, site):
     enqueue(site, "invoices", count=914, key="acme")
-    console = visit("/queues/invoices/pause?key=", at=site)
+    console = visit(at=site)
+    console.open("/queues/invoices/pause?key=")
     page = console.page
     page.get_by_label("Key", exact=True).fill("Acme")
     page.get_by_role("button", name="Pause", exact=True).click()

@@ -24,11 +24,14 @@ def test_a_schedule_is_created_run_paused_and_deleted(visit: Callable[..., Conso
     page.get_by_role("button", name="Run now").click()
     expect(page.locator("#schedule tbody")).to_contain_text("manual")
     page.get_by_role("link", name="Pause…").click()
-    console.dialog.get_by_label("Reason").fill("Stocktaking")
+    console.dialog.get_by_label("Reason").fill(
+        "Stocktaking in all warehouses, until the auditors have left the building"
+    )
     console.dialog.get_by_role("button", name="Pause").click()
     expect(page.locator("#schedule")).to_contain_text("Reason: Stocktaking")
 
     console.open(f"/schedules?queue={queue}")
+    console.watch.check_rules()
     page.get_by_role("switch", name=queue).click()
     expect(console.dialog).to_contain_text("Reason: Stocktaking")
     console.dialog.get_by_role("button", name="Resume").click()

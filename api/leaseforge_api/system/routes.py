@@ -70,7 +70,9 @@ async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDe
     progress = request.app.state.journal
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)
-    found = list(repeat_with_old_kinds(finding(incident) for incident in (await live.snapshot()).incidents))
+    snapshot = await live.snapshot()
+    known = {key for key, record in snapshot.incident_records.items() if record.known_by}
+    found = list(repeat_with_old_kinds(finding(each) for each in snapshot.incidents if each.key not in known))
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))
 
 

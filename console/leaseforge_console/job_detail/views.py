@@ -129,8 +129,8 @@ def build_page(snapshot: Snapshot, data: JobData, step_offset: int | None = None
 
 def find_blocker(snapshot: Snapshot, queue: str, job_type: str) -> str:
     """Says why a job of this type cannot start in this queue, or returns ''."""
-    if any(each.name == queue and each.paused for each in snapshot.queues):
-        return f"The queue {queue} is paused."
+    if paused := next((each for each in snapshot.queues if each.name == queue and each.paused), None):
+        return f"The queue {queue} is paused.{_quote_reason(paused.pause_reason)}"
     workers = snapshot.workers_of(queue)
     if not workers:
         return f"No worker runs {queue}."
@@ -144,10 +144,14 @@ def explain_hold(snapshot: Snapshot, job: Job) -> str:
         return ""
     if pause := queue.find_pause(job.key):
         end = f" until {when(pause.until, snapshot.now)}" if pause.until else ""
-        return f"The key {job.key} is paused{f' by {pause.by}' if pause.by else ''}{end}."
+        return f"The key {job.key} is paused{f' by {pause.by}' if pause.by else ''}{end}.{_quote_reason(pause.reason)}"
     limit, rate = 1 if job.key_limit == 1 else queue.limits.key_limit or job.key_limit, queue.limits.key_rate
     limits = [f"run {plural(limit, 'job')} at a time" if limit else "", f"start {rate:,.10g}/s" if rate else ""]
     return f"The key {job.key} may {' and '.join(filter(None, limits))}." if limit or rate else ""
+
+
+def _quote_reason(reason: str) -> str:
+    return f" Reason: {reason.removesuffix('.')}." if reason else ""
 
 
 def find_own_frame(traceback: str, group_frame: str) -> tuple[str, str] | None:

@@ -16,6 +16,7 @@ from leaseforge_console.filters import percent, plural
 from leaseforge_console.layout import is_own, visible_incidents
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
 from leaseforge_control.incidents.model import Action, Incident, IncidentRecord
+from leaseforge_control.incidents.reminders import is_forgotten
 from leaseforge_control.incidents.rules import rank
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -78,7 +79,7 @@ def list_items(snapshot: Snapshot, approvals: Mapping[str, int], identity: Ident
     items += _list_paused_keys(snapshot)
     items += _list_approvals(approvals) if identity.can(Permission.JOBS_READ) else ()
     items = [replace(item, is_own=is_own(item.incident, identity)) for item in items]
-    return sorted(items, key=lambda item: (not item.is_own, rank(item.incident)))
+    return sorted(items, key=lambda item: (not item.is_own, item.tone not in ("failed", "warn"), rank(item.incident)))
 
 
 def add_details(item: Item, snapshot: Snapshot, backlogs: Mapping[str, Backlog]) -> Item:
@@ -89,8 +90,8 @@ def add_details(item: Item, snapshot: Snapshot, backlogs: Mapping[str, Backlog])
     item = replace(item, record=record, has_workers=has_workers)
     if incident.trend:
         return replace(item, spark=charts.spark_bars(incident.trend))
-    if queue and incident.kind in ("key_paused", "paused_keys"):
-        return replace(item, paused_keys=queue.paused_keys)
+    if queue and incident.kind == "key_paused":
+        return replace(item, paused_keys=[each for each in queue.paused_keys if is_forgotten(each, snapshot.now)])
     if queue is None or incident.kind not in _BACKLOG_KINDS:
         return item
     backlog = backlogs.get(queue.name, Backlog(_NO_SPARK, None))
@@ -113,12 +114,13 @@ def _list_backlogs(snapshot: Snapshot) -> Iterator[Item]:
 
 
 def _list_paused_keys(snapshot: Snapshot) -> Iterator[Item]:
-    reported = {incident.queue for incident in snapshot.incidents if incident.kind == "key_paused"}
+    """Leaves out the keys that have an incident."""
     for queue in snapshot.queues:
-        if (keys := queue.paused_keys) and queue.name not in reported:
+        if keys := [each for each in queue.paused_keys if not is_forgotten(each, snapshot.now)]:
             subject = f"{keys[0].key} is" if len(keys) == 1 else f"{len(keys)} keys are"
-            entry = _describe("paused_keys", f"{subject} paused in {queue.name}", queue, queue.held_by_pause, "held")
-            yield Item(entry, "paused")
+            held = sum(each.held for each in keys)
+            entry = _describe("paused_keys", f"{subject} paused in {queue.name}", queue, held, "held")
+            yield Item(entry, "paused", paused_keys=keys)
 
 
 def _list_approvals(approvals: Mapping[str, int]) -> Iterator[Item]:

@@ -99,7 +99,7 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
         charts.Series("Failed", failed, "failed", number(sum(failed))),
     ]
     if any(expired := [point.expired for point in points]):
-        series.append(charts.Series("Expired", expired, "l2", number(sum(expired))))
+        series.append(charts.Series("Expired", expired, "l1", number(sum(expired))))
     by_hour = {point.at + timedelta(weeks=1): point.completed for point in last_week.points}
     hours = [point.at.replace(minute=0, second=0) for point in points]
     before = [by_hour[hour] * step_s / last_week.step_s for hour in hours if hour in by_hour]

@@ -153,7 +153,7 @@ def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Relea
     unserved = [
         queue
         for queue in snapshot.queues
-        if queue.waiting > queue.held_by_pause and not snapshot.workers_of(queue.name)
+        if not queue.paused and queue.waiting > queue.held_by_pause and not snapshot.workers_of(queue.name)
     ]
     unserved.sort(key=lambda queue: -queue.waiting)
     return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved)

@@ -112,7 +112,11 @@ def test_one_list_has_each_problem_once_and_the_users_queues_first():
         sample.queue("billing", ready=5, oldest_s=90),
         sample.queue("mail", ready=5, oldest_s=30, paused=True),
         sample.queue("mail.bulk", ready=5, oldest_s=90),
-        replace(sample.queue("mail.news", scheduled=9), held=9, paused_keys=(forgotten,)),
+        replace(
+            sample.queue("mail.news", scheduled=9),
+            held=9,
+            paused_keys=(forgotten, replace(forgotten, key="bolt", held=0, reason="Audit")),
+        ),
         sample.queue("pdf", ready=5, oldest_s=30),
     )
     snapshot = replace(snapshot, incidents=rules.find_incidents(snapshot, Signals()))
@@ -124,6 +128,7 @@ def test_one_list_has_each_problem_once_and_the_users_queues_first():
         ("No worker runs mail.bulk", True),
         ("A key is still paused in mail.news", True),
         ("mail is paused", True),
+        ("bolt is paused in mail.news", True),
         ("1 job waits for approval in mail", True),
         ("No worker runs billing", False),
         ("Jobs wait in pdf", False),

@@ -62,7 +62,7 @@ async def test_pages_explain_a_paused_key_and_miss_no_worker(operator, store, jo
     assert (overview.count(KEY), bool(re.search(note, queue))) == (1, True)
     assert f"Paused key {KEY} holds back 20 jobs" in queue
     assert "No worker runs" not in overview + queue + await operator.text("/console/workers")
-    assert f"The key {KEY} is paused by ada." in await operator.text(f"/console/jobs/{job_id}")
+    assert f"The key {KEY} is paused by ada. Reason: Legal <hold>." in await operator.text(f"/console/jobs/{job_id}")
 
     dialog = f"{PAGE}/resume?key={quote(KEY)}"
     assert re.search(f"20 held jobs can start again. {note}", await operator.text(dialog))
@@ -94,6 +94,7 @@ async def test_reason_of_a_paused_queue_is_on_all_its_pages_and_in_the_question(
     for text in (*texts, dialog):
         assert len(re.findall(r"Paused by operator [\w ]+, with no end time\. Reason: Provider <down>", text)) == 1
     assert "20 waiting jobs can start again." in dialog
+    assert "No worker runs" not in await viewer.text("/console/workers")
 
 
 async def test_pages_explain_the_rate_of_a_key(viewer, store, job_id):

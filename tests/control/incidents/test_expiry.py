@@ -40,6 +40,7 @@ async def test_known_expiry_resolves_its_alert_and_stays_known_for_weeks(store, 
     response = await client.post(f"/api/incidents/{record.id}/mute", json={"known": True}, headers=admin)
 
     assert response.json()["known_by"]
+    assert "jobs_expired" not in (await client.get("/api/system/health", headers=admin)).text
     assert [message.event for message in find_due_messages(rule, [await find_record(store)], record.opened_at)] == [
         "closed"
     ]

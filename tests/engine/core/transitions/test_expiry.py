@@ -62,6 +62,9 @@ def test_expired_jobs_have_their_own_count_and_filter(live_queue):
     assert find("state:Expired") == [expired]
     assert find("state:cancelled -state:expired") == [cancelled]
     assert find("state:held") == [held]
+    live_queue.run(requeue_job(expired, action_id="two"))
+    live_queue.run(cancel_job(expired, action_id="three"))
+    assert find("state:expired") == []
 
 
 def test_repeated_claim_also_has_the_time_left(live_queue):

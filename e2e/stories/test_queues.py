@@ -58,7 +58,7 @@ def test_the_jobs_of_one_customer_are_held_and_released(
     enqueue(product, queue, count=2, tags=["customer:globex"])
     console = visit(f"/queues/{queue}")
     page = console.page
-    expect(page.locator("#queue-summary")).to_contain_text("94% of the waiting jobs have customer:acme")
+    expect(page.locator("#queue-summary")).to_contain_text("94% of the waiting jobs are from customer acme")
 
     page.get_by_label("Actions for jobs of acme").click()
     page.get_by_role("button", name="Reschedule…").click()

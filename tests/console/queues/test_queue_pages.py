@@ -109,7 +109,7 @@ async def test_page_names_the_customer_who_fills_the_queue(operator: Visitor, vi
 
     text = await operator.text("/console/queues/mail")
 
-    assert "No worker runs this queue. 80% of the waiting jobs have customer:acme." in text
+    assert "No worker runs this queue. 80% of the waiting jobs are from customer acme." in text
     assert "globex 6 Move to another queue" in text
     assert "Move to" not in await viewer.text("/console/queues/mail")
     fields = hidden_fields((await operator.get("/console/queues/mail")).text, "/console/operations")

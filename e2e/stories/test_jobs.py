@@ -25,7 +25,7 @@ def test_a_job_is_submitted_and_cancelled_while_it_runs(
     page.get_by_label("Payload JSON").fill('{"duration_ms": 600000}')
     page.get_by_role("button", name="Create job").click()
     expect(console.heading()).to_contain_text("Running")
-    expect(page.get_by_role("region", name="Details")).to_contain_text("Lease expiry")
+    expect(page.get_by_role("region", name="Timeline")).to_contain_text("Running for")
 
     page.get_by_role("link", name="Cancel…").click()
     console.dialog.get_by_label("Reason").fill("customer gave up")

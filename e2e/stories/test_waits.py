@@ -32,7 +32,6 @@ def test_forty_approvals_take_five_clicks(visit, product, queue):
         page.get_by_label("Select all on this page").click()
         page.get_by_role("button", name="Approve…").click()
         expect(console.dialog).to_contain_text("Approve 40 requests?")
-        console.watch.check()
         console.dialog.get_by_role("button", name="Approve").click()
 
         console.expect_message("Approved 40 jobs.")
@@ -68,6 +67,7 @@ def test_workflows_whose_signal_never_comes_are_found_among_sleeping_ones(visit,
     console.watch.check_widths()
     page.get_by_role("button", name="Send signal…").click()
     console.dialog.get_by_label("Value").fill("unknown")
+    console.watch.check()
     console.dialog.get_by_role("button", name="Send signal").click()
 
     console.expect_message("Signalled 60 jobs.")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from leaseforge.features.bulk.model import ACTION_STATES, BulkAction, BulkRequest
 from leaseforge.model.jobs import JobState
 from leaseforge.model.query import JobQuery, state_fields
+from leaseforge.model.steps import StepKind
 from leaseforge_auth.access.identity import Identity
 from leaseforge_control.actions.bulk_permissions import can_run
 
@@ -59,7 +60,8 @@ class SelectionBar:
         requests = {action: BulkRequest(action, self.query, identity.username) for action in LABELS}
         if requests[BulkAction.REQUEUE].states == requests[BulkAction.RETRY].states:
             del requests[BulkAction.REQUEUE]
-        if (states := self.query.values("state")) and all("waits" in state_fields(state) for state in states):
+        waits = {state_fields(state).get("waits") for state in self.query.values("state")}
+        if waits and waits <= set(StepKind):
             requests = {action: request for action, request in requests.items() if action not in _NOT_AT_STEP}
         return [
             (action, LABELS[action])

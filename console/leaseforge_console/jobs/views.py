@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 from leaseforge.features.search.counts import JobCounts
 from leaseforge.features.search.find import JobPage
 from leaseforge.model.jobs import JobState
-from leaseforge.model.query import WORD, JobQuery, Term
+from leaseforge.model.query import SUBSTATES, WORD, JobQuery, Term
 from leaseforge.model.ranges import RANGE_NAMES
 from leaseforge_auth.accounts.saved_views import SavedView
 from leaseforge_console.bulk.selection import SelectionBar, selection_bar
@@ -122,6 +122,16 @@ class JobsPage:
             stands_alone = term.sign == "+" or term.name == WORD or term.name in RANGE_NAMES
             groups.setdefault(term if stands_alone else (term.name, term.sign), []).append(term)
         return [self._chip(terms) for terms in groups.values()]
+
+    @property
+    def suggestion(self) -> tuple[str, str] | None:
+        """Path and text of the search that `waits:signal` or `expired` may mean. Both are searches for a tag."""
+        for term in self.query.terms:
+            if term.name != "state" and term.value.lower() in SUBSTATES:
+                state = Term("state", term.value.lower(), term.sign)
+                query = JobQuery(tuple(state if each == term else each for each in self.query.terms))
+                return jobs_path(query), str(state)
+        return None
 
     def _chip(self, terms: list[Term]) -> Chip:
         name = terms[0].name

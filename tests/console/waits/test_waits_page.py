@@ -162,6 +162,8 @@ async def test_lists_of_jobs_offer_neither_run_now_nor_move_for_waits(operator, 
     waits, delayed = await operator.text("/console/jobs?q=state:signal"), (await operator.get("/console/delayed")).text
 
     assert ("Cancel…" in waits, "Run now" in waits, "Move…" in waits) == (True, False, False)
+    assert "Move…" in await operator.text("/console/jobs?q=state:held")
+    assert "Search for state:signal" in await operator.text("/console/jobs?q=waits:signal")
     offered = dict(re.findall(r'value="(promote|move|cancel)"[^>]*data-for-states="([^"]*)"', delayed))
     assert 'data-states="step"' in delayed
     assert {action for action, states in offered.items() if "step" in states} == {"cancel"}

@@ -299,9 +299,9 @@ def _import_related(
         try:
             modules.append(import_module(name))
         except ModuleNotFoundError as error:
-            # INSTALLED_APPS may name an AppConfig, whose tasks are in a package further up.
-            if error.name == package and ".apps." in package:
-                modules += _import_related([package.partition(".apps.")[0]], related_name)
+            # Like Celery, look further up: the name may be that of an AppConfig, or of a package that was removed.
+            if error.name == package and "." in package:
+                modules += _import_related([package.rpartition(".")[0].removesuffix(".apps")], related_name)
             elif error.name != name:
                 raise
     return modules

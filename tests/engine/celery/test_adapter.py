@@ -411,3 +411,31 @@ def test_worker_sets_up_django_and_runs_discovered_tasks_without_celery(client, 
 
     worker.wait_for_output("worker_started")
     assert [client.result(job, timeout=60) for job in jobs] == [[worker.pid, "site"]] * 3
+
+
+@pytest.fixture
+def bakery(tmp_path, monkeypatch):
+    """An importable package with a module `tasks`, and one that imports a missing library."""
+    (tmp_path / "bakery").mkdir()
+    for name, source in {"__init__": "", "apps": "", "tasks": "", "broken": "import missing_library"}.items():
+        (tmp_path / f"bakery/{name}.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    yield
+    for name in [name for name in sys.modules if name.partition(".")[0] == "bakery"]:
+        del sys.modules[name]
+
+
+@pytest.mark.parametrize("package", ["bakery", "bakery.apps.BakeryConfig", "bakery.removed"])
+def test_autodiscovery_looks_further_up_for_a_name_that_is_no_package(package, bakery):
+    app = Celery(set_as_current=False)
+
+    app.autodiscover_tasks([package], related_name="absent", force=True)
+    app.autodiscover_tasks([package], force=True)
+
+    assert "bakery.tasks" in sys.modules
+
+
+@pytest.mark.parametrize(("package", "module"), [("bakery", "broken"), ("bakery.a.b", "tasks"), ("bakkery", "tasks")])
+def test_autodiscovery_does_not_hide_other_missing_modules(package, module, bakery):
+    with pytest.raises(ModuleNotFoundError):
+        Celery(set_as_current=False).autodiscover_tasks([package], related_name=module, force=True)

@@ -20,6 +20,7 @@ from leaseforge.features.journal.changes import (
 from leaseforge.features.journal.copying import confirm, copy_batch, copy_changes, copy_jobs
 from leaseforge.features.journal.migrate import check_schema
 from leaseforge.features.journal.postgres import Connection, connect
+from leaseforge.features.journal.replies import restore_replies
 from leaseforge.features.journal.tables import (
     FIRST_ID,
     Coverage,
@@ -119,6 +120,7 @@ async def compare_queue(store: Store, connection: Connection, queue: str) -> Asy
             yield await _restore_missing(store, connection, start, missing) if missing else 0
             if start.coverage is Coverage.LOST:
                 yield await _compare_jobs(store, connection, start, [job_id for job_id in ids if job_id not in missing])
+        await restore_replies(store, connection, queue, ids)
     async with _locked_cursor(store, connection, start) as cursor:
         await copy_batch(store, connection, cursor)
         cursor.coverage = Coverage.COMPLETE

@@ -164,6 +164,27 @@ async def find_newer(connection: Connection, queue: str, ids: Sequence[str]) -> 
     return [str(row["id"]) for row in rows]
 
 
+async def find_ended(connection: Connection, queue: str, ids: Sequence[str]) -> list[str]:
+    """Returns those jobs that have ended and were not deleted."""
+    rows = await connection.fetch(
+        "SELECT id FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND state = ANY($3::text[])",
+        queue,
+        [job_id for job_id in ids if is_job_id(job_id)],
+        list(ENDED),
+    )
+    return [str(row["id"]) for row in rows]
+
+
+async def find_waiting_parents(connection: Connection, queue: str, ids: Sequence[str]) -> list[str]:
+    """Returns those jobs that wait for children."""
+    rows = await connection.fetch(
+        "SELECT id, record FROM leaseforge.jobs WHERE queue = $1 AND id = ANY($2::uuid[]) AND state = 'scheduled'",
+        queue,
+        ids,
+    )
+    return [str(row["id"]) for row in rows if read_record_fields(row).get("waits") == b"children"]
+
+
 async def read_jobs(
     connection: Connection, queue: str, ids: Collection[str], *, only_unfinished: bool
 ) -> AsyncIterator[tuple[JobRecord, int]]:

@@ -5,7 +5,8 @@ from importlib.resources import files
 import pytest
 
 from leaseforge.core.queries.steps import list_approvals
-from leaseforge.core.transitions.job_actions import delete_job
+from leaseforge.core.transitions.follow_ups import forward_follow_ups
+from leaseforge.core.transitions.job_actions import cancel_job, delete_job, retry_job
 from leaseforge.core.transitions.journal_setting import enable_journal
 from leaseforge.core.transitions.steps import signal_job
 from leaseforge.core.transitions.worker import Outcome
@@ -51,6 +52,29 @@ async def test_restored_jobs_have_their_steps_waits_signals_and_children(
     suspend(live_queue, claimed[running.id], StepKind.SIGNAL, "early")
     assert {job.id for job in live_queue.claim(9)} == {parent.id, running.id}
     assert [child.result for child in steps_of(live_queue, parent.id)["map"].children] == [b"1", b"2"]
+
+
+async def test_a_parent_gets_the_outcomes_of_children_that_were_copied_after_it(
+    journal_dsn: str, store: Store, live_queue: LiveQueue
+) -> None:
+    with LiveQueue(live_queue.url, "there") as there:
+        parent = start(live_queue)
+        _, dead, cancelled, retried, _ = start_children(live_queue, parent, [there.name] * 5)
+        live_queue.run(forward_follow_ups(live_queue.name, limit=9))
+        await copy_all(store, journal_dsn)
+        there.settle(there.claim_one(), Outcome.COMPLETE, result=b"1")
+        there.kill(dead, error_message="why")
+        there.run(cancel_job(cancelled, action_id="cancel"))
+        there.kill(retried)
+        there.run(retry_job(retried, action_id="retry"))
+        await copy_all(store, journal_dsn, there.name)
+    live_queue.raw.flushdb()
+
+    await reconcile(store, journal_dsn)
+
+    children = steps_of(live_queue, parent.id)["map"].children
+    assert [child.state for child in children] == ["completed", "dead", "cancelled", "open", "open"]
+    assert (children[0].result, children[1].error) == (b"1", StepError("Broken", "why"))
 
 
 async def test_a_worker_that_runs_a_job_from_an_old_backup_is_fenced_before_it_repeats_steps(

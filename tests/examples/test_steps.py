@@ -6,7 +6,7 @@ from types import ModuleType
 import pytest
 
 from examples.word_count import count_words, most_common_words
-from leaseforge import Client, Worker
+from leaseforge import Client, JobFailed, Worker
 from leaseforge.client.default import redirect_to
 from tests.support.docs import sources
 
@@ -64,6 +64,18 @@ def test_webhook_of_the_guide_finds_the_job_by_its_invoice(guide, redis_url):
         assert client.result(guide.collection_id(7), timeout=30) == "paid with pay-7"
 
 
+def test_wrong_signal_is_corrected_as_the_guide_says(guide, redis_url):
+    with redirect_to(redis_url), Client() as client, Worker([guide.collect]):
+        guide.send_invoice(7)
+        guide.invoice_paid(7, {"id": "pay-7"})
+        with pytest.raises(JobFailed, match="does not fit"):
+            client.result(guide.collection_id(7), timeout=30)
+
+        guide.correct_payment(7, "pay-7")
+
+        assert client.result(guide.collection_id(7), timeout=30) == "paid with pay-7"
+
+
 def test_trial_of_the_guide_sends_one_welcome_before_it_ends(guide, redis_url, capsys):
     with redirect_to(redis_url), Client() as client, Worker([guide.start_trial, guide.send_welcome]) as worker:
         trial = guide.start_trial.enqueue("ada")
@@ -79,3 +91,4 @@ def test_tests_of_the_guide_pass(guide):
     guide.test_order_is_shipped()
     guide.test_invoice_is_paid_after_one_reminder()
     guide.test_order_is_refunded_if_nobody_picks_it_up()
+    guide.test_trial_ends()

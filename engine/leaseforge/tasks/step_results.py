@@ -15,7 +15,7 @@ from leaseforge.model import payloads
 from leaseforge.model.jobs import JobRef
 from leaseforge.model.steps import MAX_VALUE_BYTES
 from leaseforge.model.text import truncate
-from leaseforge.tasks.definition import Task
+from leaseforge.tasks.definition import AnyTask, Task
 from leaseforge.tasks.enqueuer import JobHandle
 from leaseforge.tasks.round_trip import describe_loss
 from leaseforge.tasks.signatures import resolve_return_annotation
@@ -33,7 +33,7 @@ def result_decoder(function: Callable[..., Any]) -> Decode:
     while isinstance(function, partial | Task):
         function = function.func if isinstance(function, partial) else function.function
     if isinstance(task := getattr(function, "__self__", None), Task) and function.__name__ in ("enqueue", "aenqueue"):
-        return lambda value: replace(decoder(JobHandle)(value), task=task.original)
+        return partial(_decode_handle, task)
     if isinstance(function, type):
         return decoder(function)
     if not inspect.isroutine(function):
@@ -43,6 +43,12 @@ def result_decoder(function: Callable[..., Any]) -> Decode:
     except Exception as error:
         raise BadStep(f"has an unknown return annotation ({error}): import it at the top of the module") from None
     return decoder(get_args(annotation)[-1] if get_origin(annotation) in (Awaitable, Coroutine) else annotation)
+
+
+def _decode_handle(task: AnyTask, value: bytes) -> JobHandle[Any] | None:
+    """A test skips the step with None, and a step that called the task directly before a deploy has stored None."""
+    handle: JobHandle[Any] | None = decoder(JobHandle | None)(value)
+    return None if handle is None else replace(handle, task=task.original)
 
 
 def signal_decoder(annotation: object) -> Decode:

@@ -15,7 +15,7 @@ from tests.support.raw_client import raw_client
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    """An installation of its own, so that the incidents of other stories do not fill the overview."""
+    """A separate installation, so that the incidents of other stories do not fill the overview."""
     with running(tmp_path_factory.mktemp("overview")) as product:
         yield product
 

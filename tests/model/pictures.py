@@ -229,6 +229,8 @@ class _Reader:
     def _meta_word(self, name: str, word: str) -> str:
         if name in ("swept_at", "recover_from", "tokens_at"):
             return str(self._time(word))
+        if name == "pause_note":  # its start changes no transition
+            return word.partition("\n")[2]
         if name == "rolled":
             return str(self._bucket(word))
         return str(float(word)) if name in ("tokens", "rate") else word

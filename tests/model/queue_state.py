@@ -116,6 +116,7 @@ class QueueState:
             "paused": "1" if self.paused else None,
             "paused_until": 0 if self.paused else None,
             "paused_by": "" if self.paused else None,
+            "pause_note": "\n" if self.paused else None,
             "seq": self.seq if self.exists else None,
             "fence": self.fence or None,
             "lease_ms": self.lease_ms or None,

@@ -37,7 +37,7 @@ class Backlog:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One entry. Those that are no incidents have the same shape, but no `record`, and send no alerts.
+    """One entry. A pause or a backlog has the shape of an incident, but has no `record` and sends no alerts.
 
     `tone` is a state class of the stylesheet. `is_own` is False if it belongs to a queue of other users.
     """

@@ -3,17 +3,26 @@
 import importlib
 import json
 import sys
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 from sqlalchemy import create_engine, event, text
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 import leaseforge
 from tests.support import free_port
 from tests.support.docs import save_file, sources
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Row(Base):
+    __tablename__ = "orders"
+    number: Mapped[int] = mapped_column(primary_key=True)
 
 
 @pytest.fixture(scope="module")
@@ -119,6 +128,19 @@ def test_commit_includes_the_jobs_of_an_open_savepoint(session, place):
     session.commit()
 
     assert enqueued() == stored(session) == [1]
+
+
+@pytest.mark.parametrize("has_savepoint", [False, True])
+def test_hook_can_enqueue_during_a_flush(has_savepoint, session, place):
+    @event.listens_for(session, "after_flush")
+    def place_second(*_):
+        with session.begin_nested() if has_savepoint else nullcontext():
+            place(2)
+
+    session.add(Row(number=1))
+    session.commit()
+
+    assert (enqueued(), stored(session)) == ([2], [1, 2])
 
 
 def test_commit_stays_and_session_works_while_redis_is_down(session, place):

@@ -11,7 +11,7 @@ from leaseforge.features.statistics.memory import MemoryUse
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import ServerReport, SlowCall
 from leaseforge_control.incidents.model import Incident
-from leaseforge_control.incidents.rules import SEE_SYSTEM
+from leaseforge_control.incidents.storage_rules import SEE_SYSTEM
 from leaseforge_control.live.snapshot import Snapshot
 
 MAX_SLOW_ROWS = 20

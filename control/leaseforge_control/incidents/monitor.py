@@ -29,6 +29,7 @@ from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.families import find_child_errors
 from leaseforge_control.incidents.model import Incident, Signals
 from leaseforge_control.incidents.reminders import find_older_since
+from leaseforge_control.incidents.storage_rules import describe_failover
 from leaseforge_control.incidents.store import find_stored
 from leaseforge_control.live.snapshot import Snapshot
 
@@ -97,7 +98,7 @@ class IncidentMonitor:
             key = f"failover:{report.promotion_id}"
             if not (incident := known.get(key) or await self._store.run(find_stored(key))):
                 loss = await self._failovers.find_loss(report.promotion_id) if self._failovers else None
-                incident = rules.describe_failover(report, loss, signals, snapshot.now)
+                incident = describe_failover(report, loss, signals, snapshot.now)
             found.append(incident)
         return found
 

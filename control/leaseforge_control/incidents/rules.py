@@ -1,6 +1,6 @@
 """The rules that decide what is wrong. Pages, API and events all use them. Every rule is a pure function."""
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -10,15 +10,14 @@ from urllib.parse import quote
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.workers.model import WorkerInfo, WorkerState
 from leaseforge.model.jobs import ENDED, ErrorGroup, JobState
-from leaseforge.store.server_check import CLOCK_SKEW_MS
-from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.diagnosis import diagnose
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.families import find_top
-from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals, search_path
+from leaseforge_control.incidents.model import Action, Incident, Signals, search_path
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
+from leaseforge_control.incidents.storage_rules import SEE_SYSTEM, check_failovers, check_storage
 from leaseforge_control.live.snapshot import Snapshot
 
 NO_WORKER_S = 60
@@ -29,22 +28,18 @@ MANY_FAILURES = 20
 SPIKE_FACTOR = 3
 SPIKE_WINDOW = timedelta(minutes=5)
 ERROR_WINDOW = timedelta(hours=1)
-FAILOVER_WINDOW = timedelta(hours=1)
 LEASE_WINDOW_S = 900
-JOURNAL_LATE_S = 60
-MAX_NAMED_QUEUES = 5
 MAX_UNKNOWN_TYPES = 10
 """For each queue. A faulty producer can send any number of types."""
 
 SEE_WORKERS = Action("See workers", "/workers", Permission.WORKERS_READ)
-SEE_SYSTEM = Action("See system", "/system", Permission.SYSTEM_READ)
 
 
 def find_incidents(snapshot: Snapshot, signals: Signals) -> tuple[Incident, ...]:
     """Returns all open incidents, critical ones first. Keys are unique."""
     found = [
-        *_check_failovers(signals, snapshot.now),
-        *_check_storage(signals),
+        *check_failovers(signals, snapshot.now),
+        *check_storage(signals),
         *_check_crashes(signals),
         *_check_errors(snapshot, signals),
         *(incident for queue in snapshot.queues for incident in _check_queue(queue, snapshot, signals)),
@@ -68,91 +63,6 @@ def rank(incident: Incident) -> int:
     if incident.is_critical:
         return 0
     return 2 if incident.action == SEE_SYSTEM else 1
-
-
-def _check_storage(signals: Signals) -> Iterator[Incident]:
-    """Yields the incidents of the Postgres journal and of each Redis server."""
-    if signals.journal_error:
-        yield Incident("journal_failing", "The journal is failing", signals.journal_error, SEE_SYSTEM, is_critical=True)
-    elif signals.journal.behind_s > JOURNAL_LATE_S:
-        cause = f"If Redis fails now, the changes of the last {signals.journal.behind_s:,.0f} s are lost."
-        yield Incident("journal_behind", "Postgres is behind", cause, SEE_SYSTEM)
-    for report in signals.servers:
-        yield from _check_server(report, report.address if len(signals.servers) > 1 else "")
-
-
-def _check_failovers(signals: Signals, now: datetime) -> Iterator[Incident]:
-    return (incident for incident in signals.failovers if incident.since and now - incident.since < FAILOVER_WINDOW)
-
-
-def describe_failover(report: ServerReport, loss: FailoverLoss | None, signals: Signals, now: datetime) -> Incident:
-    """Says what is known to be lost, what is unknown, and what to do."""
-    title = f"Redis failed over to {report.address if len(signals.servers) > 1 else 'a replica'}"
-    is_critical = bool(loss and loss.has_lost_writes)
-    advice = "Enqueue any missing jobs again."
-    if signals.journal.is_on:
-        advice = "The journal restores the jobs that reached Postgres. Enqueue any other missing jobs again."
-    return Incident(
-        "failover",
-        f"{title} and lost writes" if is_critical else title,
-        f"{_describe_loss(loss)} {advice} Jobs that ran just before the failover may run twice.",
-        SEE_SYSTEM,
-        is_critical=is_critical,
-        subject=report.promotion_id,
-        since=now,
-    )
-
-
-def _describe_loss(loss: FailoverLoss | None) -> str:
-    if loss is None:
-        return "Its time and losses are unknown, because the server did not see the old primary."
-    if not loss.has_lost_writes:
-        return f"No loss seen. Writes after {loss.checked_until:%H:%M:%S} UTC could not be checked."
-    start = f"after {loss.safe_until:%H:%M:%S} UTC" if loss.safe_until else "at an unknown time"
-    period = f"The loss began {start}. The old primary was last seen at {loss.checked_until:%H:%M:%S} UTC."
-    if not (count := sum(loss.missing_jobs.values())):
-        return f"The lost writes may include jobs. {period}"
-    queues = [f"{lost:,} in {name}" for name, lost in Counter(loss.missing_jobs).most_common(MAX_NAMED_QUEUES)]
-    more = ", and more in other queues" if len(loss.missing_jobs) > len(queues) else ""
-    jobs = "1 job" if count == 1 else f"{count:,} jobs"
-    return f"Redis lost at least {jobs} ({', '.join(queues)}{more}). {period}"
-
-
-def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
-    name = f"Redis {address}".strip()
-    warning = partial(Incident, action=SEE_SYSTEM, subject=address)
-    critical = partial(warning, is_critical=True)
-    memory, disk = report.memory, report.persistence
-    if report.has_too_few_replicas:
-        cause = (
-            "Too few replicas are in sync. Jobs cannot be enqueued, start or end. Healthy workers may show as crashed. "
-            "Bring the replicas back, or lower min-replicas-to-write and risk losing jobs in a failover."
-        )
-        yield critical("replicas_missing", f"{name} rejects writes", cause)
-    if memory and (memory.share or 0) >= MEMORY_HIGH:
-        effect = "New jobs are being rejected." if (memory.share or 0) >= 1 else "At 100% new jobs are rejected."
-        cause = f"{effect} Delete jobs, or raise maxmemory."
-        yield critical("memory_high", f"{name} is {memory.share:.0%} full", cause)
-    if memory and memory.policy not in ("noeviction", "unknown"):
-        cause = f"Change maxmemory-policy from {memory.policy} to noeviction."
-        yield critical("eviction", f"{name} may evict jobs", cause)
-    if memory and memory.evicted:
-        cause = "Jobs may be lost. CONFIG RESETSTAT resets this count."
-        yield critical("keys_evicted", f"{name} evicted keys", cause, count=memory.evicted, unit="evicted")
-    if disk and not disk.append_ok:
-        yield critical("appendonly_failing", f"{name} cannot write its append-only file", "Check its disk and its log.")
-    if disk and not disk.append_only:
-        cause = "A restart loses all jobs since the last snapshot. Set appendonly to yes."
-        yield warning("appendonly_off", f"{name} has no append-only file", cause)
-    if disk and not disk.snapshot_ok:
-        yield warning("snapshot_failed", f"{name} could not save a snapshot", "Check its disk and its log.")
-    if rejected := report.rejected:
-        cause = "Raise maxclients. CONFIG RESETSTAT resets this count."
-        yield warning("connections_rejected", f"{name} rejected connections", cause, count=rejected, unit="rejected")
-    # The limit includes the latency, because a slow reply looks like clock skew.
-    if (skew_ms := abs(report.clock_ahead_ms or 0)) >= CLOCK_SKEW_MS + report.latency_ms:
-        cause = "Scheduled jobs may run early or late. Check the time service on both machines."
-        yield warning("clock_skew", f"The clock of {name} differs by {skew_ms / 1000:,.0f} s", cause)
 
 
 def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:

@@ -13,7 +13,7 @@ from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import connect
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.model import FailoverLoss, Signals
-from leaseforge_control.incidents.rules import describe_failover
+from leaseforge_control.incidents.storage_rules import describe_failover
 from leaseforge_control.incidents.store import sync_incidents
 from leaseforge_control.live.poller import Live
 from tests.cluster.redis_cluster import Node, running_node

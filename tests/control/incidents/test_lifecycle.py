@@ -20,6 +20,7 @@ from leaseforge.store.async_store import Store
 from leaseforge_control.background.incident_evaluator import IncidentEvaluator
 from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.model import Incident, IncidentRecord, Signals
+from leaseforge_control.incidents.storage_rules import SEE_SYSTEM
 from leaseforge_control.incidents.store import change_incident, list_incidents, list_open, sync_incidents
 from tests.api.conftest import Client
 from tests.api.support import claim_job, claim_next, evaluate_incidents, kill_job, report_worker, settle
@@ -40,7 +41,7 @@ async def history(store: Store) -> list[str]:
         f"{record.incident.kind} {step}"
         for step, records in (("opened", [*closed, *await store.run(list_open())]), ("closed", closed))
         for record in records
-        if record.incident.action != rules.SEE_SYSTEM
+        if record.incident.action != SEE_SYSTEM
     ]
 
 

@@ -17,6 +17,7 @@ from leaseforge.client import eager_mode
 from leaseforge.model.errors import LeaseforgeError, LifespanFailed, WorkerStuck
 from leaseforge.observability import log_events, tracing
 from leaseforge.observability.logging import configure_logging
+from leaseforge.tasks import current
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.loops.registration import new_run_id
@@ -41,7 +42,8 @@ def run_worker(settings: WorkerSettings, tasks: Registry, *, parent: ParentChann
     this function does not return but ends the process. Raises AddressInUse, StoreUnsuitable, StoreUnavailable.
     """
     configure_logging(settings.log_level, format=settings.log_format, keep_existing=True)
-    eager_mode.ignore(in_process=True)
+    eager_mode.warn_if_on()
+    current.is_worker_process = True
     run_id = new_run_id()
     recording = tracing.start_tracing(settings.tracing, "leaseforge-worker", instance=run_id)
     own = WorkerEventLoop(slots=settings.concurrency, prefers_uvloop=settings.uvloop)

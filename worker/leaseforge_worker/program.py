@@ -69,7 +69,7 @@ class Worker(BaseWorker):
             stop_timeout_s=stop_timeout,
             metrics_address=metrics_address,
         )
-        eager_mode.ignore(in_process=False)
+        eager_mode.warn_if_on()
         super().__init__(settings, registry)
 
     def run_until_idle(self, *, timeout: Seconds = 30, skip_delays: bool = False) -> None:

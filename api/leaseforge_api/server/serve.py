@@ -102,7 +102,7 @@ async def run_server(
     on_start: Callable[[], None] = lambda: None,
 ) -> None:
     """Serves inside a running event loop. Calls `on_start` when the server listens."""
-    eager_mode.ignore(in_process=False)
+    eager_mode.warn_if_on()
     async with connect(settings.engine.redis_url, retry_s=STORE_RETRY_S) as store:
         await check_at_start(store, server_permissions())
         app = create_app(settings, store, recording=recording)

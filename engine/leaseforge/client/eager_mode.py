@@ -11,7 +11,7 @@ from leaseforge.client import url as urls
 from leaseforge.model.config import EagerMode, EagerSettings, read_settings
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.observability import log_events
-from leaseforge.tasks.current import running_attempt
+from leaseforge.tasks import current
 
 mode: EagerMode | None = None
 """None until the environment has been read."""
@@ -34,9 +34,11 @@ def current_mode() -> EagerMode:
 
 
 def find_client(own_mode: EagerMode | None = None) -> Any:
-    """Returns an `EagerClient`, or None if jobs go to Redis, as they do in a worker's jobs and with the fixtures."""
+    """Returns an `EagerClient`, or None if jobs go to Redis, as they do in a worker and with the fixtures."""
+    if current.is_worker_process:
+        return None
     chosen = current_mode() if own_mode is None else own_mode
-    if not chosen or urls.test_url or running_attempt.get((None, None))[1]:
+    if not chosen or urls.test_url or current.running_attempt.get((None, None))[1]:
         return None
     return _client(raises=chosen == "raise")
 
@@ -47,9 +49,7 @@ def _client(*, raises: bool) -> Any:
     return resolve_name("leaseforge.testing:EagerClient")(raises=raises)
 
 
-def ignore(*, in_process: bool) -> None:
-    """Warns if eager mode is on. With `in_process`, also turns it off for code outside jobs, such as a lifespan."""
+def warn_if_on() -> None:
+    """Logs that a worker or a server ignores eager mode."""
     if current_mode() and not urls.test_url:
         structlog.get_logger().warning(log_events.EAGER_IGNORED)
-    if in_process:
-        set_mode(False)

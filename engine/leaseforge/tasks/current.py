@@ -10,6 +10,8 @@ if TYPE_CHECKING:
 
 running_attempt: ContextVar[tuple[Context, str | None]] = ContextVar("running_attempt")
 """The context and the worker's Redis URL. Each attempt has its own context variables, so nothing resets this one."""
+is_worker_process = False
+"""True in `leaseforge worker` and its child processes. There, code outside jobs also ignores eager mode."""
 
 
 @overload

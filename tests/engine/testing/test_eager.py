@@ -1,6 +1,7 @@
 """Eager mode: `enqueue` runs the job in the caller, without Redis."""
 
 import asyncio
+import sys
 import threading
 from contextvars import ContextVar
 from datetime import date
@@ -260,3 +261,45 @@ def test_worker_warns_once_and_its_jobs_enqueue_to_redis(redis_url):
     with leaseforge.Client(redis_url) as client:
         assert client.result(client.result(job)) == 8
     assert [line["event"] for line in logs].count("eager_ignored") == 1
+
+
+APPLICATION = """
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from leaseforge import App, configure, task
+
+@asynccontextmanager
+async def load_settings():
+    configure(eager=True)
+    yield
+
+app = App(lifespan=load_settings)
+
+@task
+def double(number: int) -> int:
+    return 2 * number
+
+def enqueue_in_thread() -> str:
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(double.enqueue, 4).result().id
+
+@task(name="plain")
+def plain() -> str:
+    return enqueue_in_thread()
+
+@task(name="isolated", isolate=True)
+def isolated() -> str:
+    return enqueue_in_thread()
+"""
+
+
+@pytest.mark.slow
+def test_code_outside_jobs_enqueues_to_redis_in_a_worker_and_its_child_processes(redis_url, tmp_path, processes):
+    (tmp_path / "application.py").write_text(APPLICATION)
+    env = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+    processes([sys.executable, "-m", "leaseforge_cli", "worker", "application"], cwd=tmp_path, env=env)
+
+    with leaseforge.Client(redis_url) as client:
+        for name in ("isolated", "plain"):
+            job_id = client.result(client.enqueue(name), timeout=30)
+            assert client.result(job_id, timeout=30) == 8

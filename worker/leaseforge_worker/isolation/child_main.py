@@ -29,6 +29,7 @@ from leaseforge.model.text import truncate
 from leaseforge.observability import sentry, tracing
 from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing_settings import TracingSettings
+from leaseforge.tasks import current
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
 from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
@@ -80,6 +81,7 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 def main(fd: int, dump_fd: int, parent: int) -> None:
     """Serves the worker `parent` over the socket `fd`. Writes its stacks to `dump_fd` when it gets DUMP_SIGNAL."""
     _exit_with(parent)
+    current.is_worker_process = True
     for descriptor in (fd, dump_fd):
         os.set_inheritable(descriptor, False)
     faulthandler.register(DUMP_SIGNAL, dump_fd)

@@ -3,7 +3,7 @@
 import csv
 import io
 from collections.abc import Sequence
-from dataclasses import asdict, astuple, dataclass, fields, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
 from urllib.parse import urlencode
@@ -29,6 +29,8 @@ COMPARISONS = {"week": ("last week", WEEK_S), "day": ("yesterday", DAY_S), "none
 _SLOWER = 0.2
 """A smaller change can come from the histogram's classes alone."""
 _MIN_SLOW_MS = 20
+_CSV_COLUMNS = ("completed", "failed", "dead", "run_p50_ms", "run_p95_ms", "wait_p50_ms", "wait_p95_ms")
+"""Programs may read the export by position. Another column would move those of the earlier period."""
 _TABLE: Table[TypeTrend] = Table(
     "/metrics",
     "job type",
@@ -145,12 +147,11 @@ def build_csv(data: MetricsData) -> str:
     """One row for each type, with the earlier period if there is one."""
     text = io.StringIO()
     writer = csv.writer(text)
-    names = [field.name for field in fields(Summary)]
-    writer.writerow(["type", *names, *(f"{name}_before" for name in names if data.before)])
+    writer.writerow(["type", *_CSV_COLUMNS, *(f"{name}_before" for name in _CSV_COLUMNS if data.before)])
     for trend in compare_histories(data.now, data.before):
-        writer.writerow(
-            [escape_formulas(trend.type, ","), *astuple(trend.now), *(astuple(trend.before) if data.before else ())]
-        )
+        periods = (trend.now, trend.before) if data.before else (trend.now,)
+        values = (getattr(period, name) for period in periods for name in _CSV_COLUMNS)
+        writer.writerow([escape_formulas(trend.type, ","), *values])
     return text.getvalue()
 
 
@@ -231,7 +232,10 @@ def _rate_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
 
 def _failure_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
     now = data.now.timeline(query.type)
-    return [
+    lines = [
         Series("Failed", [point.dead for point in now.points], "failed", number(now.total.dead)),
         Series("Failed attempts", [point.failed for point in now.points], "completed", number(now.total.failed)),
     ]
+    if now.total.expired:
+        lines.append(Series("Expired", [point.expired for point in now.points], "l1", number(now.total.expired)))
+    return lines

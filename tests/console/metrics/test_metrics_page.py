@@ -13,7 +13,7 @@ from leaseforge.features.statistics.releases import Release, record_releases
 from leaseforge.model.keys import SYSTEM
 from leaseforge.model.validation import new_job
 from leaseforge.store.async_store import Store
-from tests.api.support import kill_job
+from tests.api.support import expire_jobs, kill_job
 from tests.console.browsing import Visitor, words
 from tests.support.history import plant_runs
 from tests.support.raw_client import raw_client
@@ -56,6 +56,17 @@ async def test_links_and_export_keep_the_queue(viewer: Visitor, store: Store, ra
         assert f"?queue=mail&amp;range=7d&amp;compare=week&amp;{parameter}" in page
     assert "\n'=<i>,50,0,0," in export
     assert "\ntype9,50," in export
+
+
+async def test_expired_jobs_have_a_series_and_do_not_count_as_failed(
+    viewer: Visitor, store: Store, raw: redis.Redis
+) -> None:
+    await expire_jobs(store, raw, "sms", 3)
+
+    for query in ("", "queue=sms", "type=echo"):
+        text = await viewer.text(f"/console/metrics?range=15m&{query}")
+        assert "Failed 0 Failed attempts 0 Expired 3 Share of jobs 0%" in text
+    assert "Expired" not in await viewer.text("/console/metrics?range=15m&type=other")
 
 
 async def test_page_handles_no_data_and_invalid_parameters(viewer: Visitor) -> None:

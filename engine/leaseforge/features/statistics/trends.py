@@ -41,7 +41,7 @@ _LATE_S = 120
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Completed jobs, failed attempts, dead jobs and percentiles. A percentile is None without measurements."""
+    """Counts and percentiles. `failed` counts attempts, the others jobs. A percentile is None without measurements."""
 
     completed: int = 0
     failed: int = 0
@@ -50,6 +50,7 @@ class Summary:
     run_p95_ms: float | None = None
     wait_p50_ms: float | None = None
     wait_p95_ms: float | None = None
+    expired: int = 0
 
     @property
     def finished(self) -> int:
@@ -237,5 +238,5 @@ def _summarise_types(fields: Mapping[str, int]) -> dict[str, Summary]:
 
 def _summarise(counts: TypeStatistics) -> Summary:
     percentiles = (quantile(classes, fraction) for classes in (counts.run, counts.wait) for fraction in (0.5, 0.95))
-    rounded = (None if ms is None else round(ms, 1) for ms in percentiles)
-    return Summary(counts.completed, counts.failed, counts.dead, *rounded)
+    run_p50, run_p95, wait_p50, wait_p95 = (None if ms is None else round(ms, 1) for ms in percentiles)
+    return Summary(counts.completed, counts.failed, counts.dead, run_p50, run_p95, wait_p50, wait_p95, counts.expired)

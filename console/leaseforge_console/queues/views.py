@@ -12,7 +12,7 @@ from leaseforge.features.statistics.history import Rate, Throughput, Waiting
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import Term
 from leaseforge_console.charts import Chart, Drawing, Series, chart
-from leaseforge_console.filters import NOTHING, duration
+from leaseforge_console.filters import NOTHING, about
 from leaseforge_console.queues.settings import SETTINGS
 from leaseforge_console.tables import Column, Table, TablePage
 from leaseforge_control.diagnosis import Diagnosis, WaitCause, diagnose
@@ -76,7 +76,7 @@ class QueueRow:
             return "unknown"
         if rate.completed <= rate.enqueued:
             return "growing" if self.diagnosis and rate.completed < rate.enqueued else "steady"
-        return duration(max(self.info.waiting / (rate.completed - rate.enqueued), 1))
+        return about(max(self.info.waiting / (rate.completed - rate.enqueued), 1))
 
 
 def queue_row(info: QueueInfo, snapshot: Snapshot) -> QueueRow:

@@ -82,6 +82,7 @@ async def test_nonsense_in_the_address_shows_a_list(operator: Visitor, store: St
     ("served", "rate", "text"),
     [
         ("mail", Rate(1, 3), "5 min"),
+        ("mail", Rate(0.1, 1), "11 min"),
         ("mail", Rate(3, 1), "growing"),
         ("mail", Rate(2, 2), "steady"),
         ("mail", Rate(0, 0), "unknown"),

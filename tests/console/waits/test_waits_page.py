@@ -59,6 +59,7 @@ async def test_each_type_and_step_has_a_row_that_leads_to_its_jobs(viewer, queue
         "checkbox" in group.partition("<main")[2].partition("</main")[0],
     ) == (True, False)
     assert "5 jobs wait at a step: 2 for a signal, 3 sleeping" in await viewer.text("/console/queues/line")
+    assert 'data-label="Continues"' in await open_group(viewer, "trial")
 
 
 async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_jobs(viewer, queue, app, monkeypatch):

@@ -30,7 +30,7 @@ x-process-environment: &process-environment
 
 x-server: &server
   <<: *process
-  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc2}
+  image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc3}
   mem_limit: ${LEASEFORGE_SERVER_MEMORY:-512m}
   # Further settings of docs/reference/configuration.md, such as LEASEFORGE_WEB_URL or LEASEFORGE_OIDC_ISSUER, one a line.
   env_file: [{path: server.env, required: false}]
@@ -91,7 +91,7 @@ services:
 
   worker:
     <<: *process
-    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.0.0rc2}
+    image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.0.0rc3}
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
@@ -117,7 +117,7 @@ services:
     <<: *process
     profiles: [migrate]
     restart: "no"
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc2}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc3}
     command: [migrate, --wait, 2m]
     mem_limit: 256m
     environment:
@@ -129,7 +129,7 @@ services:
   gateway:
     <<: *process
     profiles: [grpc]
-    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc2}
+    image: ${LEASEFORGE_SERVER_IMAGE:-leaseforge-server:1.0.0rc3}
     command: [gateway]
     mem_limit: ${LEASEFORGE_GATEWAY_MEMORY:-512m}
     env_file: [{path: gateway.env, required: false}]

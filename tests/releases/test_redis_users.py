@@ -6,6 +6,7 @@ from leaseforge import Client
 from leaseforge.model.errors import ScriptFault
 from leaseforge.model.steps import StepKind
 from leaseforge.store.sync_store import connect_sync
+from leaseforge_cli.commands.acl import user_rules
 from tests.releases.dumps import FOLDER
 from tests.support.core_flow import core_flow
 from tests.support.live_queue import LiveQueue
@@ -43,6 +44,21 @@ def test_steps_need_no_new_key_or_command(queue, url):
         assert producer.cancel(parent.id)
         assert producer.requeue(parent.id, from_step="map")
         assert [step.state for step in reader.steps(asking.id)] == ["done"]
+
+
+@pytest.mark.parametrize("role", ["server", "worker", "producer", "gateway"])
+def test_users_of_b508b056_have_every_rule_that_a_start_checks(role):
+    lines = (FOLDER / "b508b056" / "redis-users.acl").read_text().splitlines()
+    [old_rules] = [line.split() for line in lines if line.startswith(f"user leaseforge-{role} ")]
+
+    assert set(user_rules()[f"leaseforge-{role}"].split()) <= set(old_rules)
+
+
+def test_reader_sees_a_queue_whose_outbox_has_jobs(queue, url):
+    start_children(queue, start(queue), ["elsewhere"])
+
+    with Client(url("reader")) as reader:
+        assert reader.queue(queue.name).name == queue.name
 
 
 @pytest.mark.parametrize("url", ["f5f4e919"], indirect=True)

@@ -49,15 +49,17 @@ local function read_key_pauses()
   return pauses
 end
 
--- Follows one random entry to its target queue (see lib/outbox.lua). Jobs that cannot leave soon outnumber the others.
+-- Follows one random entry to its target queue (see lib/outbox_entry.lua). Stuck jobs soon outnumber the others.
 local function sample_outbox()
-  local entry = redis.pcall('HRANDFIELD', PREFIX .. 'outbox', 1, 'WITHVALUES')[2]
+  local size = tonumber(redis.pcall('HLEN', PREFIX .. 'outbox')) or 0
+  -- A reader with the Redis rules of an earlier release may not sample, and sees no outbox.
+  local entry = size > 0 and redis.pcall('HRANDFIELD', PREFIX .. 'outbox', 1, 'WITHVALUES')[2]
   local is_read, _, target = pcall(struct.unpack, '>I4c0I4c0', entry)
   if not is_read then
     return {}
   end
   local oldest_us = tonumber(redis.pcall('ZRANGE', PREFIX .. 'outbox:' .. target, 0, 0, 'WITHSCORES')[2] or NOW_US)
-  return { redis.call('HLEN', PREFIX .. 'outbox'), target, math.floor(math.min(oldest_us, NOW_US) / 1000) }
+  return { size, target, math.floor(math.min(oldest_us, NOW_US) / 1000) }
 end
 
 local function read_queue(K, A)

@@ -17,7 +17,7 @@ local function read_oldest(K, order_key, limit, entries)
       return
     end
     local entry = redis.call('HGET', K.outbox, id)
-    if entry and read_entry(entry).order_key == order_key then
+    if entry and order_key_of(read_entry(entry)) == order_key then
       found, entries[#entries + 1] = found + 1, entry
     else
       redis.call('ZREM', order_key, id)
@@ -30,7 +30,7 @@ local function read_outbox(K, A)
   local entries, shares = {}, {}
   for i = 1, #sample, 2 do
     local entry = read_entry(sample[i + 1])
-    local order_key = entry.order_key
+    local order_key = order_key_of(entry)
     if type(redis.pcall('ZSCORE', order_key, sample[i])) == 'string' then
       shares[order_key] = (shares[order_key] or 0) + 1
     elseif entry.kind ~= 'cancel' or redis.call('HEXISTS', K.outbox, string.sub(sample[i], 8)) == 0 then

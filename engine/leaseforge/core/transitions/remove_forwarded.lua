@@ -16,7 +16,7 @@ local function remove_forwarded(K, A)
     -- A job can be moved again under its id, so a late caller must not remove the newer entry.
     if entry and (entry.kind ~= 'move' or entry.origin == origin) then
       redis.call('HDEL', K.outbox, id)
-      ignore_damage(redis.pcall('ZREM', entry.order_key, id))
+      ignore_damage(redis.pcall('ZREM', order_key_of(entry), id))
       if entry.batch then
         count_member(entry.batch, 'open', refusal ~= '' and 'removed' or nil)
       end

@@ -80,7 +80,7 @@ async def decide(ctx: Ctx) -> Response[Any]:
     return await _answer_each(ctx, verb, act, *await _read_selection(ctx, form, verb))
 
 
-@post("/waits/signal", **performs(catalog.JOB_SIGNAL))
+@post("/waits/signal", **performs(catalog.WAITS_SIGNAL))
 async def send_signals(ctx: Ctx) -> Response[Any]:
     """Sends one value to all jobs. After an error in the value, the dialog keeps what was typed."""
     form = await ctx.form()

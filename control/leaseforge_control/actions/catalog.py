@@ -69,6 +69,8 @@ STEP_DECIDE = ActionRule("job.decide", "decide/decided an approval of job {}", (
 STEP_SKIP = ActionRule("job.skip", "skip/skipped the wait of job {}", (Permission.JOBS_WRITE,))
 # Producers can also signal the jobs that they enqueued.
 JOB_SIGNAL = ActionRule("job.signal", "signal/signalled job {}", (Permission.JOBS_WRITE, Permission.JOBS_ENQUEUE))
+# A producer may signal its own job, but not a selection of jobs.
+WAITS_SIGNAL = ActionRule(JOB_SIGNAL.audit, JOB_SIGNAL.phrase, (Permission.JOBS_WRITE,))
 
 # Narrower permissions, for accounts that handle only delayed or only dead jobs.
 JOB_PROMOTE = ActionRule("job.promote", "promote/promoted job {}", (Permission.DELAYED_WRITE,), states=DELAYED)

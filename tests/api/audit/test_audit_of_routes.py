@@ -21,7 +21,10 @@ AUDITED = [route for route in ROUTES if AUDIT in route.opt and route.method != "
 CLOSED = [route for route in AUDITED if not route.opt.get(PUBLIC)]
 OPEN = [route for route in AUDITED if route.opt.get(PUBLIC)]
 LOGINS = [route for route in AUDITED if route.opt.get(PUBLIC) and route.opt[AUDIT] == "login"]
-LEADS_BACK = {"POST /console/views/{view_id}/rename"}
+LEADS_BACK = {
+    "POST /console/views/{view_id}/rename",
+    *(f"POST /console/waits/{verb}" for verb in ("cancel", "signal", "skip")),
+}
 """Refuse by leading back to the page that was on the screen, with a message."""
 
 

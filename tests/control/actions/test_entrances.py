@@ -81,7 +81,7 @@ TABLE = [
     Row("job.skip", "jobs:write", f"{STEP}/skip", "POST /api/jobs/*/steps/*/skip"),
     Row("job.signal", "jobs:write jobs:enqueue", f"{STEP}/signal", "POST /api/jobs/*/signals", {"name": ...}),
     Row("job.decide", "jobs:approve", "/waits/decision", queue="approval"),
-    Row("job.signal", "jobs:write jobs:enqueue", "/waits/signal", queue="signal"),
+    Row("job.signal", "jobs:write", "/waits/signal", queue="signal"),
     Row("job.skip", "jobs:write", "/waits/skip", queue="signal"),
     Row("job.cancel", "jobs:write", "/waits/cancel", queue="signal"),
     Row("dlq.retry", "dlq:write", "", "POST /api/dlq/*/retry,POST /dlq/*/retry", like=f"{JOB}/retry"),

@@ -16,7 +16,7 @@ import leaseforge
 from leaseforge import NewJob, Schedule, TaskSource
 from leaseforge.celery import current
 from leaseforge.celery.canvas import Signature
-from leaseforge.celery.execution import log
+from leaseforge.celery.execution import logger
 from leaseforge.celery.options import OWN_TASK_OPTIONS, STORED_OPTIONS, job_options
 from leaseforge.celery.result import AsyncResult
 from leaseforge.celery.schedules import to_schedule
@@ -232,7 +232,7 @@ class Celery(TaskSource):
             import_module("django").setup()
         self.conf.check()
         if self.conf.task_always_eager:
-            log.warning("a worker ignores task_always_eager")
+            logger.warning("a worker ignores task_always_eager")
         listed = [[names] if isinstance(names, str) else names for names in (self.conf.imports, self.conf.include)]
         modules = [import_module(name) for names in listed for name in names]
         modules += [module for discover in self._discoveries for module in discover()]

@@ -26,7 +26,7 @@ _MAX_META_BYTES = 900
 """A line of the log has room for 1 KiB."""
 _MAX_RESULT_BYTES = 256 * 1024
 
-log = logging.getLogger("leaseforge.celery")
+logger = logging.getLogger("leaseforge.celery")
 
 
 @dataclass(slots=True)
@@ -155,7 +155,7 @@ def _logging_errors(task: "Task") -> Iterator[None]:
     try:
         yield
     except Exception:
-        log.exception("a hook of task %s failed", task.name)
+        logger.exception("a hook of task %s failed", task.name)
 
 
 def with_autoretry(task: "Task") -> Callable[..., Any]:
@@ -189,7 +189,9 @@ def report_state(ctx: leaseforge.Context, state: str, meta: object) -> None:
     value = repr(meta) if isinstance(meta, BaseException) else meta
     text = msgspec.json.encode(add_meta({"value": value}))
     if len(text) > _MAX_META_BYTES:
-        log.warning("results do not show the meta of the state %s: it has more than %s bytes", state, _MAX_META_BYTES)
+        logger.warning(
+            "results do not show the meta of the state %s: it has more than %s bytes", state, _MAX_META_BYTES
+        )
         text = b"{}"
     ctx.log(f"{_STATE_LINE}{state} {text.decode()}")
     match meta:

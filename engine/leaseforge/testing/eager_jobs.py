@@ -50,13 +50,13 @@ class EagerJob:
         self._job = job
         self._keep = keep
         parent = parent or _running_job.get()
-        self._outermost: EagerJob = parent._outermost if parent else self
-        self._depth: int = parent._depth + 1 if parent else 1
+        self.outermost: EagerJob = parent.outermost if parent else self
+        self.depth: int = parent.depth + 1 if parent else 1
         self._history: list[Attempt] = []
-        self._dead_jobs: list[tuple[Job, BaseException | None]] = []
-        self._refusal: EagerError | None = None
+        self.dead_jobs: list[tuple[Job, BaseException | None]] = []
+        self.refusal: EagerError | None = None
         self.memory = MemorySteps({})
-        if self._depth > MAX_NESTED_JOBS:
+        if self.depth > MAX_NESTED_JOBS:
             raise self._refuse(f"is nested in {MAX_NESTED_JOBS} other jobs")
         self.task: AnyTask = job.task or self._find_task()
         self.policy = RetryPolicy().with_options(self.task.options).with_options(job.options)
@@ -70,8 +70,8 @@ class EagerJob:
             claim = msgspec.structs.replace(claim, has_steps=bool(self.memory.steps), is_eager=True)
             attempt = EagerAttempt(self, claim)
             yield attempt
-            if self._outermost._refusal:  # a task may have caught it
-                raise self._outermost._refusal
+            if self.outermost.refusal:  # a task may have caught it
+                raise self.outermost.refusal
             settlement, claimed = attempt.settle(), attempt.claimed
             if isinstance(claimed.end, Suspension):
                 yield from self._end_wait(claimed.end)
@@ -86,7 +86,7 @@ class EagerJob:
             self.ended = _describe_job(self._job, claimed.claim, settlement, state, reason, failures, self._history)
             self._keep(self.ended, attempt.exception)
             if state is JobState.DEAD and not is_child:  # the parent of a child decides whether that is a failure
-                self._outermost._dead_jobs.append((self.ended, attempt.exception))
+                self.outermost.dead_jobs.append((self.ended, attempt.exception))
             for follow_up in settlement.follow_ups:
                 yield from EagerJob(follow_up, self._keep, self).attempts()
             return
@@ -94,7 +94,7 @@ class EagerJob:
 
     def finish(self, *, raises: bool) -> JobRef[Any]:
         """Returns the reference to the job. The outermost job also logs all dead jobs, or raises for the first one."""
-        for job, exception in self._dead_jobs:
+        for job, exception in self.dead_jobs:
             if raises:
                 raise exception or JobFailed(job)
             logging.getLogger("leaseforge").error("%s", JobFailed(job), exc_info=exception)
@@ -127,8 +127,8 @@ class EagerJob:
         return task
 
     def _refuse(self, problem: str, advice: str = "Test it with run_task or a Worker") -> EagerError:
-        self._outermost._refusal = EagerError(f"task '{self._job.type}' {problem} in eager mode. {advice}")
-        return self._outermost._refusal
+        self.outermost.refusal = EagerError(f"task '{self._job.type}' {problem} in eager mode. {advice}")
+        return self.outermost.refusal
 
 
 class EagerAttempt:

@@ -17,7 +17,7 @@ from tests.faults.site import a_site
 from tests.faults.workers import Crew, log_lines, probe
 from tests.support.processes import Process
 from tests.support.waiting import eventually
-from tests.worker.workers import all_ended, counts, ended, enqueue, many, the_job
+from tests.worker.workers import all_ended, ended, enqueue, many, the_job
 
 
 async def test_a_full_server_refuses_new_jobs_and_lets_all_others_end(
@@ -64,7 +64,7 @@ async def test_a_full_server_refuses_new_jobs_and_lets_all_others_end(
         assert (await all_ended(store, 64))["completed"] == 59
 
 
-async def test_follow_ups_for_another_queue_wait_until_there_is_room_for_them(
+async def test_follow_ups_for_another_queue_are_forwarded_although_redis_is_full(
     faulty_server: Callable[..., FaultyServer], processes: Callable[..., Process], ledger: Ledger
 ) -> None:
     server = faulty_server(fsync="no")
@@ -77,9 +77,8 @@ async def test_follow_ups_for_another_queue_wait_until_there_is_room_for_them(
             client.config_set("maxmemory", 1)
             assert (await ended(store, parent)).state is JobState.COMPLETED
 
-            assert await counts(store, "other") == {"completed": 1}
+            assert await all_ended(store, 2, queue="other") == {"completed": 2}
             client.config_set("maxmemory", 0)
 
-        assert await all_ended(store, 2, queue="other") == {"completed": 2}
         assert (await the_job(store, parent)).attempts == 1
         assert await all_ended(store, 2) == {"completed": 2}

@@ -30,7 +30,7 @@ CALLS = (
     "sweep:3",
     "read_outbox:1",
     "remove_forwarded:1",
-    "enqueue:1",
+    "enqueue_forwarded:1",
 )
 
 

@@ -32,7 +32,7 @@ KINDS: dict[str, Condition] = {
             "read_outbox",
             "remove_forwarded",
             "register_queue",
-            "enqueue",
+            "enqueue_forwarded",
             "enqueue_plain",
         )
     },

@@ -62,8 +62,8 @@ def test_several_servers_and_workers_do_not_count_twice(installation: Installati
         'sum(leaseforge_worker_queue_info{queue="mail"})': 4,
         'sum(leaseforge_worker_queue_info{queue="nobody"})': None,
         'max(leaseforge_workers{state="running"})': 4,
-        # Every server tells the same. The fourth queue holds the demo's schedule.
-        "count(count by (queue, instance) (leaseforge_tasks_enqueued_total))": 4 * len(installation.servers),
+        # Every server tells the same.
+        "count(count by (queue, instance) (leaseforge_tasks_enqueued_total))": 3 * len(installation.servers),
         'count(leaseforge_tasks_processed_total{queue="mail"} == 58)': len(installation.servers),
     }
 

@@ -232,7 +232,7 @@ class Celery(TaskSource):
             import_module("django").setup()
         self.conf.check()
         if self.conf.task_always_eager:
-            logger.warning("a worker ignores task_always_eager")
+            logger.warning("the jobs of a worker ignore task_always_eager")
         listed = [[names] if isinstance(names, str) else names for names in (self.conf.imports, self.conf.include)]
         modules = [import_module(name) for names in listed for name in names]
         modules += [module for discover in self._discoveries for module in discover()]

@@ -102,7 +102,8 @@ def _own_rows(job: Job, events: Sequence[Event], steps: Sequence[list[Row]], now
         timed.append((at, [Row(event.tone, event.title, event.note, event.at, event.ended_at, event=event)]))
     timed_steps = [((each[0].started_at if each[0].is_wait else each[0].ended_at) or now, each) for each in steps]
     [(_, rows), *later] = timed
-    for _, (row, *children) in merge(later, timed_steps, key=itemgetter(0)):
+    # Steps come first at equal times, because an attempt often ends in the millisecond of its last step.
+    for _, (row, *children) in merge(timed_steps, later, key=itemgetter(0)):
         error, separator, rest = row.note.partition("\n")
         last_step = takewhile(lambda each: each.event is None, reversed(rows))
         is_repeated = row.event and error and any(each.note.endswith(error) for each in last_step)

@@ -1,5 +1,7 @@
 """The steps on a job's page, the answers to a wait, and waiting jobs on other pages."""
 
+import time
+
 import pytest
 
 from leaseforge.core.transitions.job_actions import cancel_job, delete_job
@@ -7,6 +9,7 @@ from leaseforge.core.transitions.steps import decide_step, skip_step
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model.steps import MAX_STEPS, StepError, StepKind
 from tests.console.browsing import words
+from tests.support import eventually
 from tests.support.live_queue import LiveQueue
 from tests.support.steps import pass_deadline, save, start, start_children, steps_of, suspend
 
@@ -166,6 +169,8 @@ async def test_history_numbers_only_the_failures_of_the_current_step(operator, q
         queue.make_due(job.id)
         job = queue.claim_one()
         if step:
+            claimed_at = time.time()
+            await eventually(lambda claimed_at=claimed_at: time.time() > claimed_at + 0.001)  # times have whole ms
             save(queue, job, step)
         queue.settle(job, Outcome.FAIL, max_attempts=5, delay_ms=3_600_000, error_kind="OSError", error_message="down")
 

@@ -59,6 +59,7 @@ def site(processes: StartProcess, api_server: SharedServer) -> Iterator[Site]:
     site.http.close()
 
 
+@pytest.mark.slow
 def test_taskforges_five_minutes(site: Site) -> None:
     worker = site.start_worker()
     assert httpx.get(f"{site.worker_url}/ready", timeout=10).json() == {"status": "ready", "redis": "ok"}
@@ -97,6 +98,7 @@ def test_taskforges_five_minutes(site: Site) -> None:
     assert worker.wait(within_s=60) == 0
 
 
+@pytest.mark.slow
 def test_forgequeues_whole_console_api(site: Site) -> None:
     def counts(queue: str) -> dict[str, int]:
         found: dict[str, int] = site.ask(f"/api/queues/{queue}").json()["counts"]

@@ -210,6 +210,7 @@ async def test_the_api_lets_nobody_in_without_a_valid_token(route: Route, client
 
 
 @pytest.mark.parametrize("route", API, ids=str)
+@pytest.mark.slow
 async def test_a_session_cookie_opens_nothing_of_the_api(
     route: Route, client: Client, sessions: Sessions, bearer: Bearer, store: Store
 ) -> None:
@@ -235,6 +236,7 @@ async def test_the_console_lets_each_role_do_what_it_may(
 
 
 @pytest.mark.parametrize("route", CONSOLE, ids=str)
+@pytest.mark.slow
 async def test_the_console_leads_everybody_else_to_the_login_page(
     route: Route, client: Client, admin: dict[str, str]
 ) -> None:
@@ -247,6 +249,7 @@ async def test_the_console_leads_everybody_else_to_the_login_page(
 
 
 @pytest.mark.parametrize("route", [route for route in ROUTES if route.is_console and route.method != "GET"], ids=str)
+@pytest.mark.slow
 async def test_other_sites_change_nothing_through_a_browser(
     route: Route, client: Client, sessions: Sessions, bearer: Bearer, store: Store
 ) -> None:

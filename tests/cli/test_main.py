@@ -38,6 +38,7 @@ API_COMMANDS = ("login", "enqueue", "batch", "jobs", "queues", "dlq", "loadgen")
     ],
     ids=["API commands", "commands that use Redis"],
 )
+@pytest.mark.slow
 def test_a_command_loads_nothing_heavy_that_it_does_not_use(
     commands: tuple[str, ...], unwanted: tuple[str, ...]
 ) -> None:

@@ -3,6 +3,7 @@
 import signal
 from pathlib import Path
 
+import pytest
 import redis
 
 from tests.faults.servers import FaultyServer
@@ -36,6 +37,7 @@ def test_at_the_limit_of_memory_one_can_log_in_and_make_room(api_server: SharedS
             raw.config_set("maxmemory", 0)
 
 
+@pytest.mark.slow
 def test_while_redis_is_away_every_door_is_closed(serve: Serve, tmp_path: Path) -> None:
     with FaultyServer(tmp_path / "redis") as own:
         server = serve(REDIS_URL=own.url)

@@ -16,6 +16,7 @@ async def quick(ctx: Context) -> None:
 
 @pytest.mark.parametrize("concurrency", [1, 4])
 @pytest.mark.one_server
+@pytest.mark.slow
 async def test_jobs_of_a_claim_under_way_are_finished_or_given_back(
     store: Store, redis_url: str, concurrency: int
 ) -> None:

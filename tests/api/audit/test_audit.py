@@ -142,6 +142,7 @@ async def test_a_viewers_refused_requests_push_no_other_entries_out_of_the_trail
         assert (entry["user"], entry["id"]) == ("viewer", made.headers["x-audit-id"])
 
 
+@pytest.mark.slow
 async def test_all_that_a_viewer_can_do_counts_against_the_quota(store, admin, monkeypatch):
     monkeypatch.setattr("leaseforge_auth.audit.quota.BURST", 2)
     same_site = {"Sec-Fetch-Site": "same-origin"}

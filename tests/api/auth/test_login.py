@@ -148,6 +148,7 @@ async def test_a_second_server_sees_a_logout_at_once(client: Client, store: Stor
     [((SECRET, NEXT_SECRET), 200, 200), ((NEXT_SECRET, SECRET), 200, 200), ((NEXT_SECRET,), 401, 200)],
     ids=["every server learns the new secret", "servers sign with it", "the old secret is dropped"],
 )
+@pytest.mark.slow
 async def test_tokens_stay_valid_while_servers_change_their_secret_one_after_the_other(
     secrets: tuple[str, ...],
     old_status: int,

@@ -121,6 +121,7 @@ async def running(store: Store, _clean: None) -> AsyncIterator[Running]:
         await task
 
 
+@pytest.mark.slow
 async def test_a_stream_tells_everything_there_is_and_then_what_changes(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,6 +155,7 @@ async def test_a_stream_tells_everything_there_is_and_then_what_changes(
         assert len(listener.data("worker")) == 1
 
 
+@pytest.mark.slow
 async def test_a_stream_goes_on_where_it_was_cut_off(running: Running, store: Store, bearer: Bearer) -> None:
     headers = bearer(Role.OPERATOR)
     for name in ("mail", "reports"):

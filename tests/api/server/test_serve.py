@@ -54,6 +54,7 @@ def test_no_answer_waits_for_an_acknowledgement_of_the_one_before() -> None:
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
+@pytest.mark.slow
 def test_a_server_serves_and_stops_on_sigterm_although_a_stream_is_open(
     processes: Callable[..., Process], redis_url: str
 ) -> None:

@@ -78,6 +78,7 @@ async def states(store: Store, ids: list[str]) -> list[str]:
     return [(await store.run(get_job(job_id, with_deleted=True))).state for job_id in ids]
 
 
+@pytest.mark.slow
 async def test_ten_are_retried_first_and_the_result_counts_every_job(operator: Visitor, store: Store) -> None:
     await dead(store, 23)
     path = await prepare(operator)

@@ -5,6 +5,8 @@ import json
 import re
 from typing import Any
 
+import pytest
+
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.worker import Outcome, log_call
 from leaseforge.model.validation import new_job
@@ -39,6 +41,7 @@ async def dead(store: Store, payload: Any, **failure: str) -> str:
     return added.id
 
 
+@pytest.mark.slow
 async def test_the_pages_of_a_job_obey_nothing(operator: Visitor, store: Store) -> None:
     shout = "".join(TEXTS)
     job_id = await dead(store, PAYLOAD, error_kind=TEXTS[0], error_message=shout, traceback=shout)
@@ -89,6 +92,7 @@ async def test_a_payload_of_a_megabyte_keeps_every_page_small(operator: Visitor,
     assert over.status_code == 413
 
 
+@pytest.mark.slow
 async def test_a_change_of_very_many_lines_is_shown_in_part(operator: Visitor, store: Store) -> None:
     job_id = await dead(store, list(range(20_000)))
 

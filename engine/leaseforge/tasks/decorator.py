@@ -9,7 +9,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Sequence
 from functools import partial, wraps
-from typing import Any, Unpack
+from typing import Any, TypeVar, Unpack, cast
 
 from leaseforge.model import compat
 from leaseforge.model.errors import BadInput
@@ -28,12 +28,14 @@ from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.middleware import Middleware, check_middleware
 from leaseforge.tasks.signatures import check_not_method, context_parameter, looks_like_data, read_signature
 
+Decorator = TypeVar("Decorator", bound=Callable[..., Any])
+
 _TASK_NAME = re.compile(r"[A-Za-z0-9._:/-]+", re.ASCII)
 _NOT_STORED_WITH_JOBS = {"key_limit", *vars(Options)}
 """Other shared options are stored with each job. Workers apply `Options` also to jobs enqueued by name."""
 
 
-def _accept_old_options(decorator: Callable[..., Any]) -> Callable[..., Any]:
+def _accept_old_options(decorator: Decorator) -> Decorator:
     """Lets `@task` take the options of the first release."""
 
     @wraps(decorator)
@@ -44,7 +46,7 @@ def _accept_old_options(decorator: Callable[..., Any]) -> Callable[..., Any]:
             raise TaskError(f"@task: {error}") from None
         return decorator(*args, **options)
 
-    return convert
+    return cast("Decorator", convert)
 
 
 @as_task_decorator

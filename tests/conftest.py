@@ -60,7 +60,6 @@ def pytest_collection_finish() -> None:
     """Spares the garbage collector the imported modules. They stay until the end, and each scan of them is slow."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(50_000)  # with the default of 700, a fifth of the tests' CPU time goes into collecting
 
 
 @pytest.hookimpl(tryfirst=True)

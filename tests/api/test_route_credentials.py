@@ -20,6 +20,8 @@ from leaseforge_auth.tokens.jwt import AUDIENCE, ISSUER, TOKEN_TYPE, TokenKeys
 from tests.api.conftest import SECRET, Client
 from tests.api.test_routes import API, Route
 
+pytestmark = pytest.mark.slow
+
 KEY = derive(SECRET, "leaseforge access token")
 
 
@@ -83,7 +85,6 @@ async def worthless(
 
 
 @pytest.mark.parametrize("route", API, ids=str)
-@pytest.mark.slow
 async def test_a_credential_that_is_worth_nothing_opens_nothing(
     route: Route, client: Client, worthless: dict[str, str]
 ) -> None:

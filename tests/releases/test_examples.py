@@ -8,13 +8,19 @@ from pathlib import Path
 import pytest
 
 from leaseforge import Client, JobState
+from tests.releases.dumps import RELEASES
 from tests.support.leaseforge_processes import LEASEFORGE, ROOT
 
 FOLDERS = [ROOT / "examples", *sorted(Path(__file__).parent.glob("*/examples"))]
 PROGRAMS = ("produce", "in_program")
 
 
-@pytest.fixture(params=FOLDERS, ids=lambda folder: folder.parent.name if folder != FOLDERS[0] else "today")
+def as_case(folder):
+    name = "today" if folder == FOLDERS[0] else folder.parent.name
+    return pytest.param(folder, id=name, marks=() if name in ("today", RELEASES[-1].commit) else pytest.mark.slow)
+
+
+@pytest.fixture(params=[as_case(folder) for folder in FOLDERS])
 def examples(request, tmp_path):
     return shutil.copytree(request.param, tmp_path / "examples", ignore=shutil.ignore_patterns("__pycache__"))
 

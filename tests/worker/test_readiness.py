@@ -21,6 +21,8 @@ from tests.support.servers import OwnServer
 from tests.support.waiting import eventually
 from tests.worker.workers import a_worker, enqueue, many
 
+pytestmark = pytest.mark.slow
+
 READY = Health(redis_ok=True, accepts_work=True)
 LATE_S = 0.6
 

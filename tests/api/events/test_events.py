@@ -36,6 +36,8 @@ from tests.api.conftest import SECRET, Bearer
 from tests.api.support import claim_next, evaluate_incidents, kill_job, report_worker, settle
 from tests.support import eventually
 
+pytestmark = pytest.mark.slow
+
 ALL = ["queues", "jobs", "workers", "operations", "incidents", "notices"]
 
 
@@ -121,7 +123,6 @@ async def running(store: Store, _clean: None) -> AsyncIterator[Running]:
         await task
 
 
-@pytest.mark.slow
 async def test_a_stream_tells_everything_there_is_and_then_what_changes(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,7 +156,6 @@ async def test_a_stream_tells_everything_there_is_and_then_what_changes(
         assert len(listener.data("worker")) == 1
 
 
-@pytest.mark.slow
 async def test_a_stream_goes_on_where_it_was_cut_off(running: Running, store: Store, bearer: Bearer) -> None:
     headers = bearer(Role.OPERATOR)
     for name in ("mail", "reports"):
@@ -210,7 +210,6 @@ async def test_one_job_is_followed_to_its_end(running: Running, store: Store, be
         assert [name for name, _, _ in listener.heard] == ["start", "job", "end"]
 
 
-@pytest.mark.slow
 async def test_a_followed_job_that_is_deleted_is_gone_without_polling(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -224,7 +223,6 @@ async def test_a_followed_job_that_is_deleted_is_gone_without_polling(
         await listener.hears("end", reason="job-gone")
 
 
-@pytest.mark.slow
 async def test_the_streams_of_jobs_are_limited(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,7 +244,6 @@ async def test_a_job_that_cannot_be_followed_is_refused(running: Running, bearer
             assert listener.answer.status_code == status, query
 
 
-@pytest.mark.slow
 async def test_fifty_streams_ask_redis_no_more_than_one(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -275,7 +272,6 @@ async def test_fifty_streams_ask_redis_no_more_than_one(
     await eventually(lambda: running.app.state.live.topics == 0, within_s=20)
 
 
-@pytest.mark.slow
 async def test_of_eighty_streams_opened_at_once_an_account_has_sixty_and_their_places_come_back(
     running: Running, store: Store, bearer: Bearer
 ) -> None:
@@ -304,7 +300,6 @@ async def test_the_stream_of_a_job_that_has_ended_holds_no_place(
     await eventually(lambda: running.app.state.live.streams_of("viewer") == 0, within_s=20)
 
 
-@pytest.mark.slow
 async def test_the_metrics_tell_that_the_loops_behind_the_streams_go_round_though_nobody_listens(
     running: Running,
 ) -> None:
@@ -373,7 +368,6 @@ async def test_a_server_that_stops_ends_its_streams_at_once(running: Running, be
         await running.stopped
 
 
-@pytest.mark.slow
 async def test_trouble_is_told_and_what_was_missed_comes_later(
     running: Running, store: Store, bearer: Bearer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

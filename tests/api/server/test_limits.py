@@ -7,6 +7,8 @@ import pytest
 
 from tests.api.conftest import PASSWORD
 
+pytestmark = pytest.mark.slow
+
 SIZE = 3 * 1024 * 1024
 
 

@@ -19,6 +19,8 @@ from leaseforge_console.app import create_server_app
 from tests.api.conftest import PASSWORD, SECRET
 from tests.support import Process, eventually_sync, free_port
 
+pytestmark = pytest.mark.slow
+
 LEASEFORGE = Path(sys.executable).with_name("leaseforge")
 
 
@@ -54,7 +56,6 @@ def test_no_answer_waits_for_an_acknowledgement_of_the_one_before() -> None:
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
-@pytest.mark.slow
 def test_a_server_serves_and_stops_on_sigterm_although_a_stream_is_open(
     processes: Callable[..., Process], redis_url: str
 ) -> None:
@@ -93,7 +94,6 @@ def test_a_server_serves_and_stops_on_sigterm_although_a_stream_is_open(
         assert secret not in server.output()
 
 
-@pytest.mark.slow
 def test_a_server_that_cannot_start_says_so_in_one_line(processes: Callable[..., Process]) -> None:
     away = f"redis://:hunter2@127.0.0.1:{free_port()}/0"
     server = processes([LEASEFORGE, "server"], env=environment(REDIS_URL=away))

@@ -16,6 +16,8 @@ from tests.api.conftest import Bearer, Client, serving
 from tests.api.support import claim_job, report_worker, settle
 from tests.support import start_server
 
+pytestmark = pytest.mark.slow
+
 
 async def test_probes_say_that_all_is_well(client: Client) -> None:
     answers = {path: (await client.get(path)) for path in ("/livez", "/health", "/ready")}

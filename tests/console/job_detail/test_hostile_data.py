@@ -16,6 +16,8 @@ from tests.api.support import claim_next, settle
 from tests.console.browsing import Visitor, hidden_fields, words
 from tests.console.job_detail.test_edit import edit, typed_in
 
+pytestmark = pytest.mark.slow
+
 TEXTS = [
     "<script>alert(1)</script>",
     "</textarea><script>alert(2)</script>",
@@ -41,7 +43,6 @@ async def dead(store: Store, payload: Any, **failure: str) -> str:
     return added.id
 
 
-@pytest.mark.slow
 async def test_the_pages_of_a_job_obey_nothing(operator: Visitor, store: Store) -> None:
     shout = "".join(TEXTS)
     job_id = await dead(store, PAYLOAD, error_kind=TEXTS[0], error_message=shout, traceback=shout)
@@ -92,7 +93,6 @@ async def test_a_payload_of_a_megabyte_keeps_every_page_small(operator: Visitor,
     assert over.status_code == 413
 
 
-@pytest.mark.slow
 async def test_a_change_of_very_many_lines_is_shown_in_part(operator: Visitor, store: Store) -> None:
     job_id = await dead(store, list(range(20_000)))
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import csv
+import gc
 import io
 import itertools
 import json
@@ -329,6 +330,7 @@ async def test_a_file_ends_with_its_session(operator: Visitor, store: Store, mon
 
 
 async def test_running_exports_are_limited(operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    gc.collect()  # an export that an earlier test has dropped keeps its place until it is collected
     await enqueue(store, count=5)
     going_on = asyncio.Event()
     begun = 0

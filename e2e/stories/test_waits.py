@@ -97,6 +97,7 @@ def test_a_child_that_died_has_one_incident_and_one_retry(visit, site):
     incident.get_by_role("button", name="Retry…").click()
     console.dialog.get_by_role("button", name="Retry").click()
 
+    page.wait_for_url("**/console/operations/*")  # the story must not end while this page loads
     assert wait_for_state(product, parent.id, JobState.COMPLETED).result == b"[1,2,3]"
 
 

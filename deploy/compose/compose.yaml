@@ -56,7 +56,10 @@ services:
     <<: *defaults
     image: ${REDIS_IMAGE:-redis:7.4.9-alpine}
     user: "999:1000"
-    command: [redis-server, /etc/redis/redis.conf, --maxmemory, "${REDIS_MEMORY:-1gb}"]
+    command: [sh, /etc/redis/start-redis, /run/secrets/redis_acl, /etc/redis/redis.conf, --maxmemory, "${REDIS_MEMORY:-1gb}"]
+    environment:
+      KEEP_LATEST: ${KEEP_LATEST:-0}
+    tmpfs: ["/run/redis:size=1m,mode=1777,noexec,nosuid,nodev"]
     # A rewrite of the append-only file needs memory besides.
     mem_limit: ${REDIS_MEMORY_LIMIT:-2g}
     # It writes its append-only file out before it leaves.
@@ -65,6 +68,7 @@ services:
     secrets: [redis_acl]
     volumes:
       - ./redis.conf:/etc/redis/redis.conf:ro
+      - ../kubernetes/base/redis/start-redis:/etc/redis/start-redis:ro
       - redis-data:/data
     healthcheck:
       # -e: an error such as LOADING is a failure of the command.

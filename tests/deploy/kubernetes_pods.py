@@ -97,7 +97,9 @@ def runs_programs_and_no_shell(manifests: Sequence[Manifest]) -> Iterator[str]:
         probes = [container.get(f"{kind}Probe", {}) for kind in ("startup", "liveness", "readiness")]
         hooks = list(container.get("lifecycle", {}).values())
         commands = [each.get("exec", {}).get("command", ()) for each in (*probes, *hooks)]
-        commands.append(container.get("command", ()))
+        # This script ends with exec.
+        if container.get("command", ())[:2] != ["sh", "/etc/redis/start-redis"]:
+            commands.append(container.get("command", ()))
         if any(command and command[0].rpartition("/")[2] in ("sh", "bash") for command in commands):
             yield where
         if where.partition("/")[2] in OURS and "command" in container:

@@ -264,7 +264,7 @@ def test_every_file_that_is_mounted_is_there(composition: dict[str, Any]) -> Non
         if volume["type"] == "bind"
     ]
 
-    assert len(binds) == 5
+    assert len(binds) == 6
     assert all(Path(bind["source"]).exists() and bind["read_only"] for bind in binds)
 
 

@@ -9,7 +9,7 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -26,8 +26,8 @@ from leaseforge_cli.exit_codes import ExitCode
 from tests.deploy.as_image import UID, as_image, is_confined
 from tests.deploy.composition import COMPOSE, read
 from tests.deploy.dockerfile import DOCKER, parse
+from tests.deploy.shipped_redis import ShippedRedis, compose_container
 from tests.support import Process, eventually_sync, free_port
-from tests.support.servers import chosen_binary
 
 pytestmark = [pytest.mark.system, pytest.mark.linux]
 
@@ -99,24 +99,14 @@ def installation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installat
             url = secrets / f"redis_url_{part}"
             url.chmod(0o644)
             url.write_text(url.read_text().replace("@redis:6379", f"@127.0.0.1:{port}"))
-        ending.enter_context(_redis(folder, secrets, port, logs / "redis.log"))
+        container = compose_container(COMPOSITION)
+        store = ShippedRedis(logs / "redis", port)
+        ending.callback(store.stop)
+        assert store.start(replace(container, files={**container.files, "/run/secrets/redis_acl": accounts}))
         server = ending.enter_context(_started("server", secrets, logs))
         worker = ending.enter_context(_started("worker", secrets, logs))
         gateway = ending.enter_context(_started("gateway", secrets, logs))
         yield Installation(port, server, worker, gateway, secrets)
-
-
-def _redis(folder: Path, secrets: Path, port: int, log: Path) -> Process:
-    """Redis with the mounted configuration and the container's command, but paths of this machine."""
-    data = folder / "data"
-    data.mkdir()
-    text = (COMPOSE / "redis.conf").read_text("utf-8")
-    text = text.replace("dir /data", f"dir {data}").replace("/run/secrets", str(secrets))
-    (folder / "redis.conf").write_text(text)
-    program, config, *options = COMPOSITION["services"]["redis"]["command"]
-    assert (program, config) == ("redis-server", "/etc/redis/redis.conf")
-    argv = [chosen_binary().path, folder / "redis.conf", *options, "--port", str(port), "--bind", "127.0.0.1"]
-    return Process(argv, output_file=log)
 
 
 class _started:

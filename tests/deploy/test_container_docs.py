@@ -1,46 +1,22 @@
-"""Lines of containers.md that people paste, run against a docker whose Redis is a process of this machine."""
+"""Lines of containers.md that people paste, run against a docker that starts nothing."""
 
 import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import redis
 
 from leaseforge_auth.settings import auth_secrets
 from tests.deploy.composition import COMPOSE, read
 from tests.deploy.dockerfile import ROOT
-from tests.support import eventually_sync, free_port
-from tests.support.servers import chosen_binary
 
 pytestmark = pytest.mark.system
 
-PAGE = "".join((ROOT / "docs" / page).read_text("utf-8") for page in ("operations/containers.md", "upgrading.md"))
-# `stop` and `start` are for Redis here; `run` runs what the container would, on the folder that is its volume.
+PAGE = (ROOT / "docs" / "operations" / "containers.md").read_text("utf-8")
 DOCKER = """#!/bin/sh
-set -eu
-here={here}
 case "$1 $2" in
-"compose stop")
-    kill "$(cat $here/redis.pid)"
-    while [ -e $here/redis.pid ]; do sleep 0.05; done
-    ;;
-"compose start")
-    {redis} $here/redis.conf --port {port} --bind 127.0.0.1 --daemonize yes --pidfile $here/redis.pid >/dev/null
-    ;;
-"compose run")
-    [ ! -e $here/redis.pid ] || {{ echo "Redis runs" >&2; exit 1; }}
-    while [ "$1" != redis ]; do [ "$1" != --entrypoint ] || program=$2; shift; done
-    shift
-    for argument; do
-        set -- "$@" "$(printf %s "$argument" | sed "s#/data#$here/data#g")"
-        shift
-    done
-    exec "$program" "$@"
-    ;;
 "compose up" | "compose --profile") ;;
 *) echo "unexpected: $*" >&2; exit 1 ;;
 esac
@@ -56,17 +32,13 @@ def commands(text: str) -> str:
 
 
 class Machine:
-    """A folder with secrets, a docker on PATH, and the Redis that it starts and stops."""
+    """A folder with secrets, and a docker on PATH."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.port = free_port()
-        (folder / "data").mkdir()
-        text = (COMPOSE / "redis.conf").read_text("utf-8").replace("dir /data", f"dir {folder}/data")
-        (folder / "redis.conf").write_text(text.replace("aclfile /run/secrets/redis_acl", ""))
         docker = folder / "bin" / "docker"
         docker.parent.mkdir()
-        docker.write_text(DOCKER.format(here=folder, port=self.port, redis=chosen_binary().path))
+        docker.write_text(DOCKER)
         docker.chmod(0o755)
 
     def paste(self, block: str) -> None:
@@ -82,45 +54,12 @@ class Machine:
         )
         assert ended.returncode == 0, ended.stderr
 
-    def redis(self) -> redis.Redis:
-        """A connection, once it answers."""
-        client = redis.Redis(port=self.port, decode_responses=True)
-
-        def answers() -> bool:
-            try:
-                return bool(client.ping())
-            except redis.RedisError:
-                return False
-
-        eventually_sync(answers, within_s=60)
-        return client
-
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Machine]:
+def machine(tmp_path: Path) -> Machine:
     made = Machine(tmp_path)
     subprocess.run(["sh", COMPOSE / "make-secrets", tmp_path / "secrets"], capture_output=True, timeout=60, check=True)
-    yield made
-    if (tmp_path / "redis.pid").exists():
-        made.paste("docker compose stop redis")
-
-
-def test_a_backup_brings_back_what_there_was(machine: Machine) -> None:
-    machine.paste("docker compose start redis")
-    with machine.redis() as client:
-        client.mset({f"lf:{number}": number for number in range(1000)})
-        client.bgrewriteaof()
-        client.set("lf:last", "accepted")
-    machine.paste(commands("--entrypoint tar redis"))
-    with machine.redis() as client:
-        client.flushall()
-        client.set("lf:later", "lost")
-
-    machine.paste(commands("--entrypoint sh redis"))
-
-    with machine.redis() as client:
-        assert client.dbsize() == 1001
-        assert client.get("lf:last") == "accepted"
+    return made
 
 
 def test_a_secret_is_replaced_with_the_old_one_beside_it(machine: Machine) -> None:

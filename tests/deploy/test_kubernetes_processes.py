@@ -37,10 +37,10 @@ from tests.deploy.kubernetes_rendering import (
     settings_of,
     workloads,
 )
+from tests.deploy.shipped_redis import ShippedRedis, pod_container
 from tests.support import Process, eventually_sync, free_port
 from tests.support.fork_server import ForkServer
 from tests.support.leaseforge_processes import LEASEFORGE
-from tests.support.servers import chosen_binary
 
 pytestmark = pytest.mark.system
 
@@ -174,11 +174,11 @@ def test_uid_ports_and_version_are_those_of_the_images() -> None:
 
 
 def test_redis_is_that_of_compose() -> None:
-    """Both hold what Leaseforge needs of it; memory and the place of the accounts are each one's own."""
+    """Both hold what Leaseforge needs of it; each sets its memory in its own way."""
 
     def kept(path: Path) -> set[str]:
         lines = {line for line in path.read_text("utf-8").splitlines() if line and not line.startswith("#")}
-        return {line for line in lines if line.split()[0] not in ("maxmemory", "aclfile")}
+        return {line for line in lines if line.split()[0] != "maxmemory"}
 
     compose = yaml.safe_load((ROOT / "deploy" / "compose" / "compose.yaml").read_text("utf-8"))["services"]["redis"]
     [redis] = containers(dict(workloads(rendered("base")))["leaseforge-redis"])
@@ -223,12 +223,10 @@ def installation(tmp_path_factory: pytest.TempPathFactory, fork_server: ForkServ
                 Process(argv, output_file=here / f"{name}.log", env=env, fork_server=fork_server)
             )
 
-        (here / "redis").mkdir()
-        put_secrets(manifests, "leaseforge-redis", secrets, here / "redis")
-        config = named(manifests, "ConfigMap", "leaseforge-redis")["data"]["redis.conf"]
-        config = config.replace("dir /data", f"dir {here}/redis").replace("/etc/leaseforge/secrets", f"{here}/redis")
-        (here / "redis.conf").write_text(config, encoding="utf-8")
-        start("redis", [chosen_binary().path, here / "redis.conf", "--port", redis_port, "--bind", "127.0.0.1"])
+        put_secrets(manifests, "leaseforge-redis", secrets, here)
+        store = ShippedRedis(here / "redis", redis_port)
+        ending.callback(store.stop)
+        assert store.start(pod_container(manifests, here))
         environments: dict[str, Mapping[str, str]] = {}
         for part in IMAGES:
             address, _ = ADDRESSES[part]

@@ -7,7 +7,12 @@ from hashlib import sha256
 import click
 
 from leaseforge.features.migrations.conversion import migration_permissions
-from leaseforge.store.permissions import producer_permissions, reader_permissions, worker_permissions
+from leaseforge.store.permissions import (
+    DEFAULT_USER_RULES,
+    producer_permissions,
+    reader_permissions,
+    worker_permissions,
+)
 from leaseforge_auth.redis_users import gateway_permissions, server_permissions
 
 ROLES = {
@@ -38,7 +43,7 @@ def acl(generate: bool, aclfile: bool) -> None:
     The output is commands for redis-cli. Run them again after each upgrade; passwords do not change.
     """
     if aclfile:
-        click.echo("user default off")
+        click.echo(f"user default {DEFAULT_USER_RULES}")
     for name, rules in user_rules().items():
         if generate:
             password = secrets.token_urlsafe(32)

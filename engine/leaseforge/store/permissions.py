@@ -10,6 +10,8 @@ from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
 from leaseforge.store.server_report import SendCommand
 
 JOB_KEYS = "lf:*"
+DEFAULT_USER_RULES = "off resetpass ~* &* +@all"
+"""The user `default` cannot log in. It needs its rights, because Redis replays the append-only file as this user."""
 JOB_TRANSITIONS = ("enqueue", "claim", "settle", "delete")
 _NOTIFICATION_RULES = (f"&{waiter_channel('*')}", "+publish", "+subscribe")
 # Commands that the stores send outside of scripts.

@@ -11,7 +11,10 @@ resources:
   - network-policies.yaml
 configMapGenerator:
   - name: leaseforge-redis
-    files: [redis.conf]
+    files: [redis.conf, start-redis]
+    options:
+      labels:
+        app.kubernetes.io/name: leaseforge-redis
 images:
   - name: redis
     newTag: 7.4.9-alpine

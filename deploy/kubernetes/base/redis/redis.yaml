@@ -36,7 +36,7 @@ spec:
       containers:
         - name: redis
           image: redis
-          command: [redis-server, /etc/redis/redis.conf]
+          command: [sh, /etc/redis/start-redis, /etc/leaseforge/secrets/users.acl, /etc/redis/redis.conf]
           ports:
             - name: redis
               containerPort: 6379
@@ -75,6 +75,8 @@ spec:
             - name: secrets
               mountPath: /etc/leaseforge/secrets
               readOnly: true
+            - name: run
+              mountPath: /run/redis
       volumes:
         - name: config
           configMap:
@@ -84,6 +86,8 @@ spec:
             secretName: leaseforge-redis
             defaultMode: 0440
             items: [{key: users.acl, path: users.acl}]
+        - name: run
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -15,7 +15,8 @@ local function audit_append(K, A)
   local last = redis.call('XREVRANGE', K.entries, '+', '-', 'COUNT', 1)[1]
   local newest = last and string.match(last[1], '^%d+') or '0'
   local sequence = tonumber(A[1])
-  if (head[1] and (head[1] ~= A[1] or head[2] ~= A[2])) or sequence < tonumber(newest) then
+  local has_head = head[1] and (tonumber(head[1]) or 0) >= tonumber(newest)
+  if (has_head and (head[1] ~= A[1] or head[2] ~= A[2])) or sequence < tonumber(newest) then
     return { 'conflict', NOW }
   end
   for i = 4, #A, 5 do

@@ -272,6 +272,18 @@ async def test_a_head_that_was_lost_stops_nobody_from_writing(store: Store, redi
     assert (await verdict(store)).is_intact
 
 
+async def test_a_head_behind_the_entries_is_reported_and_accepts_new_ones(store, redis_client) -> None:
+    await act(trail_of(store))
+    earlier = redis_client.hgetall(keys.AUDIT_HEAD)
+    await act(trail_of(store))
+    redis_client.hset(keys.AUDIT_HEAD, mapping=earlier)
+    assert not (await verdict(store)).is_intact
+
+    await act(trail_of(store))
+
+    assert (await verdict(store)).checked == 6
+
+
 async def test_an_intent_that_cannot_be_written_stops_the_action(store: Store, redis_client: "redis.Redis") -> None:
     redis_client.set(keys.AUDIT, "foreign")
 

@@ -244,9 +244,12 @@ class AsyncClient:
 
     # Changing jobs
 
-    async def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
-        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
-        return await self.run(plans.cancel(job, action_id))
+    async def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
+        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended.
+
+        With `interrupt=False`, a running attempt goes on, and the job is cancelled in place of a retry or a wait.
+        """
+        return await self.run(plans.cancel(job, action_id, interrupt=interrupt))
 
     async def retry(
         self,

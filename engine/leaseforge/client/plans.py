@@ -175,9 +175,9 @@ def read_composition(queue: str, state: str) -> Plan[Composition]:
     return get_composition(queue, JobState(state))
 
 
-def cancel(job: JobOrId, action_id: str | None) -> Plan[bool]:
+def cancel(job: JobOrId, action_id: str | None, *, interrupt: bool = True) -> Plan[bool]:
     """Cancels a job that has not ended."""
-    return _try_action(job, partial(job_actions.cancel_job, action_id=_or_random(action_id)))
+    return _try_action(job, partial(job_actions.cancel_job, action_id=_or_random(action_id), interrupt=interrupt))
 
 
 def retry(job: JobOrId, payload: object, from_step: int | str | None, action_id: str | None) -> Plan[bool]:

@@ -197,9 +197,12 @@ class Client:
 
     # Changing jobs
 
-    def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
-        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended."""
-        return self.run(plans.cancel(job, action_id))
+    def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
+        """Cancels a job. A running job is stopped at its next lease renewal. Returns False if it has already ended.
+
+        With `interrupt=False`, a running attempt goes on, and the job is cancelled in place of a retry or a wait.
+        """
+        return self.run(plans.cancel(job, action_id, interrupt=interrupt))
 
     def retry(
         self,

@@ -278,7 +278,7 @@ class ChildProgram:
             case Renewed() if self._current is not None:
                 self._current.lease_until = message.lease_until
             case StopRun() if self._current is not None:
-                self._current.stop()
+                self._current.stop(message.reason)
             case InterruptRun() if self._current is not None:
                 self._current.interrupt(message.reason)
             case ShowStack() if self._current is not None:

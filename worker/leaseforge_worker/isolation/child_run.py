@@ -57,7 +57,7 @@ class ChildRun:
         self.lease_until = run.lease_until
         self.trace = run.trace
         self.follow_ups = FollowUps()
-        self.cancelled = False
+        self.stop_reason: str | None = None
         self.interrupted = False
         self.ended = False
         self.steps: StepRunner | None = None
@@ -73,6 +73,11 @@ class ChildRun:
         self._thread_id = 0
         """The thread of the handler while it runs."""
         self._task: asyncio.Task[object] | None = None
+
+    @property
+    def cancelled(self) -> bool:
+        """See RunState."""
+        return self.stop_reason is not None
 
     @property
     def lease_at_risk(self) -> bool:
@@ -144,10 +149,10 @@ class ChildRun:
             self._thread_id, self._task = 0, None
         deliver_pending()
 
-    def stop(self) -> None:
+    def stop(self, reason: str) -> None:
         """Asks the handler to stop, and cancels a coroutine."""
         with self._task_lock:
-            self.cancelled = True
+            self.stop_reason = reason
             if self._task is not None:
                 self._task.get_loop().call_soon_threadsafe(self._cancel, self._task)
 

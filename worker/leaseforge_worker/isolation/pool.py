@@ -131,7 +131,7 @@ class ChildPool:
         """Asks the handler to end. Returns False if it has not started; then it never starts."""
         if self._waiting.pop(job, None) is not None:
             return False
-        self._busy[job].send(StopRun())
+        self._busy[job].send(StopRun(job.stop_reason or "cancelled"))
         return True
 
     def interrupt(self, job: ClaimedJob, reason: Stop) -> None:

@@ -69,6 +69,8 @@ class Renewed(msgspec.Struct, tag=True):
 class StopRun(msgspec.Struct, tag=True):
     """To a child: stop the handler."""
 
+    reason: str
+
 
 class InterruptRun(msgspec.Struct, tag=True):
     """To a child: raise Interrupted in the handler."""

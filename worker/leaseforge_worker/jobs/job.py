@@ -44,6 +44,10 @@ class Stop(StrEnum):
     """The worker stops and returns the job to its queue."""
 
 
+REASONS = {Stop.TIMEOUT: "timeout", Stop.CANCELLED: "cancelled", Stop.FENCED: "lease_lost", Stop.RELEASED: "shutdown"}
+"""The names that tasks see."""
+
+
 class StopState(msgspec.Struct, eq=False):
     """Why and when an attempt must stop, and the threads that still run its code. Several threads write it."""
 
@@ -126,6 +130,12 @@ class ClaimedJob(msgspec.Struct, eq=False):
     def cancelled(self) -> bool:
         """True if the handler has been asked to stop."""
         return self.stopping.reason is not None
+
+    @property
+    def stop_reason(self) -> str | None:
+        """See RunState."""
+        reason = self.stopping.reason
+        return None if reason is None else REASONS[reason]
 
     @property
     def lease_at_risk(self) -> bool:

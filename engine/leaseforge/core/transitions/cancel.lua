@@ -2,11 +2,13 @@
 --
 -- A running job stays running until its worker settles it. The worker learns of the request when it next renews the
 -- lease. If the job completes or fails for good before that, this result stands.
+-- `cancel_requested` is 1, or `later` if the attempt may finish. The worker does not learn of that request.
 --
 -- keys guard, counts, ready, scheduled, retrying, cancelled
 -- ARGV[1] id             text the job
 -- ARGV[2] action_id      text id of the operator's action; a repeated id returns already_done
 -- ARGV[3] allowed_states text allowed states, separated by spaces; empty: all states
+-- ARGV[4] request        text 1 or later: the value of `cancel_requested`
 -- returns answer (ok, already_done, not_found, conflict), the job's state
 -- flags allow-oom
 -- uses queue
@@ -23,7 +25,7 @@ local function cancel(K, A)
     return { 'conflict', job.state }
   end
   if job.state == 'running' then
-    update_job(job, { cancel_requested = '1', last_op = action_id })
+    update_job(job, { cancel_requested = job.cancel_requested == '1' and '1' or A[4] or '1', last_op = action_id })
   else
     change_state(job, 'cancelled', { last_op = action_id })
     count('cancelled')

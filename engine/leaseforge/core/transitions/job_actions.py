@@ -98,7 +98,7 @@ def requeue_call(queue: str, job_id: str, *, action_id: str, from_step: str = ""
 
 
 def cancel_call(
-    queue: str, job_id: str, *, action_id: str, allowed_states: Iterable[JobState] = ()
+    queue: str, job_id: str, *, action_id: str, allowed_states: Iterable[JobState] = (), interrupt: bool = True
 ) -> Call[ActionResult]:
     """Cancels a job that has not ended: ok, already_done, not_found or conflict.
 
@@ -107,7 +107,12 @@ def cancel_call(
     return script_call(
         "cancel",
         queue,
-        (("id", job_id), ("action_id", action_id), ("allowed_states", " ".join(allowed_states))),
+        (
+            ("id", job_id),
+            ("action_id", action_id),
+            ("allowed_states", " ".join(allowed_states)),
+            ("request", "1" if interrupt else "later"),
+        ),
         read_action,
     )
 
@@ -187,19 +192,22 @@ def _replay(
 
 
 def cancel_job(
-    job_id: str, *, queue: str | None = None, action_id: str, allowed_states: Iterable[JobState] = ()
+    job_id: str,
+    *,
+    queue: str | None = None,
+    action_id: str,
+    allowed_states: Iterable[JobState] = (),
+    interrupt: bool = True,
 ) -> Plan[ResultCode]:
     """Cancels a job that has not ended: ok or already_done. Empty `allowed_states` means all states.
 
-    The worker of a running job learns of it at the next lease renewal and stops the handler.
+    The worker of a running job learns of it at the next lease renewal and stops the handler. Without `interrupt`, the
+    attempt goes on, and the job is cancelled in place of a retry or a wait.
     Raises JobNotFound, InvalidTransition.
     """
     check_action_id(action_id)
-    return (
-        yield from act_on_job(
-            "cancel", job_id, queue, partial(cancel_call, action_id=action_id, allowed_states=tuple(allowed_states))
-        )
-    )
+    call = partial(cancel_call, action_id=action_id, allowed_states=tuple(allowed_states), interrupt=interrupt)
+    return (yield from act_on_job("cancel", job_id, queue, call))
 
 
 def promote_job(job_id: str, *, queue: str | None = None, action_id: str) -> Plan[ResultCode]:

@@ -40,7 +40,7 @@ local function next_state(fields, due)
   if ENDED[fields.state] then
     return fields.state
   end
-  if fields.cancel_requested == '1' then
+  if fields.cancel_requested then
     return 'cancelled'
   end
   return (fields.state == 'scheduled' or fields.state == 'retrying') and due > NOW and fields.state or 'ready'

@@ -142,3 +142,34 @@ def test_only_jobs_in_the_states_asked_for_are_cancelled(live_queue: LiveQueue, 
     live_queue.run(cancel_job(job_id, action_id="op-1", allowed_states=[JobState.DEAD, state]))
 
     assert live_queue.state(job_id) is JobState.CANCELLED
+
+
+@pytest.mark.parametrize(
+    ("outcome", "state"),
+    [
+        (Outcome.COMPLETE, JobState.COMPLETED),
+        (Outcome.FAIL, JobState.CANCELLED),
+        (Outcome.CRASH, JobState.CANCELLED),
+        (Outcome.RELEASE, JobState.CANCELLED),
+    ],
+)
+def test_without_interrupt_the_attempt_goes_on_but_is_the_last(live_queue, outcome, state):
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+
+    live_queue.run(cancel_job(job_id, action_id="op-1", interrupt=False))
+
+    assert live_queue.renew(claimed) == (ResultCode.OK,)
+    live_queue.settle(claimed, outcome)
+    assert live_queue.state(job_id) is state
+
+
+@pytest.mark.parametrize("requests", [(True, False), (False, True)])
+def test_a_request_to_interrupt_wins_in_either_order(live_queue, requests):
+    job_id = live_queue.add()
+    claimed = live_queue.claim_one()
+
+    for interrupt in requests:
+        live_queue.run(cancel_job(job_id, action_id=f"op-{interrupt}", interrupt=interrupt))
+
+    assert live_queue.renew(claimed) == (ResultCode.CANCELLED,)

@@ -5,6 +5,7 @@ import pytest
 from leaseforge.core.transitions.worker import Outcome
 from leaseforge.model import limits
 from leaseforge.model.jobs import JobError, JobState, ResultCode
+from leaseforge.model.retry_policy import Retry, revision_of
 from tests.support.live_queue import LiveQueue
 
 
@@ -197,3 +198,17 @@ def test_snoozed_job_waits_and_spends_no_attempt(live_queue: LiveQueue) -> None:
     assert (job.state, job.failures, live_queue.claim()) == (JobState.RETRYING, 0, ())
     assert [(attempt.outcome, attempt.error) for attempt in job.history] == [("snoozed", JobError("Retry", "busy"))]
     assert (live_queue.count("snoozed"), live_queue.count("failed"), live_queue.count("retried")) == (1, 0, 0)
+
+
+def test_only_the_current_token_can_change_the_payload_and_only_once(live_queue):
+    job_id = live_queue.add()
+    stale = live_queue.claim_one()
+    live_queue.settle(stale, Outcome.RELEASE)
+    claimed = live_queue.claim_one()
+    first, second = (revision_of(Retry(payload=page)) for page in ("x" * 900_000, 2))
+
+    live_queue.settle(claimed, Outcome.FAIL, error_kind="Retry", delay_ms=60_000, revision=first)
+    for claim in (stale, claimed):
+        live_queue.settle(claim, Outcome.FAIL, error_kind="Retry", revision=second)
+
+    assert live_queue.job(job_id).payload == first.payload

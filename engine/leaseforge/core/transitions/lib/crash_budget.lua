@@ -6,7 +6,7 @@
 local function charge_crash(K, job, limit, pause, fields)
   local crashes = int_or_zero(job.recoveries) + 1
   fields.recoveries = text(crashes)
-  if job.cancel_requested == '1' then
+  if job.cancel_requested then
     change_state(job, 'cancelled', fields)
     count('cancelled')
   elseif crashes > limit then

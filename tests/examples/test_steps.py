@@ -56,6 +56,17 @@ def test_reminders_approval_and_children_of_the_guide(guide, redis_url):
         assert collect.result(timeout=30) == "paid with pay-7"
 
 
+def test_waits_of_the_guide_share_a_signal_or_have_their_own(guide, redis_url):
+    with redirect_to(redis_url), Client() as client, Worker([guide.wrong_instalments, guide.instalments]):
+        wrong, right = guide.wrong_instalments.enqueue(), guide.instalments.enqueue()
+        client.signal(wrong, "paid", "pay-1")
+        for number in (2, 1, 3):
+            guide.instalment_paid(right.id, number, f"pay-{number}")
+
+        assert wrong.result(timeout=30) == ["pay-1", "pay-1", "pay-1"]
+        assert right.result(timeout=30) == ["pay-1", "pay-2", "pay-3"]
+
+
 def test_webhook_of_the_guide_finds_the_job_by_its_invoice(guide, redis_url):
     with redirect_to(redis_url), Client() as client, Worker([guide.collect]):
         guide.send_invoice(7)

@@ -1,0 +1,62 @@
+"""The examples of the reference run as printed, and do what their comments and tables say."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from leaseforge import Client, JobState, Steps, Worker, task
+from leaseforge.client.default import redirect_to
+from leaseforge.testing import run_task
+from tests.support.docs import run_python
+
+
+@pytest.fixture
+def client(redis_url: str) -> Iterator[Client]:
+    """Also sends the jobs of the examples to the test's Redis."""
+    with redirect_to(redis_url), Client() as client:
+        yield client
+
+
+def test_task_rules():
+    page = run_python("reference/tasks.md")
+
+    assert run_task(page["rename"].job(7, "Ada")).state is JobState.COMPLETED
+    assert run_task(page["greet"].job()).result == "Hello, world"
+    assert run_task(page["update_user"].job(page["Changes"](name="Ada"))).result == {"name": "Ada"}
+
+
+def test_step_rules(client, capsys):
+    page = run_python("reference/steps.md")
+    names = ["plan", "ignores_result", "uses_result", "quote", "ship", "hold_seat"]
+    jobs = {name: page[name].enqueue() for name in names}
+    lowest = page["lowest_price"].enqueue(["acme", "globex"])
+
+    Worker([page[name] for name in [*names, "lowest_price"]]).run_until_idle(skip_delays=True)
+
+    ended = {name: client.job(job) for name, job in jobs.items()}
+    assert {name: job.reason for name, job in ended.items() if job.state != "completed"} == {"uses_result": "bad_step"}
+    assert (lowest.result(), jobs["quote"].result(), jobs["ship"].result()) == (4, "yesterday's", "gave up")
+    assert ended["ship"].attempts == 3
+    printed = [line for line in capsys.readouterr().out.splitlines() if line in ("leaving", "released")]
+    assert printed == ["leaving", "leaving", "released"]
+
+
+@pytest.mark.parametrize(
+    ("later_list", "expected"),
+    [("CAB", "CAB"), ("AB", "bad_step"), ("ABCD", "bad_step"), ("BAD", "bad_step"), ("abc", "ABC"), ("ADC", "ABC")],
+)
+def test_table_of_changed_lists(client, later_list, expected):
+    lists = iter(["ABC", later_list])
+
+    @task
+    def echo(letter: str) -> str:
+        return letter
+
+    @task
+    def parent() -> str:
+        return "".join(Steps().map("all", [echo.job(letter) for letter in next(lists)]))
+
+    job = parent.enqueue()
+    Worker([parent, echo]).run_until_idle()
+
+    assert (client.job(job).reason or job.result()) == expected

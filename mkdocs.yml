@@ -72,6 +72,7 @@ nav:
       - guides/batches.md
       - guides/fairness.md
       - guides/frameworks.md
+      - guides/http.md
       - guides/migrating.md
   - Operations:
       - operations/demo.md

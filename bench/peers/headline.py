@@ -39,7 +39,7 @@ HEADLINES = (
     Headline("single enqueues", 5000),
     Headline("empty tasks, 8 threads", 20_000, slots=8),
     Headline("tasks that wait 10 ms, 64 threads", 10_000, slots=64, wait_s=0.01),
-    Headline("empty tasks, 2 processes", 10_000, slots=2, pool="processes"),
+    Headline("empty tasks, 2 child processes (isolate=True)", 10_000, slots=2, pool="processes"),
     Headline("enqueue to result", 300, slots=8, has_results=True),
 )
 

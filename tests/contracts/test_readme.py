@@ -8,10 +8,13 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
+import leaseforge
 from leaseforge import Worker
+from leaseforge.client.default import redirect_to
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.features.workers.queries import list_workers
 from leaseforge.model.jobs import JobState
@@ -65,7 +68,7 @@ def test_the_demo_works_as_printed(
 
 
 def test_the_first_task_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redis_url: str, capsys) -> None:
-    [source] = blocks(README, "python")
+    source, _ = blocks(README, "python")
     file = tmp_path / "mail.py"
     file.write_text(source)
     monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url)
@@ -74,6 +77,36 @@ def test_the_first_task_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, re
         runpy.run_path(str(file), run_name="__main__")
 
     assert "sent to ada@example.com" in capsys.readouterr().out.splitlines()
+
+
+def test_the_first_workflow_runs(monkeypatch: pytest.MonkeyPatch, redis_url: str, capsys) -> None:
+    mail, onboarding = ModuleType("mail"), ModuleType("onboarding")
+    monkeypatch.setitem(sys.modules, "mail", mail)
+    for module, source in zip((mail, onboarding), blocks(README, "python"), strict=True):
+        exec(source, vars(module))
+    names = {"onboard": onboarding.onboard, "leaseforge": leaseforge}
+
+    with redirect_to(redis_url), Worker([onboarding.onboard]) as worker:
+        for call in re.findall(r"`(job = .*?|leaseforge\.default_client.*?)`", README):
+            exec(call, names)
+            worker.run_until_idle(skip_delays=True)
+
+    assert "Tips for the team plan" in capsys.readouterr().out.splitlines()
+
+
+def test_the_speed_figures_are_those_of_the_performance_page() -> None:
+    def rates(page: str, heading: str) -> list[dict[str, int]]:
+        table = re.findall(r"^\|.*?\| (.*) \|$", page.split(heading)[1], re.MULTILINE)
+        names, *rows = (line.split(" | ") for line in table if "---" not in line)
+        return [
+            {name.split()[0]: round(int(rate.replace(",", "")), -2) for name, rate in zip(names, row, strict=True)}
+            for row in rows[:3]
+        ]
+
+    measured = rates((ROOT / "docs/reference/performance.md").read_text("utf-8"), "### Worker commands")
+
+    for shown, row in zip(rates(README, "## Speed"), measured, strict=True):
+        assert shown.items() <= row.items()
 
 
 def test_the_test_command_of_the_readme_is_the_one_ci_runs() -> None:

@@ -54,18 +54,28 @@ MAX_REPLY_TIMEOUT_S = 2.5
 
 
 class LimitChanges(TypedDict, total=False):
-    """New limits of a queue. `QueueLimits` explains them."""
+    """New limits of a queue, for all workers together. None removes a limit, or restores the default retention."""
 
     max_running: int | None
+    """The running jobs of the queue."""
     key_limit: int | None
+    """The running jobs of each key. It replaces the limits of the jobs, except a limit of 1."""
     key_rate: float | None
+    """The starts per second of each key."""
     rate: float | None
+    """The starts per second of the queue."""
     burst: int | None
+    """How many starts an idle queue can save up. Default: a tenth of the rate."""
     keep: int | None
+    """How many completed jobs the queue keeps, and how many cancelled ones."""
     keep_for: Seconds | None
+    """How long it keeps them."""
     dead_keep: int | None
+    """How many dead jobs the queue keeps."""
     dead_keep_for: Seconds | None
+    """How long it keeps them."""
     stuck_after: Seconds | None
+    """A job that runs longer opens an incident. It is not stopped."""
 
 
 def check_timeout(timeout: Seconds) -> float:

@@ -51,49 +51,64 @@ WaitReason = Literal["batch", "key", "sleep", "signal", "approval", "children"]
 
 @dataclass(frozen=True, slots=True)
 class JobError:
-    """Error of a failed attempt: the exception's class, and its message of at most 1 KiB."""
+    """The error of a failed attempt."""
 
     kind: str
+    """The name of the exception's class, or of a failure without an exception, such as `timeout`."""
     message: str
+    """The masked message, of at most 1 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """An attempt that did not complete.
-
-    `outcome` is failed, timeout, snoozed, crashed, released, restarted, lost or cancelled.
-    """
+    """An attempt that did not complete."""
 
     number: int
+    """The number of the attempt, from 1."""
     outcome: str
+    """How it ended: failed, timeout, snoozed, crashed, released, restarted, lost or cancelled."""
     worker: str
+    """The id of the worker that ran it."""
     fence: int
+    """The fencing token of its lease."""
     started_at: datetime
+    """When the worker claimed the job."""
     ended_at: datetime
+    """When the attempt ended."""
     error: JobError | None
+    """Its error, if it had one."""
     traceback: str
+    """The masked traceback, or ''."""
     release: str = ""
+    """The worker's `LEASEFORGE_RELEASE`, or ''."""
     abandoned: bool = False
     """True if the worker settled the attempt although its code had not ended."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """Progress that a running job reported. `at` is None if a worker of an older release stored it."""
+    """The progress that a task reported with `ctx.progress`."""
 
     percent: int
+    """From 0 to 100."""
     note: str
+    """The text that came with it, or ''."""
     at: datetime | None = field(default=None, compare=False)
+    """When it was stored. None if a worker of an older release stored it."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """A line of a job's log. `number` counts from 1 in each attempt; `fence` is the attempt's fencing number."""
+    """A line of a job's log."""
 
     number: int
+    """Counts from 1 in each attempt."""
     at: datetime
+    """When the line was stored."""
     fence: int
+    """The fencing token of the attempt that wrote it."""
     text: str
+    """The masked text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,17 +121,18 @@ class Lease:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The members of a batch, counted by outcome.
-
-    `open` counts those that have not ended, and one for each producer that is still adding members. `removed` counts
-    those that were deleted before they ended.
-    """
+    """The members of a batch, counted by outcome."""
 
     open: int = 0
+    """Members that have not ended, plus one for each producer that is still adding members."""
     completed: int = 0
+    """Members that have completed."""
     dead: int = 0
+    """Members that are dead."""
     cancelled: int = 0
+    """Members that were cancelled or have expired."""
     removed: int = 0
+    """Members that were deleted before they ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,51 +147,79 @@ class Deletion:
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """A stored job.
+    """A stored job. Jobs in lists have no `payload`, `result` and `history`.
 
-    `attempts` counts all claims; `attempts_base` is its value at the last replay. `failures` counts errors and
-    timeouts, `recoveries` counts lost leases and crashes, both since the last replay or step. `releases` counts
-    attempts that a worker gave back when it stopped. `due_at` is the time at which a delayed job becomes ready.
-    `group` is the key of its group of dead jobs. `rev` increases with every change. Jobs in lists have no `payload`,
-    `result` and `history`. `is_in_journal` means that only the Postgres journal still has the job, without `history`.
+    A *replay* is a retry or a requeue by an operator or a client, after the job has ended.
     """
 
     id: str
+    """A UUID."""
     queue: str
+    """The name of its queue."""
     type: str
+    """The name of its task."""
     state: JobState
+    """Its state when it was read."""
     priority: int
+    """Higher runs first."""
     attempts: int
+    """How often a worker has claimed it. A replay does not reset this number."""
     attempts_base: int
+    """The value of `attempts` at the last replay."""
     failures: int
+    """Attempts that ended with an error or a timeout, since the last replay or finished step."""
     recoveries: int
+    """Attempts that ended with a crash or a lost lease, since the last replay or finished step."""
     replays: int
+    """The number of replays."""
     releases: int
+    """Attempts that a stopping worker gave back, or that an operator restarted."""
     options: Options
+    """The timeout and the retries that its producer chose. None in a field means the task's value."""
     created_at: datetime | None
+    """When it was enqueued."""
     scheduled_at: datetime | None
+    """The start time that its producer, its schedule or an operator chose, if any."""
     ready_at: datetime | None
+    """When it last became ready."""
     due_at: datetime | None
+    """When a scheduled or retrying job becomes ready. For a job that waits at a step, this is the deadline."""
     started_at: datetime | None
+    """When a worker last claimed it."""
     finished_at: datetime | None
+    """When it ended as completed, dead or cancelled."""
     content_type: str
+    """The media type of the payload, usually `application/json`."""
     payload: bytes | None
+    """Its arguments as they are stored, usually JSON."""
     result: bytes | None
+    """The return value as it is stored. `Client.result` decodes it."""
     error: JobError | None
+    """The error of its last failed attempt."""
     reason: str | None
+    """Why it is dead, such as `attempts_exhausted`. It is `expired` for a job that was cancelled by its expiry."""
     worker: str | None
+    """The id of the worker that last claimed it."""
     lease: Lease | None
+    """For a running job: the `fence` of its lease, and when that `expires_at`."""
     tags: tuple[str, ...]
+    """The labels that its producer gave it."""
     traceparent: str | None
+    """The W3C trace context of its producer."""
     created_by: str | None
+    """The account that enqueued it, or the option `created_by`."""
     rev: int
+    """Increases when the job is edited or changes its state."""
     history: tuple[Attempt, ...]
+    """Its last attempts that did not complete, oldest first."""
     search: tuple[str, ...] = ()
     """Tags from the task's search fields, such as `order:4711`."""
     parent: Parent | None = None
+    """For a follow-up or a child: the `id`, `queue` and `type` of the job that enqueued it."""
     root: str | None = None
     """For a follow-up: the id of the first job of its family."""
     batch: str | None = None
+    """For a member of a batch: the id of the batch."""
     batch_queue: str | None = None
     """For a member of a batch: the queue of the job that waits for it."""
     members: Members | None = None
@@ -185,13 +229,21 @@ class Job:
     follow_ups: int = 0
     """Number of follow-ups that the job has enqueued."""
     unique_key: str | None = None
+    """The key that prevents a second unfinished job."""
     key: str | None = None
+    """The key by which jobs take turns."""
     key_limit: int | None = None
+    """How many jobs of its key may run at once, if its producer set a limit."""
     deletion: Deletion | None = None
+    """For a deleted job: when and by whom it was deleted, and its previous state."""
     cancel_requested: bool = False
+    """True if it was cancelled while it ran. It stays `running` until its task stops."""
     progress: "Progress | None" = None
+    """What its task last reported with `ctx.progress`."""
     group: str | None = None
+    """For a dead job: the key of its error group."""
     is_in_journal: bool = False
+    """True if only the Postgres journal still has the job. It then has no `history`."""
     unique_for: float | None = None
     """The longest time for which the job holds its `unique_key`, in seconds."""
     expires_at: datetime | None = None

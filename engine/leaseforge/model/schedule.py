@@ -30,25 +30,24 @@ _UNITS = (("day", _DAY_MS), ("hour", 3_600_000), ("minute", 60_000), ("second", 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """When a job runs: a cron expression such as '0 3 * * *' or '@daily' in `timezone`, or the interval `every`.
-
-    Intervals count from 1970 in UTC, so they never drift. `jitter` delays all runs by the same amount below this
-    duration. The amount depends on the schedule's name.
-
-    `overlap` applies while the previous job has not ended: `skip` this run, `queue` it behind that job, `allow` both,
-    or cancel and `replace` that job. `missed` applies after a time without workers: `run_once` for the latest due time,
-    or `skip` runs that are more than a minute late.
+    """When a job runs: give `cron` or `every`.
 
     Raises BadInput. Warns about a step such as `*/90`, which is not an interval.
     """
 
     cron: str | None = None
+    """A cron expression such as '0 3 * * *' or '@daily'."""
     _: KW_ONLY
     every: Seconds | None = None
+    """An interval. It counts from 1970 in UTC, so it never drifts."""
     timezone: str | tzinfo = "UTC"
+    """The time zone of `cron`."""
     jitter: Seconds = 0
+    """Delays all runs by the same amount below this duration. The amount depends on the schedule's name."""
     overlap: Overlap = "skip"
+    """While the previous job has not ended: `skip` this run, `queue` it, `allow` both, or `replace` that job."""
     missed: Missed = "run_once"
+    """After a time without workers: `run_once` for the latest due time, or `skip` runs over a minute late."""
 
     def __post_init__(self) -> None:
         _clean(self)

@@ -36,9 +36,11 @@ class JobState(StrEnum):
     RETRYING = "retrying"
     """Waiting for its next attempt after a failure, a crash or a lost lease."""
     COMPLETED = "completed"
+    """Its task has returned."""
     DEAD = "dead"
     """Failed, with no attempts left. Kept until an operator retries or deletes it, or its retention ends."""
     CANCELLED = "cancelled"
+    """Cancelled before it ended, or expired."""
     DELETED = "deleted"
     """Deleted by an operator. It can be restored for 24 hours."""
 

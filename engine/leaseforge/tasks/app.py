@@ -34,7 +34,9 @@ class App(Generic[State]):
         if lifespan is not None:
             _check_lifespan(lifespan)
         self.lifespan = lifespan
+        """The function that returns the context manager, or None."""
         self.middleware: Final = check_middleware("App", middleware)
+        """The middleware of all tasks, outermost first."""
 
 
 def _check_lifespan(lifespan: object) -> None:

@@ -85,34 +85,42 @@ class Outbox:
 
 @dataclass(frozen=True, slots=True)
 class QueueInfo:
-    """The state of a queue at one time.
-
-    Pass `sequence` and `as_of_ms` (Redis time) to a purge, so that it deletes no newer jobs. `totals` counts all
-    transitions since the queue was created. With `error`, the queue could not be read, and all numbers are 0.
-
-    Redis counts every claimed job as running. `separate_claimed_ahead` moves those that still wait for a free slot of
-    their worker from `counts` to `claimed_ahead`.
-    """
+    """The state of a queue at one time."""
 
     name: str
+    """The name of the queue."""
     paused: bool
+    """True if workers start none of its jobs."""
     counts: Mapping[JobState, int]
+    """The number of its jobs in each state."""
     oldest_ready_s: float | None
+    """Seconds that the oldest ready job has waited. None if no job is ready."""
     totals: Mapping[str, int]
+    """Counters since the queue was created, such as `enqueued`, `completed` and `dead`."""
     sequence: int
+    """Pass it to a purge with `as_of_ms`, so that the purge deletes no newer jobs."""
     as_of_ms: int
+    """When the queue was read, in Unix milliseconds of the clock of Redis."""
     limits: QueueLimits = QueueLimits()
+    """Its limits and its retention."""
     error: str = ""
+    """Why the queue could not be read, or ''. With an error, all numbers are 0."""
     claimed_ahead: int = 0
+    """Jobs that wait for a slot in their worker. Only the server sets it: a client counts them as running."""
     held: int = 0
     """Number of the scheduled jobs whose key is paused or at a limit."""
     paused_until: datetime | None = None
+    """When the pause ends, if it has an end."""
     paused_by: str = ""
+    """The user who paused it, or ''."""
     paused_keys: tuple[PausedKey, ...] = ()
     """The key with the most held jobs comes first."""
     paused_at: datetime | None = None
+    """When the pause began."""
     pause_reason: str = ""
+    """The reason that was given for the pause, or ''."""
     outbox: Outbox | None = None
+    """The jobs and messages on their way to other queues, if there are any."""
 
     def find_pause(self, key: str | None) -> PausedKey | None:
         """Returns the pause of a key, or None if it is not paused."""

@@ -200,19 +200,23 @@ class BulkError:
 class BulkOperation:
     """A stored operation.
 
-    Jobs match if they existed at `created_at`. `run` counts how often the operation was started. The last run began at
-    `run_at`, after `run_from` jobs. With `is_cut`, more jobs matched than one operation can have. `error` is the reason
-    why it failed or stopped. `queues` are the queues with matching jobs. `errors` are the most frequent errors of
-    its failed jobs. The first `trial_size` jobs cover all errors.
+    `run` counts how often the operation was started. The last run began at `run_at`, after `run_from` jobs. `errors`
+    are the most frequent errors of its failed jobs. The first `trial_size` jobs cover all errors.
     """
 
     id: str
+    """The id of the operation."""
     order: BulkRequest
     state: BulkState
+    """One of collecting, ready, running, paused, stopped, done, aborted and failed."""
     counts: BulkCounts
+    """Its jobs: the `total`, those that are `done`, and those that were skipped or `failed`."""
     is_cut: bool
+    """True if more jobs matched than one operation can have."""
     sample: tuple[BulkSample, ...]
+    """The `id`, `queue` and `type` of its first jobs."""
     queues: tuple[str, ...]
+    """The queues with matching jobs."""
     run: int
     run_by: str | None
     run_reason: str
@@ -220,10 +224,14 @@ class BulkOperation:
     run_from: int
     reported: int
     error: str
+    """Why it failed or stopped, or ''."""
     created_at: datetime | None
+    """When it was created. Only jobs that existed then match."""
     ready_at: datetime | None
     started_at: datetime | None
+    """When it first ran."""
     ended_at: datetime | None
+    """When it ended."""
     ended_by: str | None
     as_of_ms: int
     pause_after: int = 0

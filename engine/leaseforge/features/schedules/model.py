@@ -21,22 +21,26 @@ RunOutcome = Literal["enqueued", "overlap", "missed", "skipped"]
 
 @dataclass(frozen=True, slots=True)
 class ScheduleRun:
-    """One due time of a schedule, or one "run now" (`is_manual`).
-
-    Only the outcome `enqueued` has a job. Otherwise the previous job had not ended (`overlap`), no worker was there in
-    time (`missed`), or an operator `skipped` the run. `missed` counts the earlier due times that passed without a
-    worker, up to 1,000. The job's state and times stay after the job is removed.
-    """
+    """One due time of a schedule, or one "run now". The job's state and times stay after the job is removed."""
 
     id: str
+    """The id of the run, and of its job if it has one."""
     due_at: datetime
+    """When the run was due."""
     fired_at: datetime
+    """When the run was recorded."""
     outcome: RunOutcome
+    """`enqueued`, or why it has no job: `overlap`, `missed` or `skipped`."""
     missed: int
+    """The earlier due times that passed without a worker, up to 1,000."""
     is_manual: bool
+    """True for "run now"."""
     state: JobState | None
+    """The state of its job."""
     started_at: datetime | None
+    """When the last attempt of its job started."""
     finished_at: datetime | None
+    """When its job ended."""
 
     @property
     def job_id(self) -> str | None:
@@ -51,24 +55,34 @@ class ScheduleRun:
 
 @dataclass(frozen=True, slots=True)
 class ScheduleInfo:
-    """A stored schedule at the Redis time `as_of`. `job` is the template of its jobs; `runs` has the newest first.
-
-    `next_run_at` is None while it is paused without an end. `declared_at` is the last time a worker had it in its code.
-    """
+    """A stored schedule."""
 
     name: str
+    """The name of the schedule."""
     queue: str
+    """The queue of its jobs."""
     when: Schedule
+    """Its times and policies."""
     job: NewJob
+    """The template of its jobs."""
     next_run_at: datetime | None
+    """The next due time. None while it is paused without an end."""
     paused_until: datetime | None
+    """When the pause ends, if it has an end."""
     declared_at: datetime | None
+    """The last time that a worker had it in its code."""
     runs: tuple[ScheduleRun, ...]
+    """Its last runs, newest first."""
     as_of: datetime
+    """When it was read, by the clock of Redis."""
     rev: str = field(repr=False)
+    """Identifies this version of the stored schedule."""
     paused_at: datetime | None = None
+    """When the pause began."""
     paused_by: str = ""
+    """The user who paused it, or ''."""
     pause_reason: str = ""
+    """The reason that was given for the pause, or ''."""
 
     @property
     def source(self) -> Literal["code", "manual"]:

@@ -1,7 +1,8 @@
 site_name: Leaseforge
 site_dir: build/site
 strict: true
-hooks: [docs/repository_links.py]
+hooks: [docs/repository_links.py, docs/site_hooks.py]
+extra_css: [site.css]
 exclude_docs: |
   *.py
   __pycache__/
@@ -39,6 +40,7 @@ plugins:
             inherited_members: true
             line_length: 72
             members_order: source
+            overloads_only: true
             preload_modules: [leaseforge_worker]
             separate_signature: true
             show_if_no_docstring: true

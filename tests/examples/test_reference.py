@@ -1,6 +1,7 @@
 """The examples of the reference run as printed, and do what their comments and tables say."""
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
@@ -60,3 +61,17 @@ def test_table_of_changed_lists(client, later_list, expected):
     Worker([parent, echo]).run_until_idle()
 
     assert (client.job(job).reason or job.result()) == expected
+
+
+def test_late_write_of_the_guarantees_is_refused():
+    page = run_python("reference/guarantees.md")
+
+    run_task(page["set_stock"].job("lamp", 5), fence=2)
+    run_task(page["set_stock"].job("lamp", 9), fence=1)
+
+    with closing(page["database"]) as database:
+        assert database.execute("SELECT count FROM stock").fetchall() == [(5,)]
+
+
+def test_schedule_rules():
+    run_python("reference/schedules.md")

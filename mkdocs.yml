@@ -89,6 +89,7 @@ nav:
       - operations/journal.md
       - operations/security.md
       - upgrading.md
+      - upgrading-earlier.md
       - runbook.md
   - Reference:
       - Python API:

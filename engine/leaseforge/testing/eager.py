@@ -83,7 +83,7 @@ class EagerClient(Client):
             raise JobFailed(ended) from exception
         return results.read_result(ended, task or getattr(job, "task", None))
 
-    def cancel(self, job: JobOrId, /, *, action_id: str | None = None) -> bool:
+    def cancel(self, job: JobOrId, /, *, interrupt: bool = True, action_id: str | None = None) -> bool:
         """Returns False, because the job has ended."""
         _find(job)
         return False

@@ -33,6 +33,7 @@ PACKAGES = (
 )
 READERS = {
     "leaseforge.model.config": "server",
+    "EagerSettings": "application",
     "leaseforge.features.journal.settings": "server, journal",
     "leaseforge.observability.settings": "server, worker, gateway, journal",
     "leaseforge.observability.tracing_settings": "server, worker, gateway",
@@ -78,7 +79,7 @@ def declarations() -> dict[str, list[Declaration]]:
                     continue
                 defaults = {field.name: field.default for field in dataclasses.fields(cls)}
                 for name, setting in declared_settings(cls).items():
-                    for reader in READERS[module.__name__].split(", "):
+                    for reader in (READERS.get(cls.__name__) or READERS[module.__name__]).split(", "):
                         found.setdefault(setting.env, []).append(Declaration(setting, defaults[name], reader))
     return found
 

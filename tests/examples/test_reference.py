@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 
-from leaseforge import Client, JobState, Steps, Worker, task
+from leaseforge import Client, JobState, Schedule, Steps, Worker, task
 from leaseforge.client.default import redirect_to
 from leaseforge.testing import run_task
-from tests.support.docs import run_python
+from tests.support.docs import ROOT, run_python, sources
 
 
 @pytest.fixture
@@ -75,3 +76,28 @@ def test_late_write_of_the_guarantees_is_refused():
 
 def test_schedule_rules():
     run_python("reference/schedules.md")
+
+
+@pytest.mark.parametrize(
+    ("cron", "days"),
+    [
+        ("0 0 * * 7", [6, 13, 20]),
+        ("0 0 * * mon-fri", [2, 3, 4]),
+        ("0 0 13 * 5", [4, 11, 13]),
+        ("0 0 L * *", [31, 28, 31]),
+        ("0 0 * * 1#2", [14, 11, 11]),
+    ],
+)
+def test_table_of_cron_expressions(cron, days):
+    runs = Schedule(cron).next_runs(3, after=datetime(2030, 1, 1, tzinfo=UTC))
+
+    assert f"| `{cron}` |" in (ROOT / "docs/reference/schedules.md").read_text("utf-8")
+    assert [run.day for run in runs] == days
+
+
+def test_expiry_of_the_client_rules(client):
+    page = {}
+
+    exec(sources("reference/client.md", "python")[0], page)
+
+    page["client"].close()

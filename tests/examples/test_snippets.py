@@ -46,7 +46,7 @@ def test_client_reference_retries_in_bulk(api_server: SharedServer) -> None:
         client.enqueue(charge, Order(7, "acme"), tags=["customer:acme"])
         Worker([charge], redis_url=api_server.redis_url).run_until_idle()
 
-        assert run(sources("reference/client.md", "python")[0], client=client)["operation"].counts.done == 1
+        assert run(sources("reference/client.md", "python")[-1], client=client)["operation"].counts.done == 1
 
 
 def test_search_guide_finds_a_job_and_its_family(client: Client, capsys: pytest.CaptureFixture[str]) -> None:

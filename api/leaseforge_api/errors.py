@@ -139,6 +139,14 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         hides_message=True,
         retry_after_s=2,
     ),
+    errors.StoreAccessDenied: ErrorKind(
+        503,
+        "store-unavailable",
+        "Redis is not available",
+        "Redis refuses the server's credentials or a command. Run `leaseforge check` with the server's settings.",
+        hides_message=True,
+        retry_after_s=2,
+    ),
     errors.ReplicasUnavailable: ErrorKind(
         503,
         "store-unavailable",

@@ -30,6 +30,7 @@ LeaseforgeError
 ├── WorkerStuck           tasks that do not stop hold all slots of the worker
 └── StoreError
     ├── StoreUnavailable  Redis does not answer; the outcome of a write is unknown
+    │   ├── StoreAccessDenied  Redis refuses the credentials or a command; a retry does not help
     │   ├── ReplicasUnavailable  too few replicas are in sync for the write
     │   └── JournalLate   Postgres does not have a job yet that a producer waits for
     ├── StoreFull         Redis is out of memory and refuses new jobs
@@ -262,6 +263,13 @@ class StoreError(LeaseforgeError):
 
 class StoreUnavailable(StoreError):
     """Redis cannot be reached or is not ready. A write may have happened. It is safe to repeat it."""
+
+
+class StoreAccessDenied(StoreUnavailable):
+    """Redis refuses the credentials, or its user lacks a permission. Repeating the call does not help.
+
+    Catch it before `StoreUnavailable`, which includes it. The message names the fix.
+    """
 
 
 class ReplicasUnavailable(StoreUnavailable):

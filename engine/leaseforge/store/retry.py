@@ -5,7 +5,14 @@ import time
 
 import redis.exceptions as faults
 
-from leaseforge.model.errors import LeaseforgeError, ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable
+from leaseforge.model.errors import (
+    LeaseforgeError,
+    ReplicasUnavailable,
+    ScriptFault,
+    StoreAccessDenied,
+    StoreFull,
+    StoreUnavailable,
+)
 from leaseforge.model.retry_delays import RetryDelays
 
 RETRYABLE_PREFIXES = (
@@ -61,6 +68,9 @@ _TEXTS_WITHOUT_CODE = (
 
 
 CONNECTION_LIMIT_ADVICE = "raise maxclients, choose a plan with more connections, or run fewer processes"
+_PERMISSION_ADVICE = (
+    "The Redis user lacks a permission: connect as a user that may do this, or apply the output of `leaseforge acl`"
+)
 _CERTIFICATE_ADVICE = {
     "mismatch": "Its certificate is for another host. Use the host name in the certificate. If a cluster or "
     "Sentinel announces IP addresses, as Azure does, add check_hostname=false to the URL",
@@ -96,8 +106,10 @@ def is_connection_limit(error: Exception) -> bool:
 
 def to_store_error(error: Exception) -> LeaseforgeError:
     """Converts an error of redis-py to one of ours. The text never contains keys, arguments or credentials."""
-    if isinstance(error, faults.AuthenticationError | faults.NoPermissionError):
-        return StoreUnavailable(f"Redis refuses our credentials or a command: {error}")
+    if isinstance(error, faults.AuthenticationError):
+        return StoreAccessDenied(f"Redis refuses our credentials: check the user and the password in the URL. {error}")
+    if isinstance(error, faults.NoPermissionError):
+        return StoreAccessDenied(f"{_PERMISSION_ADVICE}. {error}")
     if isinstance(error, faults.OutOfMemoryError) or str(error).startswith(("OOM", "MISCONF")):
         return StoreFull(f"Redis takes no new data: {error}")
     if isinstance(error, faults.MovedError):
@@ -114,7 +126,7 @@ def to_store_error(error: Exception) -> LeaseforgeError:
     if is_retryable(error):
         return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
     if _SCRIPT_DENIED.search(str(error)):
-        return ScriptFault(f"The Redis user lacks a permission: apply the output of `leaseforge acl`. {error}")
+        return ScriptFault(f"{_PERMISSION_ADVICE}. {error}")
     return ScriptFault(str(error))
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from leaseforge.model.errors import StoreUnavailable, StoreUnsuitable
+from leaseforge.model.errors import StoreAccessDenied, StoreUnavailable, StoreUnsuitable
 from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.observability import log_events
@@ -162,7 +162,7 @@ async def test_a_wrong_password_is_told_as_such_and_not_tried_again(kind: str, o
         url = own_queue.url.replace("redis://", "redis://:wrong-word@")
         door = open_store(kind, url, retry_s=3600.0)
 
-        with pytest.raises(StoreUnavailable, match="refuses our credentials") as told:
+        with pytest.raises(StoreAccessDenied, match="refuses our credentials: check the user") as told:
             await door.check()
 
         assert "wrong-word" not in str(told.value)

@@ -14,7 +14,14 @@ from leaseforge.core.queries.jobs import job_call
 from leaseforge.core.queries.queues import get_queue
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.core.transitions.queue_actions import pause_queue
-from leaseforge.model.errors import ReplicasUnavailable, ScriptFault, StoreFull, StoreUnavailable, WrongKeyType
+from leaseforge.model.errors import (
+    ReplicasUnavailable,
+    ScriptFault,
+    StoreAccessDenied,
+    StoreFull,
+    StoreUnavailable,
+    WrongKeyType,
+)
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.validation import new_job
 from leaseforge.store.call import Plan
@@ -211,8 +218,8 @@ async def test_one_failure_among_calls_sent_together_is_raised(door: AnyStore, l
         (redis.exceptions.ResponseError("UNBLOCKED force unblock from blocking operation"), True, StoreUnavailable),
         (redis.exceptions.ResponseError("Script killed by user with SCRIPT KILL."), True, StoreUnavailable),
         (OSError("no route"), True, StoreUnavailable),
-        (redis.exceptions.AuthenticationError("invalid username-password pair"), False, StoreUnavailable),
-        (redis.exceptions.NoPermissionError("this user has no permissions"), False, StoreUnavailable),
+        (redis.exceptions.AuthenticationError("invalid username-password pair"), False, StoreAccessDenied),
+        (redis.exceptions.NoPermissionError("this user has no permissions"), False, StoreAccessDenied),
         (redis.exceptions.OutOfMemoryError("command not allowed when used memory > 'maxmemory'."), False, StoreFull),
         (redis.exceptions.ResponseError("MISCONF Redis is configured to save RDB snapshots"), False, StoreFull),
         (redis.exceptions.ResponseError("WRONGTYPE Operation against a key"), False, ScriptFault),

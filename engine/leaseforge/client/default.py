@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from leaseforge.client.sync_client import Client
 from leaseforge.core.transitions.enqueue import enqueue_job
 from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
+from leaseforge.model.hints import refuse_await
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.times import Seconds
@@ -155,6 +157,7 @@ os.register_at_fork(after_in_child=_forget_clients)
 
 def enqueue(job: NewJob[Result]) -> JobHandle[Result]:
     """Stores the checked job of `task.enqueue`."""
+    refuse_await(sys._getframe(1))
     eager: Client | None = None if eager_mode.mode is False else eager_mode.find_client()
     client = eager or _current_clients().sync
     if deferral is not None and deferral.defer(partial(client.enqueue, job)):

@@ -1,8 +1,11 @@
-"""Advice for an unknown option or attribute: a typing error, or a name from Celery."""
+"""Advice for common mistakes: a typing error, a name from another queue, or `await` before a blocking call."""
 
 import difflib
+import dis
+import inspect
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from types import FrameType
 from typing import Any, NoReturn
 
 CELERY_OPTIONS: Mapping[str, str] = {
@@ -29,6 +32,10 @@ CELERY_TASK_ATTRIBUTES: Mapping[str, str] = {
     "retry": "raise leaseforge.Retry(after=...)",
     "s": "use job(...)",
     "si": "use job(...)",
+    # Dramatiq, Procrastinate and Taskiq
+    **dict.fromkeys(("send", "defer"), "use enqueue(...)"),
+    **dict.fromkeys(("defer_async", "kiq"), "use await aenqueue(...)"),
+    "send_with_options": "use using(delay=..., at=...).enqueue(...)",
 }
 CELERY_RESULT_ATTRIBUTES: Mapping[str, str] = {
     "get": "use result(timeout=...)",
@@ -40,6 +47,21 @@ CELERY_RESULT_ATTRIBUTES: Mapping[str, str] = {
 def similar_name(name: str, known: Iterable[str]) -> str | None:
     """Returns the known name that the caller probably meant."""
     return next(iter(difflib.get_close_matches(name, known, n=1)), None)
+
+
+def refuse_await(method: FrameType) -> None:
+    """Raises TypeError if the caller is about to await the result of a blocking method, before that has any effect.
+
+    Reads the caller's next instruction. An `__await__` that raises would make the result an `Awaitable`, and frameworks
+    await those.
+    """
+    caller = method.f_back
+    if caller is None or not caller.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
+        return
+    following = (opcode for opcode in caller.f_code.co_code[caller.f_lasti + 2 :: 2] if opcode != dis.opmap["CACHE"])
+    if next(following, None) == dis.opmap["GET_AWAITABLE"]:
+        name = method.f_code.co_name
+        raise TypeError(f"{name}() blocks and cannot be awaited: use await a{name}(...)")
 
 
 def explain_missing_attributes(cls: Any, advice: Mapping[str, str]) -> None:

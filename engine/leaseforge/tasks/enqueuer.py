@@ -1,10 +1,11 @@
 """The way from tasks to the default client, and the job that `task.enqueue` returns."""
 
+import sys
 from functools import cache
 from importlib import import_module
 from types import ModuleType
 
-from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes
+from leaseforge.model.hints import CELERY_RESULT_ATTRIBUTES, explain_missing_attributes, refuse_await
 from leaseforge.model.job_request import JobRef, Out
 from leaseforge.model.times import Seconds
 
@@ -23,6 +24,7 @@ class JobHandle(JobRef[Out]):
 
         Raises JobFailed if the job is dead or cancelled, and TimeoutError after `timeout`. A timeout cancels nothing.
         """
+        refuse_await(sys._getframe())
         result: Out = load_default().default_client().result(self, timeout=timeout)
         return result
 

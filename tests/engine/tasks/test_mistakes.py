@@ -1,15 +1,20 @@
 """Common mistakes, and habits from Celery: each error names the fix."""
 
+import _thread
+import asyncio
 import functools
+import inspect
 from collections.abc import Callable
 from typing import Any
 from unittest.mock import create_autospec
 
 import pytest
 
-from leaseforge import BadInput, JobHandle, TaskError, task
+from leaseforge import BadInput, JobHandle, TaskError, default_client, task
+from leaseforge.client.default import redirect_to
 from leaseforge.tasks.registry import Registry
 from leaseforge.testing import run_task
+from tests.support import eventually_sync
 
 
 def logged(function: Any) -> Any:
@@ -54,6 +59,8 @@ handle: Any = JobHandle("id", "default", True)
     [
         (lambda: fetch.delay("a"), AttributeError, "no attribute 'delay': use enqueue(...)"),
         (lambda: fetch.using(delay=5).apply_async(), AttributeError, "using(delay=..., at=...).enqueue(...)"),
+        (lambda: fetch.send("a"), AttributeError, "no attribute 'send': use enqueue(...)"),
+        (lambda: fetch.kiq("a"), AttributeError, "use await aenqueue(...)"),
         (lambda: store.s("a"), AttributeError, "use job(...)"),
         (lambda: fetch.retry(), AttributeError, "raise leaseforge.Retry"),
         (lambda: handle.get(), AttributeError, "use result(timeout=...)"),
@@ -106,3 +113,39 @@ def test_async_function_below_a_plain_decorator_names_the_decorator() -> None:
 
 def test_traceback_in_a_test_has_only_the_error_of_the_task() -> None:
     assert run_task(task(divide).job(0)).traceback.count("Traceback") == 1
+
+
+@pytest.mark.anyio
+async def test_awaited_enqueue_names_the_fix_and_stores_nothing(redis_url: str) -> None:
+    with redirect_to(redis_url):
+        for _ in range(100):  # Python specializes code that runs often
+            with pytest.raises(TypeError, match=r"use await aenqueue\(...\)"):
+                await fetch.enqueue("a")
+        with pytest.raises(TypeError, match="aenqueue"):
+            await store.using(delay=5).enqueue(*["a"])
+        with pytest.raises(TypeError, match=r"use await aresult\(...\)"):
+            await handle.result(timeout=1)
+
+        assert list(default_client().jobs()) == []
+
+
+@pytest.mark.anyio
+async def test_coroutine_may_call_enqueue_without_await(redis_url: str) -> None:
+    with redirect_to(redis_url):
+        jobs = [
+            fetch.enqueue("a"),
+            await asyncio.sleep(0, fetch.enqueue("b")),
+            await asyncio.to_thread(fetch.enqueue, "c"),
+        ]
+
+        assert {job.id for job in default_client().jobs()} == {job.id for job in jobs}
+    assert not inspect.isawaitable(jobs[0])
+
+
+def test_enqueue_needs_no_caller_in_python(redis_url: str) -> None:
+    """As with `atexit.register` and `gevent.spawn`."""
+    with redirect_to(redis_url):
+        threads = _thread._count()
+        _thread.start_new_thread(fetch.enqueue, ("a",))
+
+        eventually_sync(lambda: list(default_client().jobs()) and _thread._count() <= threads)

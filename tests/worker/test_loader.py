@@ -123,7 +123,14 @@ def test_the_given_folder_comes_first(write: Write, tmp_path: Path) -> None:
         ("x = 1\n", "author_x:x", "'author_x:x' is not a task"),
         (GOOD, "author x", "is not a module name"),
         (GOOD, "", "is not a module name"),
-        (GOOD, "./author_x.py", "is not a module name"),
+        (GOOD, "author_x.py", "'author_x.py' is a path, not a module name: write `author_x`$"),
+        (GOOD, "./author_x.py:send", "write `author_x:send`$"),
+        (None, "author_pkg/mail.py", "write `author_pkg.mail`$"),
+        (None, "author_pkg/", "write `author_pkg`$"),
+        (None, "../author_x.py", "is not a module name: write it like"),
+        (GOOD + "@task(max_retries=3)\ndef t(): ...\n", "author_x", r"use max_attempts.*author_x\.py, line 6\)$"),
+        (GOOD + "@task(max_attempts=-1)\ndef t(): ...\n", "author_x", r"max_attempts .*author_x\.py, line 6\)$"),
+        ("import json\njson.loads('{')\n", "author_x", r"JSONDecodeError: .*author_x\.py, line 2\)$"),
         (
             "from leaseforge import task\n@task\ndef t(ctx, b, c): ...\n",
             "author_x",
@@ -150,6 +157,13 @@ def test_an_error_deeper_in_the_authors_code_is_placed_there(write: Write, tmp_p
 
     with pytest.raises(LoadError, match=r"RuntimeError: no config \(.*author_inner\.py, line 3\)"):
         load_tasks(["author_outer"], folder=tmp_path)
+
+
+def test_module_named_py_is_not_taken_for_a_file(write: Write, tmp_path: Path) -> None:
+    write("author_pkg/__init__.py", "")
+    write("author_pkg/py.py", GOOD)
+
+    assert load_tasks(["author_pkg.py"], folder=tmp_path).names() == ("b.two", "send")
 
 
 def test_two_modules_with_tasks_of_one_name_are_refused(write: Write, tmp_path: Path) -> None:

@@ -9,40 +9,49 @@ from typing import Any, NoReturn, cast
 
 import click
 
+from leaseforge.model.hints import similar_name
 from leaseforge_cli.exit_codes import ExitCode, explain
 
-# name -> (module:function, help text). Listed here so that a command imports only its own module: importing the web
-# framework would delay a worker by most of a second.
-COMMANDS = {
-    "acl": ("leaseforge_cli.commands.acl:acl", "Print Redis users with minimal permissions."),
-    "audit": ("leaseforge_cli.commands.audit:audit", "Verify and export the audit trail."),
-    "check": ("leaseforge_cli.commands.check:check", "Check that Redis is ready for production."),
-    "dev": ("leaseforge_cli.dev.command:dev", "Run everything on this machine: server, worker and an embedded Redis."),
-    "dlq": ("leaseforge_cli.commands.dlq:dlq", "List, retry and delete dead jobs."),
-    "enqueue": ("leaseforge_cli.commands.enqueue:enqueue", "Enqueue a job."),
-    "batch": ("leaseforge_cli.commands.enqueue:batch", "Enqueue up to 10,000 jobs as a batch."),
-    "gateway": ("leaseforge_cli.commands.gateway:gateway", "Serve the gRPC API."),
-    "jobs": ("leaseforge_cli.commands.jobs:jobs", "List, show, retry, requeue, cancel, delete and import jobs."),
-    "journal": ("leaseforge_cli.journal.command:journal", "Keep a copy of all jobs in Postgres."),
-    "leases": ("leaseforge_cli.commands.leases:leases", "List running jobs, show their stacks and restart them."),
-    "loadgen": ("leaseforge_cli.loadgen.command:loadgen", "Enqueue demo jobs at a constant rate."),
-    "login": ("leaseforge_cli.commands.login:login", "Log in to a server."),
-    "logout": ("leaseforge_cli.commands.login:logout", "Delete the saved login."),
-    "migrate": ("leaseforge_cli.commands.migrate:migrate", "Convert the data of an earlier release."),
-    "probe": ("leaseforge_cli.commands.probe:probe", "Check whether the local server, worker or gateway is alive."),
-    "queues": ("leaseforge_cli.commands.queues:queues", "List, show, limit, pause, resume and purge queues."),
-    "reindex": ("leaseforge_cli.commands.reindex:reindex", "Repair the search index and the counts by job type."),
-    "schedules": ("leaseforge_cli.commands.schedules:schedules", "List, create, pause, run and delete schedules."),
-    "script": ("leaseforge_cli.commands.script:script", "Print a Lua script as Redis gets it."),
-    "server": ("leaseforge_cli.commands.server:server", "Serve the API and the console."),
-    "users": ("leaseforge_cli.commands.users:users", "List, create and change accounts."),
-    "version": ("leaseforge_cli.commands.version:version", "Print the versions of Leaseforge and its dependencies."),
-    "wait-for-redis": (
-        "leaseforge_cli.commands.wait_for_redis:wait_for_redis",
-        "Wait until Redis is ready.",
-    ),
-    "worker": ("leaseforge_cli.commands.worker:worker", "Run jobs with the tasks of the given modules."),
+# heading -> name -> (module:function, help text), in the order of `--help`. Listed here so that a command imports only
+# its own module: importing the web framework would delay a worker by most of a second.
+SECTIONS = {
+    "Run": {
+        "dev": ("dev.command:dev", "Run everything on this machine, for development."),
+        "worker": ("commands.worker:worker", "Run jobs with the tasks of the given modules."),
+        "server": ("commands.server:server", "Serve the API and the console."),
+        "gateway": ("commands.gateway:gateway", "Serve the gRPC API."),
+        "journal": ("journal.command:journal", "Keep a copy of all jobs in Postgres."),
+    },
+    "Manage jobs": {
+        "enqueue": ("commands.enqueue:enqueue", "Enqueue a job."),
+        "batch": ("commands.enqueue:batch", "Enqueue up to 10,000 jobs as a batch."),
+        "jobs": ("commands.jobs:jobs", "List, show, retry, requeue, cancel, delete and import jobs."),
+        "queues": ("commands.queues:queues", "List, show, limit, pause, resume and purge queues."),
+        "schedules": ("commands.schedules:schedules", "List, create, pause, run and delete schedules."),
+        "dlq": ("commands.dlq:dlq", "List, retry and delete dead jobs."),
+        "leases": ("commands.leases:leases", "List running jobs, show their stacks and restart them."),
+    },
+    "Manage access": {
+        "login": ("commands.login:login", "Log in to a server."),
+        "logout": ("commands.login:logout", "Delete the saved login."),
+        "users": ("commands.users:users", "List, create and change accounts."),
+        "audit": ("commands.audit:audit", "Verify and export the audit trail."),
+        "acl": ("commands.acl:acl", "Print Redis users with minimal permissions."),
+    },
+    "Deploy": {
+        "check": ("commands.check:check", "Check that Redis is ready for production."),
+        "migrate": ("commands.migrate:migrate", "Convert the data of an earlier release."),
+        "wait-for-redis": ("commands.wait_for_redis:wait_for_redis", "Wait until Redis is ready."),
+        "probe": ("commands.probe:probe", "Check whether the local server, worker or gateway is alive."),
+    },
+    "Troubleshoot": {
+        "loadgen": ("loadgen.command:loadgen", "Enqueue demo jobs at a constant rate."),
+        "reindex": ("commands.reindex:reindex", "Repair the search index and the counts by job type."),
+        "script": ("commands.script:script", "Print a Lua script as Redis gets it."),
+        "version": ("commands.version:version", "Print the versions of Leaseforge and its dependencies."),
+    },
 }
+COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
 
 
 class LazyGroup(click.Group):
@@ -57,12 +66,23 @@ class LazyGroup(click.Group):
         if cmd_name not in COMMANDS:
             return None
         module, _, function = COMMANDS[cmd_name][0].partition(":")
-        return cast("click.Command", getattr(importlib.import_module(module), function))
+        return cast("click.Command", getattr(importlib.import_module(f"leaseforge_cli.{module}"), function))
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Suggests a command for a misspelled name. Click suggests only commands that are already imported."""
+        name = args[0].lower()
+        if name not in COMMANDS and not ctx.resilient_parsing and (similar := similar_name(name, COMMANDS)):
+            ctx.fail(f"No such command {args[0]!r}. Did you mean {similar!r}?")
+        return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Writes the list of subcommands in `--help`."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, summary) for name, (_, summary) in sorted(COMMANDS.items())])
+        """Writes the subcommands in `--help`, grouped by purpose."""
+        width = max(map(len, COMMANDS))
+        for heading, commands in SECTIONS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
 
 
 @click.group(
@@ -70,9 +90,11 @@ class LazyGroup(click.Group):
     context_settings={
         "help_option_names": ["-h", "--help"],
         "max_content_width": 110,
+        "show_default": True,
         "token_normalize_func": str.lower,
     },
 )
+@click.version_option(None, "-V", "--version", package_name="leaseforge", message="%(prog)s %(version)s")
 def leaseforge() -> None:
     """Background jobs on Redis, with a web console.
 
@@ -104,7 +126,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     except Exception as error:
         if os.environ.get("LEASEFORGE_TRACEBACK"):
             traceback.print_exc()
-        message, code = explain(error)
+        words = sys.argv[1:] if arguments is None else arguments
+        message, code = explain(error, command=words[0].lower() if words else "")
         click.echo(f"leaseforge: {message}", err=True)
         sys.exit(code)
     sys.exit(result if isinstance(result, int) else ExitCode.OK)

@@ -1,12 +1,14 @@
+import re
 import subprocess
 import sys
+from importlib.metadata import version
 
 import pytest
 
 from leaseforge.features.embedded.binary import EmbeddedServerError
 from leaseforge.model.errors import FieldProblem, SettingsError, StoreUnavailable, StoreUnsuitable
 from leaseforge.model.packages import install_command
-from leaseforge_cli.exit_codes import CommandFailed, ExitCode, explain
+from leaseforge_cli.exit_codes import CommandFailed, ExitCode
 from leaseforge_cli.main import COMMANDS, leaseforge, main
 from tests.support.leaseforge_processes import LEASEFORGE
 
@@ -16,6 +18,13 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
+def output_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> str:
+    with pytest.raises(SystemExit) as ended:
+        main(arguments)
+    assert ended.value.code == ExitCode.OK
+    return capsys.readouterr().out
+
+
 def test_help_lists_every_command_without_importing_any(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["--help"])
@@ -23,6 +32,28 @@ def test_help_lists_every_command_without_importing_any(capsys: pytest.CaptureFi
     assert ended.value.code == ExitCode.OK
     listed = capsys.readouterr().out
     assert all(f"\n  {name} " in listed for name in COMMANDS)
+
+
+def test_help_begins_with_the_commands_of_a_new_user(capsys: pytest.CaptureFixture[str]) -> None:
+    assert re.search(r"\nRun:\n  dev .*\n  worker ", output_of(["--help"], capsys))
+
+
+@pytest.mark.parametrize(
+    ("command", "default"),
+    [
+        ("worker", "[default: 16; env: LEASEFORGE_WORKER_CONCURRENCY]"),
+        ("worker", "[default: 10; env: LEASEFORGE_LEASE_SECONDS]"),
+        ("worker", "[default: 127.0.0.1:8081; env: LEASEFORGE_METRICS_ADDR]"),
+        ("migrate", "such as 2m [default: 0]"),
+    ],
+)
+def test_help_shows_defaults(command: str, default: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert default in " ".join(output_of([command, "--help"], capsys).split())
+
+
+@pytest.mark.parametrize("flag", ["--version", "-V"])
+def test_version_option_prints_one_line(flag: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert output_of([flag], capsys) == f"leaseforge {version('leaseforge')}\n"
 
 
 WEB = ("litestar", "uvicorn", "jinja2")
@@ -68,6 +99,8 @@ def test_every_listed_command_exists_and_explains_itself(name: str, capsys: pyte
     ("arguments", "said"),
     [
         (["bogus"], "No such command 'bogus'"),
+        (["wroker", "shop"], "No such command 'wroker'. Did you mean 'worker'?"),
+        (["Queue"], "Did you mean 'queues'?"),
         (["version", "--bogus"], "No such option"),
         (["dev", "--data-dir"], "requires an argument"),
     ],
@@ -113,10 +146,29 @@ def test_every_failure_is_one_line_and_its_own_exit_code(
     assert "Traceback" not in printed
 
 
-def test_a_missing_extra_is_named() -> None:
-    message, _ = explain(ModuleNotFoundError("No module named 'argon2'", name="argon2"))
+@pytest.mark.parametrize(
+    ("command", "missing", "extra"),
+    [
+        ("server", "argon2", "server"),
+        ("dev", "argon2", "all"),
+        ("gateway", "jwt", "grpc"),
+        ("dev", "asyncpg", "postgres"),
+    ],
+)
+def test_a_missing_extra_is_named(
+    command: str, missing: str, extra: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def fail(**_: object) -> None:
+        raise ModuleNotFoundError(name=missing)
 
-    assert message == f"this command requires the 'server' extra: {install_command('server')}"
+    monkeypatch.setattr(leaseforge, "main", fail)
+
+    with pytest.raises(SystemExit):
+        main([command])
+
+    assert (
+        capsys.readouterr().err == f"leaseforge: this command requires the '{extra}' extra: {install_command(extra)}\n"
+    )
 
 
 def test_a_traceback_can_be_asked_for(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

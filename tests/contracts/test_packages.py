@@ -4,8 +4,6 @@ import re
 import tomllib
 from pathlib import Path
 
-from leaseforge.model.packages import install_command
-
 ROOT = Path(__file__).parents[2]
 PLACES = (
     "README.md",
@@ -44,13 +42,11 @@ def test_nothing_tells_users_to_install_leaseforge_by_name() -> None:
     assert by_name == {}
 
 
-def test_documents_and_messages_name_the_same_wheel() -> None:
-    commands = re.findall(r"(pip install 'dist/\S+\.whl\[([\w,]+)\]')", "".join(texts().values()))
+def test_documents_install_only_extras_that_exist() -> None:
+    extras = re.findall(r"pip install '\S+\[([\w,]+)\]'", "".join(texts().values()))
 
-    assert commands
-    for command, extras in commands:
-        assert command == install_command(extras)
-        assert set(extras.split(",")) <= PROJECT["optional-dependencies"].keys()
+    assert extras
+    assert set(",".join(extras).split(",")) <= PROJECT["optional-dependencies"].keys()
 
 
 def test_wheels_and_images_have_the_version_of_the_project() -> None:

@@ -90,7 +90,7 @@ def show(name: str, as_json: bool) -> None:
 
 @queues.command()
 @name_argument
-@click.option("--state", type=click.Choice([state.value for state in JobState]), default="ready", help="default: ready")
+@click.option("--state", type=click.Choice([state.value for state in JobState]), default="ready", help="which jobs")
 @json_option
 def composition(name: str, state: str, as_json: bool) -> None:
     """Show the most frequent types, tags, keys, creators and priorities in a queue."""

@@ -1,13 +1,37 @@
-"""The commands that install Leaseforge."""
+"""The command that adds an extra to this installation of Leaseforge.
 
-WHEEL = "dist/leaseforge-{version}-py3-none-any.whl"
-"""The wheel that `make build` creates. Messages must not name the package without this path: the name is not
-registered in any package index, so that anyone could publish malicious code under it.
+Messages must not name the package without a path or a URL. The name is not registered in any package index, so anyone
+could publish malicious code under it.
 """
+
+import json
+import os
+import shlex
+from urllib.parse import unquote, urlsplit
+
+PACKAGE = "leaseforge"
+UNKNOWN_SOURCE = "/path/to/clone"
+"""The placeholder of docs/install.md."""
 
 
 def install_command(extra: str) -> str:
-    """Returns the command that installs Leaseforge with an extra."""
-    from importlib.metadata import version  # slow to import, and rarely needed
+    """Returns the command that installs an extra from the folder, wheel or URL that Leaseforge came from."""
+    from importlib.metadata import distribution  # slow to import, and rarely needed
 
-    return f"pip install '{WHEEL.format(version=version('leaseforge'))}[{extra}]'"
+    installed = distribution(PACKAGE)
+    pip = "uv pip" if (installed.read_text("INSTALLER") or "").strip() == "uv" else "pip"
+    return f"{pip} install {shlex.join(_arguments(installed.read_text('direct_url.json'), extra))}"
+
+
+def _arguments(direct_url: str | None, extra: str) -> list[str]:
+    """`direct_url` is the installer's record of the source (PEP 610)."""
+    source = json.loads(direct_url or "{}")
+    url = urlsplit(source.get("url", ""))
+    if vcs := source.get("vcs_info"):
+        return [f"{PACKAGE}[{extra}] @ {vcs['vcs']}+{source['url']}@{vcs['commit_id']}"]
+    if url.scheme in ("http", "https"):
+        return [f"{PACKAGE}[{extra}] @ {source['url']}"]
+    if not os.path.exists(path := unquote(url.path)):  # noqa: PTH110 -- `Path.exists` raises for another user's folder
+        return [f"{UNKNOWN_SOURCE}[{extra}]"]
+    options = ["-e"] if source.get("dir_info", {}).get("editable") else []
+    return [*options, f"{path}[{extra}]"]

@@ -16,7 +16,7 @@ class ProcessSettings:
         "LEASEFORGE_LOG_LEVEL",
         default="info",
         parse=parse_levels,
-        help="debug, info, warning or error; info,worker=debug for parts. A worker's debug tells each step of each job",
+        help="debug, info, warning or error; info,worker=debug also logs each step of each job",
     )
     log_format: str = setting(
         "LEASEFORGE_LOG_FORMAT",

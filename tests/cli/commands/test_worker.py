@@ -113,3 +113,13 @@ def test_a_taken_probe_address_is_told(worker: Start) -> None:
         assert failed.wait() == ExitCode.ADDRESS_IN_USE
 
     assert f"{address} is in use" in failed.output()
+
+
+def test_own_task_wins_over_the_demo_task_of_its_name(worker: Start, sync_store: SyncStore, tmp_path: Path) -> None:
+    (tmp_path / "project" / "mytasks.py").write_text(TASKS.replace("greet", "generate_pdf"))
+    ids = [sync_store.run(enqueue_job(new_job(name, {"name": "ada"}))).id for name in ("generate_pdf", "echo")]
+
+    worker("mytasks", "--demo").wait_for_output("worker_started")
+
+    eventually_sync(lambda: all(sync_store.run(get_job(id)).state is JobState.COMPLETED for id in ids))
+    assert [sync_store.run(get_job(id)).result for id in ids] == [b'"hello ada"', b'{"name":"ada"}']

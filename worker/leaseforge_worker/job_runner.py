@@ -9,6 +9,7 @@ from leaseforge.core.transitions.worker import Outcome, Settlement, sweep_call
 from leaseforge.observability import log_events
 from leaseforge.store.async_store import Store
 from leaseforge.tasks.registry import Registry
+from leaseforge_worker.claiming.job_lines import JobLines
 from leaseforge_worker.claiming.loop import ClaimLoop
 from leaseforge_worker.claiming.recorder import JobRecorder
 from leaseforge_worker.jobs import outcomes
@@ -99,7 +100,8 @@ class JobRunner:
         self._forwarder = forwarder
         self._monitor = monitor
         self._metrics = monitor.metrics
-        self.recorder = JobRecorder(monitor, log_tracebacks=settings.log_tracebacks)
+        lines = JobLines(settings, tasks) if settings.log_format == "dev" else None
+        self.recorder = JobRecorder(monitor, log_tracebacks=settings.log_tracebacks, lines=lines)
 
     @property
     def unsettled(self) -> int:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import sys
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,7 +18,14 @@ from leaseforge_api.settings import HttpSettings, ServerSettings
 from leaseforge_cli.dev import shop
 from leaseforge_cli.dev.data_folder import DataFolder
 from leaseforge_cli.dev.demo_load import close_shop, run_demo_load
-from leaseforge_cli.dev.first_login import Login, banner, first_login, server_environment, worker_environment
+from leaseforge_cli.dev.first_login import (
+    Login,
+    banner,
+    first_login,
+    log_environment,
+    server_environment,
+    worker_environment,
+)
 from leaseforge_cli.dev.ports import check_free, local_url, wait_until_ready
 from leaseforge_cli.dev.processes import DevProcesses, StopRequests, child_process
 from leaseforge_cli.dev.settings import DevSettings
@@ -53,11 +61,13 @@ class WorkerCode:
 def dev(modules: tuple[str, ...], app: str | None, data_dir: Path, load: bool | None, reload: bool) -> None:
     """Run everything on this machine: server, worker and an embedded Redis.
 
-    The worker serves every queue, with the demo tasks and the tasks of the given modules. If LEASEFORGE_REDIS_URL is
-    set, that Redis is used instead of the embedded one. Processes that crash are restarted. Press Ctrl-C to stop
-    everything in order, and again to stop at once.
+    The worker serves every queue with the tasks of the given modules, and prints one line for each of their jobs.
+    Without a module, it runs a demo shop.
+
+    If LEASEFORGE_REDIS_URL is set, that Redis is used instead of the embedded one. Processes that crash are restarted.
+    Press Ctrl-C to stop everything in order, and again to stop at once.
     """
-    # Demo jobs would hide the user's own jobs in the log and the console.
+    # Demo jobs would hide the user's own jobs in the console.
     defaults = {"LEASEFORGE_DEMO_LOAD": "false"} if modules else {}
     settings = read_settings(DevSettings, {**defaults, **os.environ})
     if load is not None:
@@ -108,6 +118,7 @@ async def _run_with_redis(
         await store.check()
         await store.run(close_shop())  # an earlier run may have been killed
         environ = {**os.environ, "LEASEFORGE_REDIS_URL": redis_url, DRAIN: f"{settings.drain_s:f}"}
+        environ |= log_environment(environ, is_terminal=sys.stdout.isatty())
         environ.pop("LEASEFORGE_REDIS_URL_FILE", None)  # the two variables exclude each other
         login = await first_login(store, environ, folder)
         server_environ = server_environment(environ, folder, login)
@@ -126,18 +137,18 @@ async def _run_with_redis(
             say=_say,
             file_changes=code.changes,
         )
-        load = _show_login_and_load(store, settings, server_settings, folder, login)
+        load = _show_login_and_load(store, settings, server_settings, folder, login, code)
         await processes.run(requests, load=load, background=background)
 
 
 async def _show_login_and_load(
-    store: Store, settings: DevSettings, server: ServerSettings, folder: DataFolder, login: Login
+    store: Store, settings: DevSettings, server: ServerSettings, folder: DataFolder, login: Login, code: WorkerCode
 ) -> None:
     """Waits for the server, prints its address and the login, then runs the demo shop if enabled."""
     address, root_path = server.http.api_addr, server.auth.root_path
     await wait_until_ready(address, root_path)
     with contextlib.suppress(OSError):
-        click.echo(banner(local_url(address) + root_path, login))
+        click.echo(banner(local_url(address) + root_path, login, has_own_tasks=bool(code.arguments)))
         folder.forget_first_password()
     if settings.demo_load:
         await run_demo_load(store)

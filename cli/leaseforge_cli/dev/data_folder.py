@@ -3,10 +3,22 @@
 import os
 import secrets
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from leaseforge.model.typed_text import decode_text
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
+
+GITIGNORE = """\
+# Written by `leaseforge dev`: its secrets and its Redis data.
+/.gitignore
+/auth-secret
+/first-password
+/redis/
+/redis-copy/
+/redis-layout-*/
+"""
+"""Not `*`, because `--data-dir` may name a folder that also has the user's files."""
 
 
 class DataFolder:
@@ -18,6 +30,8 @@ class DataFolder:
             self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
         except OSError as error:
             raise CommandFailed(f"cannot create the data folder: {error}", ExitCode.SETTINGS) from error
+        with suppress(OSError), (self.path / ".gitignore").open("x", encoding="utf-8") as file:  # keeps an existing one
+            file.write(GITIGNORE)
 
     @property
     def redis(self) -> Path:

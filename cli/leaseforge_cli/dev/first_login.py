@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from leaseforge.model.config import read_settings
 from leaseforge.model.typed_text import unquote
+from leaseforge.observability.settings import ProcessSettings
 from leaseforge.store.async_store import Store
 from leaseforge_auth.accounts.store import read_account
 from leaseforge_cli.dev.data_folder import DataFolder
@@ -14,6 +16,7 @@ USER = "LEASEFORGE_ADMIN_USER"
 PASSWORD = "LEASEFORGE_ADMIN_PASSWORD"  # noqa: S105 - the name of a variable
 USERS = "LEASEFORGE_USERS"
 LOG_LEVEL = "LEASEFORGE_LOG_LEVEL"
+LOG_FORMAT = "LEASEFORGE_LOG_FORMAT"
 LOG_TRACEBACKS = "LEASEFORGE_LOG_TRACEBACKS"
 METRICS = "LEASEFORGE_METRICS_ADDR"
 METRICS_PORT = 8081
@@ -38,8 +41,14 @@ async def first_login(store: Store, environ: Mapping[str, str], folder: DataFold
     if _is_set(environ, USERS):
         return Login("", f"accounts as set in {USERS}")
     if not folder.has_first_password and await store.run(read_account(username)) is not None:
-        return Login(username, f"as set or printed at the first start (to reset it, start once with {PASSWORD} set)")
+        return Login(username, f"as set or printed at the first start (to reset it, set {PASSWORD} once)")
     return Login(username, "shown only once, keeps working after a restart", password=folder.first_password())
+
+
+def log_environment(environ: Mapping[str, str], *, is_terminal: bool) -> dict[str, str]:
+    """The variable for the log format of worker and server: on a terminal, `auto` means `dev`."""
+    chosen = read_settings(ProcessSettings, environ).log_format
+    return {LOG_FORMAT: "dev" if chosen == "auto" and is_terminal else chosen}
 
 
 def server_environment(environ: Mapping[str, str], folder: DataFolder, login: Login) -> dict[str, str]:
@@ -56,10 +65,11 @@ def server_environment(environ: Mapping[str, str], folder: DataFolder, login: Lo
 def worker_environment(environ: Mapping[str, str], *, api_port: int, has_demo_load: bool) -> dict[str, str]:
     """The given environment without the server's secrets. Avoids the server's port for health checks."""
     result = {name: value for name, value in environ.items() if name not in SERVER_ONLY}
-    if has_demo_load:  # its jobs fail on purpose, and their warnings would push the login out of the terminal
-        result.setdefault(LOG_LEVEL, f"info,{recorder.__name__}=error")
-    else:
-        result.setdefault(LOG_TRACEBACKS, "true")
+    if result.get(LOG_FORMAT) != "dev":
+        if has_demo_load:  # its jobs fail on purpose, and their warnings would push the login out of the terminal
+            result.setdefault(LOG_LEVEL, f"info,{recorder.__name__}=error")
+        else:
+            result.setdefault(LOG_TRACEBACKS, "true")
     if not result.get(METRICS) and api_port == METRICS_PORT:
         result[METRICS] = "127.0.0.1:0"  # any free port: the worker may start before the server
     return result
@@ -73,26 +83,29 @@ def _is_set(environ: Mapping[str, str], name: str) -> bool:
 READ_REPLY = "import json, sys; print(json.load(sys.stdin)['access_token'])"
 
 
-def banner(url: str, login: Login) -> str:
-    """The text printed when everything runs: address, login, and shell commands for a first job."""
-    username = login.username or "ada"
-    password = login.password or f"${PASSWORD}"
-    credentials = f'{{\\"username\\":\\"{username}\\",\\"password\\":\\"{password}\\"}}'
+def banner(url: str, login: Login, *, has_own_tasks: bool) -> str:
+    """The text printed when everything runs: address, login, and how to enqueue a first job."""
     shown = f"{login.password}   ({login.explanation})" if login.password else login.explanation
     who = f"  user      {login.username}\n  password  {shown}" if login.username else f"  log in    {shown}"
-    prepare = "" if login.password else f"  {PASSWORD}='...'   # your password\n"
+    first_job = "" if has_own_tasks else f"A first job, from another terminal:\n\n{_curl_commands(url, login)}\n\n"
     return f"""
 Leaseforge is running.
 
   console   {url}/
 {who}
 
-A first job, from another terminal:
-
-{prepare}  TOKEN=$(curl -sS {url}/api/auth/login -H 'Content-Type: application/json' \\
-    -d "{credentials}" | python3 -c "{READ_REPLY}")
-  curl -sS {url}/api/jobs -H "Authorization: Bearer $TOKEN" -H 'Content-Type: application/json' \\
-    -d '{{"type": "echo", "payload": {{"hello": "world"}}}}'
-
-Ctrl-C stops everything. Your data is kept.
+{first_job}Ctrl-C stops everything. Your data is kept.
 """
+
+
+def _curl_commands(url: str, login: Login) -> str:
+    username = login.username or "ada"
+    password = login.password or f"${PASSWORD}"
+    credentials = f'{{\\"username\\":\\"{username}\\",\\"password\\":\\"{password}\\"}}'
+    prepare = "" if login.password else f"  {PASSWORD}='...'   # your password\n"
+    return f"""\
+{prepare}  TOKEN=$(curl -sS {url}/api/auth/login -H 'Content-Type: application/json' \\
+    -d "{credentials}" \\
+    | python3 -c "{READ_REPLY}")
+  curl -sS {url}/api/jobs -H "Authorization: Bearer $TOKEN" \\
+    -H 'Content-Type: application/json' -d '{{"type": "echo", "payload": {{"hello": "world"}}}}'"""

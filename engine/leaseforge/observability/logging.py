@@ -6,14 +6,13 @@ Libraries that use Python's logging, such as uvicorn, log in the same format.
 import json
 import logging
 import os
-import re
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
@@ -22,7 +21,7 @@ import structlog
 from structlog.typing import Processor
 
 from leaseforge.model.redaction import redact
-from leaseforge.observability import log_events
+from leaseforge.observability import dev_format, log_events
 from leaseforge.observability.tracing import add_trace_ids
 
 if TYPE_CHECKING:
@@ -34,7 +33,7 @@ LEVELS: Mapping[str, int] = {
     "warning": logging.WARNING,
     "error": logging.ERROR,
 }
-FORMATS = ("auto", "json", "text")
+FORMATS = ("auto", "json", "text", "dev")
 COMPONENTS: Mapping[str, str] = {
     "engine": "leaseforge",
     "worker": "leaseforge_worker",
@@ -103,16 +102,16 @@ def configure_logging(level: str, *, format: str = "auto", keep_existing: bool =
     With `keep_existing`, a setup that the program has made for structlog or for Python's logging stays as it is.
     """
     thresholds = _Thresholds(level)
-    is_text = format == "text" or (format == "auto" and sys.stdout.isatty())
+    # In the format `dev`, the line of the job follows the lines of its task, so they need no ids.
+    ids: list[Processor] = [] if format == "dev" else [add_job_fields, add_trace_ids]
     # structlog first drops lines below the lowest level, which is cheap. `thresholds.keep` then checks the component.
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
-        add_job_fields,
-        add_trace_ids,
+        *ids,
         structlog.processors.add_log_level,
         structlog.processors.format_exc_info,
         redact,
-        *_rendering(is_text),
+        *_rendering(format),
     ]
     if not keep_existing or not structlog.is_configured() or _is_structlog_ours():
         structlog.configure(
@@ -230,6 +229,11 @@ class _Output:
     warn = error = critical = exception = fatal = warning
 
 
+def write_line(line: str) -> None:
+    """Writes a finished line to standard output, whatever setup the program has made for logging."""
+    _Output("").msg(line)
+
+
 def _named_logger(*names: str) -> _Output:
     """Creates a logger with the name of the calling module, which is the nearest caller outside structlog."""
     frame: FrameType | None = sys._getframe(1)
@@ -239,8 +243,10 @@ def _named_logger(*names: str) -> _Output:
     return _Output(names[0] if names else module)
 
 
-def _rendering(is_text: bool) -> Sequence[Processor]:
-    if not is_text:
+def _rendering(format: str) -> Sequence[Processor]:
+    if format == "dev":
+        return [partial(dev_format.render_line, COMPONENTS.values())]
+    if format != "text" and not (format == "auto" and sys.stdout.isatty()):
         return [_as_json]
     colors = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     return [
@@ -263,14 +269,13 @@ def _as_json(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> str
     return json.dumps(event, default=msgspec.to_builtins)
 
 
-# The renderer escapes fields, but not tracebacks, and the message of an exception can come from a payload.
-_CONTROLS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
-
-
 def _escape_traceback(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Escapes control characters in a traceback, and indents it so that it cannot look like other log lines."""
+    """Escapes control characters in a traceback, and indents it so that it cannot look like other log lines.
+
+    The renderer escapes fields, but not tracebacks, and the message of an exception can come from a payload.
+    """
     if isinstance(traceback := event.get("exception"), str):
-        visible = _CONTROLS.sub(lambda match: f"\\u{ord(match[0]):04x}", traceback)
+        visible = dev_format.escape_controls(traceback)
         event["exception"] = "\n".join(f"  {line}" for line in visible.split("\n"))
     return event
 

@@ -22,7 +22,7 @@ class ProcessSettings:
         "LEASEFORGE_LOG_FORMAT",
         default="auto",
         parse=one_of(*FORMATS),
-        help="json, text, or auto: text on a terminal, else json",
+        help="json, text, dev (one line for each job), or auto: text on a terminal, else json",
     )
     metrics_token: str = setting(
         "LEASEFORGE_METRICS_TOKEN",

@@ -1,5 +1,6 @@
 import json
 import os
+import pty
 import re
 import signal
 import socket
@@ -8,12 +9,14 @@ import sys
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import click
 import pytest
 
+from leaseforge import Client
 from leaseforge.core.queries.jobs import get_job
 from leaseforge.core.queries.queues import list_queues
 from leaseforge.core.transitions.enqueue import enqueue_job
@@ -106,18 +109,44 @@ def development(tmp_path: Path, processes: Start) -> Iterator[Development]:
         eventually_sync(lambda: made.redis.pid is None)
 
 
+@contextmanager
+def on_terminal(development: Development, *arguments: str) -> Iterator[Callable[[str], str]]:
+    """Runs `dev` on a terminal. Yields a function that waits for a text and returns all output without colors."""
+    screen, device = pty.openpty()
+    os.set_blocking(screen, False)
+    shown = bytearray()
+
+    def read_until(text: str) -> str:
+        def has_text() -> bool:
+            with suppress(BlockingIOError):
+                shown.extend(os.read(screen, 65_536))
+            return text.encode() in shown
+
+        eventually_sync(has_text, within_s=60)
+        return click.unstyle(shown.decode()).replace("\r", "")
+
+    with os.fdopen(screen, "rb"), os.fdopen(device, "rb"):
+        script = f'exec "$0" -m leaseforge_cli dev "$@" > {os.ttyname(device)} 2>&1'
+        env = {"LEASEFORGE_API_ADDR": f"127.0.0.1:{development.port}", "LEASEFORGE_METRICS_ADDR": "off"}
+        process = development.processes(
+            ["sh", "-c", script, sys.executable, *arguments], cwd=development.folder, env=env
+        )
+        try:
+            yield read_until
+        finally:
+            process.signal(signal.SIGTERM)
+            process.wait(within_s=60)
+
+
 def password_in(output: str) -> str:
     [password] = re.findall(r"password  (\S+)   \(shown only once", output)
     return str(password)
 
 
 @pytest.mark.system
-def test_the_first_start_prints_a_login_and_runs_demo_and_own_tasks(development: Development) -> None:
+def test_the_first_start_prints_a_login_and_runs_the_demo_on_every_queue(development: Development) -> None:
     find_program("curl")
-    (development.folder / "mytasks.py").write_text(
-        "from leaseforge import task\n\n@task\nasync def own(ctx):\n    return 1\n"
-    )
-    output = development.start("mytasks", "--load").output()
+    output = development.start("--load").output()
 
     lines = output.split("from another terminal:")[1].split("Ctrl-C")[0]
     pasted = subprocess.run(["bash", "-c", lines], capture_output=True, text=True, timeout=60, check=True)
@@ -125,9 +154,9 @@ def test_the_first_start_prints_a_login_and_runs_demo_and_own_tasks(development:
     job = json.loads(pasted.stdout)
     assert job["type"] == "echo"
     with development.store() as store:
-        own = store.run(enqueue_job(new_job("own", {}, queue="new"))).id
+        other = store.run(enqueue_job(new_job("echo", {}, queue="new"))).id
         eventually_sync(lambda: store.run(get_job(job["id"])).state is JobState.COMPLETED)
-        eventually_sync(lambda: store.run(get_job(own)).state is JobState.COMPLETED)
+        eventually_sync(lambda: store.run(get_job(other)).state is JobState.COMPLETED)
         eventually_sync(lambda: sum(queue.size for queue in store.run(list_queues())) > 5, within_s=30)
     kept = development.folder / ".leaseforge"
     assert kept.stat().st_mode & 0o077 == 0
@@ -309,3 +338,24 @@ def test_data_of_an_earlier_release_is_copied_aside_and_migrated(development: De
         assert store.run(get_job(release.facts["jobs"]["small"])).state is JobState.COMPLETED
     with EmbeddedServer(development.folder / ".leaseforge" / "redis-layout-1") as copy, raw_client(copy.url) as client:
         assert (client.get("lf:{sys}:schema"), client.scard("lf:{sys}:accounts")) == (b"1", 4)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_shop", [False, True])
+def test_terminal_shows_only_the_login_and_own_jobs(development: Development, has_shop: bool) -> None:
+    (development.folder / "mytasks.py").write_text("from leaseforge import task\n@task\ndef generate_pdf(): ...\n")
+
+    with on_terminal(development, "mytasks", *["--load"] * has_shop) as read_until:
+        read_until("Ctrl-C stops everything")
+        read_until("worker started with generate_pdf")
+        with Client(development.redis.url) as client:
+            if has_shop:
+                eventually_sync(lambda: list(client.jobs("state:dead")), within_s=60)
+            schedules = [schedule.name for schedule in client.schedules()]
+            client.enqueue("generate_pdf")
+        output = read_until("completed")
+
+    [line] = re.findall(r"^\d\d:.*", output, re.MULTILINE)
+    assert re.fullmatch(r"\d\d:\d\d:\d\d generate_pdf completed +<?[\d.]+ m?s", line)
+    assert "{" not in output
+    assert schedules == ["shop-export"] * has_shop

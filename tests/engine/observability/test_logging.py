@@ -9,7 +9,7 @@ import pytest
 import structlog
 
 from leaseforge.model.redaction import LEFT_OUT, MASK, redacted_text
-from leaseforge.observability import log_events
+from leaseforge.observability import dev_format, log_events
 from leaseforge.observability.logging import configure_logging, configured_logging, level_of, parse_levels
 
 
@@ -207,6 +207,22 @@ def test_control_characters_in_a_traceback_are_escaped(capsys: pytest.CaptureFix
     assert not set(told) - set("[2J31m") & set(written)
     assert written.count("ValueError: \\u001b[2J\\u009b31m\\u202e\\u000d\n  09:00:00 [info] all is well") == 2
     assert [line for line in written.split("\n") if line.startswith("09:00:00")] == []
+
+
+def test_dev_format_wraps_our_warnings_and_hides_routine_and_demo_jobs(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "70")
+    monkeypatch.setattr(dev_format, "demo_types", {"echo"})
+    configure_logging("info", format="dev")
+    log = structlog.get_logger("leaseforge_worker.job_runner")
+
+    log.info(log_events.WORKER_DRAINING)
+    log.warning(log_events.JOB_FENCED, job_id="j1", type="echo")
+    log.warning(log_events.ATTEMPT_ABANDONED, job_id="j2", type="charge", reason="timeout")
+
+    _, _, text = capsys.readouterr().out.partition("leaseforge: ")
+    assert text == "attempt_abandoned type='charge'\n  reason='timeout'\n"
 
 
 def test_a_child_gets_the_level_only_if_leaseforge_configured_logging() -> None:

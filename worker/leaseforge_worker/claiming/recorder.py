@@ -12,6 +12,7 @@ from leaseforge.model.limits import MAX_MESSAGE_BYTES, MAX_TRACEBACK_BYTES
 from leaseforge.model.redaction import redact_and_cut
 from leaseforge.observability import log_events
 from leaseforge_worker.claiming.dead_jobs import DeadJobReporter
+from leaseforge_worker.claiming.job_lines import JobLines
 from leaseforge_worker.jobs.job import ClaimedJob
 from leaseforge_worker.monitoring.monitor import Monitor
 
@@ -27,9 +28,10 @@ _DEBUG_EVENTS = {
 
 
 class JobRecorder:
-    """Writes the metrics, log lines and traces of claimed and settled jobs."""
+    """Writes the metrics, log lines and traces of claimed and settled jobs. `lines` replace the events of failures."""
 
-    def __init__(self, monitor: Monitor, *, log_tracebacks: bool = False) -> None:
+    def __init__(self, monitor: Monitor, *, log_tracebacks: bool = False, lines: JobLines | None = None) -> None:
+        self._lines = lines
         self.metrics = monitor.metrics
         self.dead_jobs = DeadJobReporter()
         self._is_verbose = monitor.is_verbose
@@ -46,10 +48,12 @@ class JobRecorder:
         for job in jobs:
             fields = {"job_id": job.id, "type": job.type, "queue": queue}
             message = f"a job of type {job.type} lost its lease too often; it may have killed its workers"
-            self.dead_jobs.report(
-                fields, Settlement(job.id, "", Outcome.CRASH, error_kind="poison", error_message=message)
-            )
-            log.error(log_events.JOB_DEAD, attempt=job.attempts, error_kind="poison", error=message, **fields)
+            settlement = Settlement(job.id, "", Outcome.CRASH, error_kind="poison", error_message=message)
+            self.dead_jobs.report(fields, settlement)
+            if self._lines is not None:
+                self._lines.print(job.type, settlement, JobState.DEAD)
+            else:
+                log.error(log_events.JOB_DEAD, attempt=job.attempts, error_kind="poison", error=message, **fields)
 
     def claimed(self, jobs: Sequence[ClaimedJob], *, since_ns: int) -> None:
         """A call claimed these jobs."""
@@ -68,16 +72,26 @@ class JobRecorder:
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
             if state is not None:
-                if settlement.error_kind and settlement.outcome is not Outcome.SNOOZE:
-                    self._log_failure(job, settlement, state)
+                if settlement.error_kind or self._lines is not None:
+                    self._report_end(job, settlement, state)
                 if self._is_verbose and state in _DEBUG_EVENTS:
                     _log_end(job, settlement, state)
             elif code is ResultCode.FENCED:
                 self.metrics.fenced += 1
                 log.warning(log_events.JOB_FENCED, at="settle", **job.log_fields)
             elif job.may_end_dead and settlement.outcome is Outcome.FAIL and not settlement.is_free_retry:
-                self._log_failure(job, settlement, JobState.DEAD)  # the first reply, which had the state, was lost
+                self._report_end(job, settlement, JobState.DEAD)  # the first reply, which had the state, was lost
             job.error = job.variables = None  # they refer to the job
+
+    def _report_end(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
+        has_failed = settlement.error_kind and settlement.outcome is not Outcome.SNOOZE
+        if has_failed and state is JobState.DEAD:
+            self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
+        if self._lines is not None:
+            duration_s = job.ended_at - job.started_at if job.ended_at else None
+            self._lines.print(job.claim.type, settlement, state, duration_s)
+        elif has_failed:
+            self._log_failure(job, settlement, state)
 
     def _log_failure(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         # Masks here, because a program that configures logging itself does not have our processors.
@@ -90,7 +104,6 @@ class JobRecorder:
         if self._log_tracebacks and settlement.traceback:
             log_fields["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
-            self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
             log.error(log_events.JOB_DEAD, **log_fields)
         elif settlement.is_free_retry or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
             # Redis decides the delay, or the job expires before its retry.

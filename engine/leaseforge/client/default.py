@@ -185,6 +185,14 @@ async def aenqueue(job: NewJob[Result]) -> JobHandle[Result]:
         raise
 
 
+async def aenqueue_many(jobs: list[NewJob[Result]]) -> list[JobRef[Result]]:
+    """`default_client().enqueue_many` for asyncio."""
+    if eager := eager_mode.find_client():
+        return [await eager.aenqueue(job) for job in jobs]
+    client = await _current_clients().of_running_loop()
+    return await client.enqueue_many(jobs)
+
+
 async def aresult(job: JobRef[Result], timeout: Seconds | None) -> Result:  # noqa: ASYNC109
     """Waits for a job's result."""
     if eager_mode.find_client():

@@ -1,0 +1,93 @@
+"""Enqueues jobs when a SQLAlchemy session commits. Needs SQLAlchemy 2, which Leaseforge does not install."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary, WeakSet
+
+from sqlalchemy import event, util
+from sqlalchemy.orm import Session, SessionTransaction, scoped_session
+
+from leaseforge.client.default import aenqueue_many, default_client
+from leaseforge.model.errors import BadInput, FieldProblem, StoreError
+from leaseforge.model.jobs import NewJob
+
+if TYPE_CHECKING:
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session
+
+__all__ = ["enqueue_on_commit"]
+
+_ASYNCIO_EXTENSION = "sqlalchemy.ext.asyncio"
+"""Used only if the program has imported it, because it needs greenlet."""
+_await = getattr(util, "await_", None) or util.await_only  # renamed in SQLAlchemy 2.1
+
+_pending: WeakKeyDictionary[SessionTransaction, list[NewJob[Any]]] = WeakKeyDictionary()
+_committed: WeakSet[SessionTransaction] = WeakSet()
+_storing: set[asyncio.Task[object]] = set()
+
+
+def enqueue_on_commit(
+    session: Session | AsyncSession | scoped_session[Any] | async_scoped_session[Any], job: NewJob[Any]
+) -> None:
+    """Stores a job with the default client after the session commits. Create the job with `task.job(...)`.
+
+    A rollback drops the job, and so does a rollback to a savepoint from before this call. Begins a transaction if the
+    session has none. With an `AsyncSession`, the commit awaits Redis and does not block the event loop.
+
+    The commit raises the errors of `Client.enqueue_many`, but the transaction stays committed. The job is lost if the
+    process dies between the commit and the write to Redis. This call raises only BadInput.
+    """
+    if not isinstance(job, NewJob):
+        raise BadInput([FieldProblem("job", "must be created with task.job(...) or named_job(...)")])
+    _pending.setdefault(_innermost_transaction(_sync_session(session)), []).append(job)
+
+
+def _sync_session(session: object) -> Session:
+    extension = sys.modules.get(_ASYNCIO_EXTENSION)
+    if isinstance(session, scoped_session) or (extension and isinstance(session, extension.async_scoped_session)):
+        session = session()
+    if extension and isinstance(session, extension.AsyncSession):
+        session = session.sync_session
+    if not isinstance(session, Session):
+        raise BadInput([FieldProblem("session", f"must be a Session or an AsyncSession, not {type(session).__name__}")])
+    return session
+
+
+def _innermost_transaction(session: Session) -> SessionTransaction:
+    return session.get_nested_transaction() or session.get_transaction() or session.begin()
+
+
+@event.listens_for(Session, "after_commit")
+def _mark_committed(session: Session) -> None:
+    """Stores nothing yet: an error in this event would leave the session unusable."""
+    _committed.add(_innermost_transaction(session))
+
+
+@event.listens_for(Session, "after_transaction_end")
+def _release_jobs(session: Session, transaction: SessionTransaction) -> None:
+    jobs = _pending.pop(transaction, None)
+    if not jobs or transaction not in _committed:
+        return
+    if transaction.nested:
+        _pending.setdefault(_innermost_transaction(session), []).extend(jobs)
+        return
+    extension = sys.modules.get(_ASYNCIO_EXTENSION)
+    try:
+        if extension and extension.async_session(session) is not None:
+            _await(_store_despite_cancellation(jobs))
+        else:
+            default_client().enqueue_many(jobs)
+    except StoreError as error:
+        error.add_note("The database transaction is committed, but its jobs may not be stored.")
+        raise
+
+
+async def _store_despite_cancellation(jobs: list[NewJob[Any]]) -> None:
+    """The rows are committed, so a request that is cancelled now must not lose its jobs."""
+    storing = asyncio.create_task(aenqueue_many(jobs))
+    _storing.add(storing)  # the event loop keeps only a weak reference
+    storing.add_done_callback(_storing.discard)
+    await asyncio.wait([storing])  # unlike `shield`, this lets asyncio log an error that nobody waits for
+    storing.result()

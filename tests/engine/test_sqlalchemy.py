@@ -1,0 +1,276 @@
+"""`enqueue_on_commit` stores the jobs of a SQLAlchemy session if and when its rows are committed."""
+
+import asyncio
+import json
+import subprocess
+import sys
+import threading
+from contextlib import nullcontext, suppress
+
+import pytest
+from sqlalchemy import create_engine, event, text
+from sqlalchemy.exc import IntegrityError
+from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
+
+import leaseforge
+from leaseforge.client import eager_mode
+from leaseforge.sqlalchemy import enqueue_on_commit
+from tests.support import eventually, free_port
+
+
+@leaseforge.task
+def charge(number: int) -> None: ...
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Row(Base):
+    __tablename__ = "orders"
+    number: Mapped[int] = mapped_column(primary_key=True)
+
+
+@pytest.fixture(autouse=True)
+def _configured(redis_url):
+    leaseforge.configure(url=redis_url)
+    yield
+    leaseforge.configure()
+
+
+@pytest.fixture
+def session(tmp_path):
+    # By default, sqlite3 begins no transaction for a savepoint.
+    engine = create_engine(f"sqlite:///{tmp_path}/shop.db", connect_args={"isolation_level": None})
+    event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+    with engine.begin() as connection:
+        connection.execute(text("CREATE TABLE orders (number INTEGER PRIMARY KEY, customer TEXT)"))
+    with Session(engine) as session:
+        yield session
+    engine.dispose()
+
+
+@pytest.fixture
+def place(session):
+    def place(number):
+        session.execute(text("INSERT INTO orders VALUES (:number, 'ada')"), {"number": number})
+        enqueue_on_commit(session, charge.job(number))
+
+    return place
+
+
+@pytest.fixture
+def _eager():
+    leaseforge.configure(url=f"redis://127.0.0.1:{free_port()}", eager="raise")
+    yield
+    eager_mode.set_mode(None)
+
+
+def enqueued() -> list[int]:
+    client = leaseforge.default_client()
+    return sorted(json.loads(client.job(job.id).payload)["number"] for job in client.jobs())
+
+
+def stored(session) -> list[int]:
+    return list(session.scalars(text("SELECT number FROM orders ORDER BY number")))
+
+
+def test_jobs_wait_for_the_commit(session, place):
+    place(1)
+    place(2)
+    assert enqueued() == []
+
+    session.commit()
+
+    assert enqueued() == stored(session) == [1, 2]
+
+
+@pytest.mark.parametrize("end", [Session.rollback, Session.close])
+def test_next_commit_does_not_enqueue_the_jobs_of_an_abandoned_transaction(end, session, place):
+    place(1)
+    with session.begin_nested():
+        place(2)
+    end(session)
+
+    place(3)
+    session.commit()
+
+    assert enqueued() == stored(session) == [3]
+
+
+def test_jobs_of_a_savepoint_wait_for_the_outer_commit(session, place):
+    with session.begin():
+        with session.begin_nested(), session.begin_nested():
+            place(1)
+        assert enqueued() == []
+
+    assert enqueued() == stored(session) == [1]
+
+
+def test_rollback_to_a_savepoint_drops_only_its_jobs(session, place):
+    with session.begin():
+        place(1)
+        with suppress(IntegrityError), session.begin_nested():
+            place(2)
+            with session.begin_nested():
+                place(3)
+            place(1)
+        place(4)
+
+    assert enqueued() == stored(session) == [1, 4]
+
+
+def test_commit_includes_the_jobs_of_an_open_savepoint(session, place):
+    session.begin_nested()
+    place(1)
+
+    session.commit()
+
+    assert enqueued() == stored(session) == [1]
+
+
+@pytest.mark.parametrize("has_savepoint", [False, True])
+def test_hook_can_enqueue_during_a_flush(has_savepoint, session, place):
+    @event.listens_for(session, "after_flush")
+    def place_second(*_):
+        with session.begin_nested() if has_savepoint else nullcontext():
+            place(2)
+
+    session.add(Row(number=1))
+    session.commit()
+
+    assert (enqueued(), stored(session)) == ([2], [1, 2])
+
+
+def test_commit_stays_and_session_works_while_redis_is_down(session, place):
+    leaseforge.configure(url=f"redis://127.0.0.1:{free_port()}", timeout=0.1)
+    place(1)
+
+    with pytest.raises(leaseforge.StoreUnavailable, match="The database transaction is committed"):
+        session.commit()
+
+    assert stored(session) == [1]
+
+
+def test_failed_commit_enqueues_nothing(session, place):
+    place(1)
+    session.add(Row(number=1))
+
+    with pytest.raises(IntegrityError):
+        session.commit()
+    session.rollback()
+    session.commit()
+
+    assert enqueued() == stored(session) == []
+
+
+def test_hook_can_enqueue_after_the_commit(session):
+    event.listen(session, "after_commit", lambda _: enqueue_on_commit(session, charge.job(1)))
+
+    session.commit()
+
+    assert enqueued() == [1]
+
+
+def test_scoped_sessions_keep_their_jobs_apart():
+    scoped = scoped_session(sessionmaker())
+    enqueue_on_commit(scoped, charge.job(1))
+
+    other = threading.Thread(target=lambda: (enqueue_on_commit(scoped, charge.job(2)), scoped.commit()))
+    other.start()
+    other.join()
+    scoped.remove()
+
+    assert enqueued() == [2]
+
+
+def test_wrong_arguments_are_refused_before_the_commit(session):
+    with pytest.raises(leaseforge.BadInput, match=r"job: must be created with task\.job"):
+        enqueue_on_commit(session, charge)
+    with pytest.raises(leaseforge.BadInput, match="session: must be a Session or an AsyncSession, not Engine"):
+        enqueue_on_commit(session.bind, charge.job(1))
+
+
+@pytest.mark.usefixtures("_eager")
+def test_eager_job_runs_at_the_commit_and_sees_the_row(session):
+    seen = []
+
+    @leaseforge.task
+    def read_orders() -> None:
+        with Session(session.bind) as other:
+            seen.append(stored(other))
+
+    session.add(Row(number=1))
+    enqueue_on_commit(session, read_orders.job())
+    assert seen == []
+
+    session.commit()
+
+    assert seen == [[1]]
+
+
+@pytest.mark.anyio
+@pytest.mark.usefixtures("_eager")
+async def test_eager_job_of_an_async_session_runs_on_its_event_loop():
+    loops = []
+
+    @leaseforge.task
+    async def note_loop() -> None:
+        loops.append(asyncio.get_running_loop())
+
+    async with AsyncSession() as session, session.begin():
+        enqueue_on_commit(session, note_loop.job())
+
+    assert loops == [asyncio.get_running_loop()]
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("is_scoped", [False, True])
+async def test_async_session_enqueues_at_its_commit(is_scoped):
+    session = async_scoped_session(async_sessionmaker(), lambda: 1) if is_scoped else AsyncSession()
+    enqueue_on_commit(session, charge.job(1))
+    await (session() if is_scoped else session).run_sync(enqueue_on_commit, charge.job(2))
+    assert enqueued() == []
+
+    await session.commit()
+
+    assert enqueued() == [1, 2]
+
+
+@pytest.mark.anyio
+async def test_event_loop_runs_while_the_commit_waits_for_redis():
+    leaseforge.configure(url=f"redis://127.0.0.1:{free_port()}", timeout=0.1)
+    session, order = AsyncSession(), []
+    enqueue_on_commit(session, charge.job(1))
+    event.listen(session.sync_session, "after_commit", lambda _: asyncio.get_running_loop().call_soon(order.append, 1))
+
+    with pytest.raises(leaseforge.StoreUnavailable, match="The database transaction is committed"):
+        await session.commit()
+
+    assert order == [1]
+
+
+@pytest.mark.anyio
+async def test_request_that_is_cancelled_after_the_commit_keeps_its_jobs():
+    session = AsyncSession()
+    enqueue_on_commit(session, charge.job(1))
+    event.listen(session.sync_session, "after_commit", lambda _: asyncio.current_task().cancel())
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.create_task(session.commit())
+
+    await eventually(lambda: enqueued() == [1])
+
+
+def test_sync_session_needs_no_greenlet():
+    program = """
+import sys; sys.modules["greenlet"] = None
+import leaseforge, leaseforge.sqlalchemy, sqlalchemy.orm
+leaseforge.configure(eager=True)
+with sqlalchemy.orm.Session() as session, session.begin():
+    leaseforge.sqlalchemy.enqueue_on_commit(session, leaseforge.task(name="t")(lambda: print("ran")).job())
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+
+    assert ended.stdout == "ran\n", ended.stderr

@@ -127,9 +127,10 @@ async def _run_with_redis(
         worker_environ = worker_environment(
             environ, api_port=server_settings.http.api_addr[1], has_demo_load=settings.demo_load
         )
-        worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1", *code.arguments]
-        if settings.demo_load:
+        worker_arguments = ["worker", "--demo", "--queues", "*", "--processes", "1"]
+        if settings.demo_load:  # first, so that the error for two tasks of one name suggests renaming the user's
             worker_arguments.append(shop.__name__)
+        worker_arguments += code.arguments
         processes = DevProcesses(
             worker=child_process(worker_arguments, worker_environ),
             server=child_process(["server"], server_environ),

@@ -34,6 +34,7 @@ _ISO_TIME = re.compile(
     rf"(?:[ T_/,](?!\d\d-\d\d$){_CLOCK}(?: ?(?:Z|[-+]{_CLOCK}))?)?",  # `18-15` is not 18:00 with an offset
     re.ASCII | re.IGNORECASE,
 )
+_TWO_CLOCKS = re.compile(rf".+(?P<separator>[ Tt_/,])(?P<start>{_CLOCK})(?P<gap> ?)-(?P<end>{_CLOCK})")
 
 
 @overload
@@ -86,10 +87,24 @@ def parse_local_time(text: str, zone: tzinfo | None, *, field: str = "time") -> 
 
 
 def parse_iso_time(text: str) -> datetime:
-    """Like `datetime.fromisoformat`, which would also read `18.30` as 18:00:00.3. Raises ValueError."""
-    if not _ISO_TIME.fullmatch(text):
+    """Like `datetime.fromisoformat`, but refuses what that misreads, such as `18.30` and `18:30-19:30`.
+
+    Raises ValueError.
+    """
+    if not _ISO_TIME.fullmatch(text) or _is_time_range(text):
         raise ValueError(text)
     return datetime.fromisoformat(text)
+
+
+def _is_time_range(text: str) -> bool:
+    """People type `09:00-10:00` for a range. Programs write an offset after a `T` or after seconds."""
+    if not (clocks := _TWO_CLOCKS.fullmatch(text)):
+        return False
+    start, end = clocks["start"].replace(":", ""), clocks["end"].replace(":", "")
+    if len(start) > max(len(end), len("0900")):
+        return False
+    is_west_of_all_zones = end[:4] > "1200"
+    return is_west_of_all_zones or (clocks["separator"] == " " and not clocks["gap"] and start < end)
 
 
 def _sum_parts(text: str) -> float | None:

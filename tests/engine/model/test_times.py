@@ -106,3 +106,24 @@ def test_a_time_is_read_only_if_its_whole_shape_is_understood(clock):
 @pytest.mark.parametrize("text", ["2030-01-31 18", "20300131T1800", "2030-01-31_18:00:00,0", "2030-W05-4T12:00-05"])
 def test_short_iso_forms_are_read(text):
     assert parse_local_time(text, BERLIN) == datetime(2030, 1, 31, 17, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    "clocks",
+    [
+        *(" 18:30-19:30", "T18:30-19:30", " 18:30 -19:30", " 18:30\u201319:30", " 1830-1930", " 23:00-13:00"),
+        *(" 09:00-10:00", " 9:00-09:30", " 09:00-11", " 09-11:30", " 09:00:00-10:00:00", " 09:00 - 10:00"),
+    ],
+)
+def test_a_range_of_times_is_not_read_as_an_offset(clocks):
+    with pytest.raises(BadInput, match="must be a date and time"):
+        parse_local_time(f"2027-01-31{clocks}", BERLIN)
+    with pytest.raises(BadInput, match="must be a time"):
+        parse_query(f'created:">2027-01-31{clocks}"')
+
+
+@pytest.mark.parametrize(
+    "clock", ["T09:00-10:00", " 09:00:00-10:00", " 09:00:00.0-10", " 09:00 -10:00", " 14:00-05:00", "T07:00-12:00"]
+)
+def test_an_offset_west_of_greenwich_is_read(clock):
+    assert parse_local_time(f"2027-01-31{clock}", BERLIN) == datetime(2027, 1, 31, 19, tzinfo=UTC)

@@ -172,7 +172,8 @@ class QueueState:
 
     def _holder(self, job_id: str, key: str) -> str | None:
         holder, _ = self.unique.get(key, ("", 0))
-        if holder and holder != job_id and holder in self.jobs and self.jobs[holder].state not in ENDED:
+        job = self.jobs.get(holder)
+        if job is not None and holder != job_id and job.state not in ENDED and not job.cancel_requested:
             return holder
         return None
 

@@ -317,6 +317,8 @@ def _unique_problems(found: _References, seen: Snapshot) -> Iterator[str]:
         unique_key = record.get("unique_key")
         if unique_key in debounced or (unique_key and "expires_at" in record and unique_key in found.holders):
             continue  # a new job takes the key over from one that has expired, or that it cannot change
+        if "cancel_requested" in record:
+            continue
         if unique_key and record.get("state") not in TERMINAL and found.holders.get(unique_key) != job_id:
             yield f"{job_id} is {record.get('state')} and does not hold its unique key {unique_key}"
 

@@ -115,6 +115,31 @@ def test_a_live_job_keeps_others_with_its_key_out(live_queue: LiveQueue, live: C
     assert (again.answer, again.id) == (ResultCode.DUPLICATE, job_id)
 
 
+@pytest.mark.parametrize("outcome", [Outcome.CANCELLED, Outcome.COMPLETE, Outcome.RELEASE])
+def test_a_request_after_the_cancellation_of_a_running_job_is_stored(live_queue: LiveQueue, outcome: Outcome) -> None:
+    options = {"unique_key": KEY, "key": "acme", "key_limit": 1}
+    live_queue.add(**options)
+    old = live_queue.claim_one()
+    live_queue.run(cancel_job(old.id, action_id="op"))
+
+    fresh = live_queue.run(enqueue_job(new_job("work", queue=live_queue.name, **options)))
+
+    assert fresh.answer is ResultCode.CREATED
+    assert not live_queue.claim(1)
+    audit_all(live_queue.raw, live_queue.name)
+    live_queue.settle(old, outcome)
+    assert request(live_queue).id == live_queue.claim_one().id == fresh.id
+
+
+def test_a_job_that_is_being_cancelled_does_not_block_a_retry(live_queue: LiveQueue) -> None:
+    dead = request(live_queue).id
+    live_queue.kill(dead)
+    live_queue.run(cancel_job(running(live_queue), action_id="op-1"))
+
+    assert live_queue.run(retry_job(dead, action_id="op-2")) is ResultCode.OK
+    assert request(live_queue).id == dead
+
+
 def test_one_bulk_stores_one_of_two_with_the_same_key(live_queue: LiveQueue) -> None:
     jobs = [new_job("work", queue=live_queue.name, unique_key=KEY) for _ in range(2)]
 

@@ -2,10 +2,12 @@
 -- A child of a step holds its parent's wait, and a parent holds its children and its open approval.
 -- uses records, fairness, batch, waiters, children
 
--- Returns the other live job that holds a unique key, or nil.
+-- Returns the other live job that holds a unique key, or nil. A job that is being cancelled cannot stand in for a new
+-- request, so it no longer holds its key.
 local function unique_holder(id, unique_key)
   local holder = redis.call('GET', PREFIX .. 'unique:' .. unique_key)
-  return holder and holder ~= id and is_live(holder) and holder or nil
+  local is_held = holder and holder ~= id and is_live(holder) and not read_record(holder, 'cancel_requested')[2]
+  return is_held and holder or nil
 end
 
 -- Gives a unique key to a job, for `ttl` from its due time or from now. A damaged `ttl` counts as one day, because an

@@ -118,18 +118,26 @@ def _answer(ids: Sequence[str], step: int | None, verb: str, body: Mapping[str, 
 
         def answer(id_: str) -> None:
             path = f"jobs/{segment(id_)}/steps"
-            number = step or _find_open_wait(client.get_list(path, limit=MAX_STEPS)["items"])
+            number = step or _find_open_wait(client.get_list(path, limit=MAX_STEPS)["items"], verb)
             client.post(f"{path}/{number}/{verb}", dict(body))
 
         # An id that is given twice must not answer the job's next wait.
         return for_each(list(dict.fromkeys(ids)), answer, done=done)
 
 
-def _find_open_wait(steps: Sequence[Mapping[str, Any]]) -> int:
-    for step in reversed(steps):
-        if step["status"] == "waiting":
-            return int(step["number"])
-    raise CommandFailed("the job waits at no step", ExitCode.CONFLICT)
+def _find_open_wait(steps: Sequence[Mapping[str, Any]], verb: str) -> int:
+    step = next((step for step in reversed(steps) if step["status"] == "waiting"), None)
+    if step is None:
+        raise CommandFailed("the job waits at no step", ExitCode.CONFLICT)
+    if verb == "decision" and step["kind"] != "approval":
+        raise CommandFailed(f"the job has no approval to answer: {_describe_wait(step)}", ExitCode.NOT_FOUND)
+    return int(step["number"])
+
+
+def _describe_wait(step: Mapping[str, Any]) -> str:
+    if step["kind"] == "signal":
+        return f"it waits for the signal {step.get('signal') or step['name']!r}. Send it with `leaseforge jobs signal`"
+    return f"it {'sleeps' if step['kind'] == 'sleep' else 'waits for its children'} at step {step['name']!r}"
 
 
 def _took(step: Mapping[str, Any]) -> str:

@@ -57,6 +57,23 @@ def test_approvals_are_found_and_decided(run, api, verb):
         assert run("jobs", verb, asking.id, "--step", "2", "--reason", "checked").code == 0
 
 
+@pytest.mark.parametrize(
+    ("kind", "advice"),
+    [
+        (StepKind.SIGNAL, "it waits for the signal 'paid'. Send it with `leaseforge jobs signal`"),
+        (StepKind.SLEEP, "it sleeps at step 'week 1'"),
+    ],
+)
+def test_approving_another_kind_of_wait_says_what_the_job_waits_for(run, api, kind, advice):
+    with LiveQueue(api.redis_url, f"cli.approve-{kind}") as queue:
+        job = start(queue)
+        suspend(queue, job, kind, "week 1", signal="paid")
+
+        answered = run("jobs", "approve", job.id)
+
+    assert (answered.code, advice in answered.err) == (ExitCode.NOT_FOUND, True)
+
+
 def test_a_wait_is_skipped_only_after_a_confirmation(run, api):
     with LiveQueue(api.redis_url, "cli.skipped") as queue:
         job = start(queue)

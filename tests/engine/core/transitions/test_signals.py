@@ -5,6 +5,7 @@ import pytest
 from leaseforge.core.transitions.job_actions import retry_job
 from leaseforge.core.transitions.steps import review_signal_call, signal_job
 from leaseforge.model.claim import Claim
+from leaseforge.model.errors import BadInput
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.steps import SignalConflict, SignalTooLate, StepKind
 from tests.support.live_queue import LiveQueue
@@ -57,13 +58,24 @@ def test_a_signal_is_too_late_after_the_only_wait_that_has_its_name(live_queue: 
         live_queue.run(signal_job(job.id, "paid", b"7"))
 
 
-def test_the_name_of_a_wait_for_another_signal_does_not_answer_it(live_queue: LiveQueue) -> None:
+@pytest.mark.parametrize("name", ["day 1", "day 2"])
+def test_the_name_of_a_wait_for_another_signal_is_refused(live_queue: LiveQueue, name: str) -> None:
     job = start(live_queue)
     wait(live_queue, job, "day 1")
+    wait(live_queue, time_out(live_queue, job), "day 2")
 
-    live_queue.run(signal_job(job.id, "day 1", b"7"))
+    with live_queue.unchanged(), pytest.raises(BadInput, match=f"'{name}' is a wait for the signal 'paid'"):
+        live_queue.run(signal_job(job.id, name, b"7"))
 
-    assert (live_queue.job(job.id).waits_for, values(live_queue, job)) == ("signal", {"day 1": None})
+
+def test_a_signal_may_have_the_name_of_another_wait(live_queue: LiveQueue) -> None:
+    job = start(live_queue)
+    wait(live_queue, job, "paid", signal="ordered")
+    wait(live_queue, time_out(live_queue, job), "day 1")
+
+    live_queue.run(signal_job(job.id, "paid", b"7"))
+
+    assert values(live_queue, job) == {"paid": None, "day 1": b"7"}
 
 
 def test_a_retry_from_the_wait_removes_its_signal(live_queue: LiveQueue) -> None:

@@ -4,6 +4,10 @@
 -- `job` comes from `load_job`. `fields` are written with the change.
 local function expire_job(K, job, fields)
   fields.reason = 'expired'
+  if job.reply_as then
+    -- The reply to its parent is built from the record, before the fields are written.
+    redis.call('HSET', record_key(job.id), 'reason', fields.reason)
+  end
   change_state(job, 'cancelled', fields)
   count('cancelled')
   count('expired')

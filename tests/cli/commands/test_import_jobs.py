@@ -281,3 +281,16 @@ def test_a_limited_token_gets_advice_that_helps_and_learns_nothing(run, api, mon
     assert refused.code == ExitCode.NOT_PERMITTED
     assert refused.err.rstrip().endswith("use a token that may enqueue these jobs, or remove their lines")
     assert guessed.err == "line 1: not imported: another user imported a job with this id\n"
+
+
+def test_an_importer_cannot_test_guesses_of_a_masked_value(run, api_store):
+    old_id = str(uuid4())
+    payload = {"to": "ada", "password": "right"}
+    api_store.run(enqueue_jobs([new_job("echo", payload, id=imported_id(old_id), queue="cli.import")]))
+
+    right, wrong, visible = (
+        import_lines(run, line(id=old_id, payload=payload | change)) for change in ({}, {"password": "x"}, {"to": "x"})
+    )
+
+    assert (wrong.code, wrong.out, wrong.err) == (right.code, right.out, right.err)
+    assert "differs in payload" in visible.err

@@ -140,3 +140,14 @@ async def passes_gates(file: str) -> str:
     for number in range(3):
         await steps.run(f"gate {number}", pass_gate, number)
     return await steps.wait_for("go", str)
+
+
+@task(max_attempts=1)
+def pay_invoices(file: str, invoices: set[str]) -> None:
+    Steps().run("pay", note, file, "paid")
+    fail_once(file, ValueError)
+
+
+@task
+def pay_through_child(file: str) -> None:
+    Steps().call("pay", pay_invoices.job(file, {f"invoice {number}" for number in range(20)}))

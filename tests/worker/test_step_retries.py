@@ -146,6 +146,25 @@ async def test_retry_with_a_corrected_payload_starts_only_the_new_jobs(store, re
     assert payouts.effects == payouts.once("ada", "bo", "cy", "di") | {"reserve bob": 1}
 
 
+async def test_stored_step_gives_the_next_step_all_attempts(store, redis_url, client):
+    calls = Counter()
+
+    def fail_once(name):
+        calls[name] += 1
+        if calls[name] == 1:
+            raise ConnectionError
+
+    @task(max_attempts=2, retry_delay=0)
+    def order() -> None:
+        for name in ("charge", "ship"):
+            Steps().run(name, fail_once, name)
+
+    async with a_worker(redis_url, order):
+        await client.result(await client.enqueue(order.job()), timeout=30)
+
+    assert calls == {"charge": 2, "ship": 2}
+
+
 async def test_parent_goes_on_if_its_child_is_cancelled_in_a_queue_without_workers(
     store, redis_url, client, monkeypatch
 ):

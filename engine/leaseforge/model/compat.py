@@ -117,7 +117,7 @@ def convert_job_options(payload: object, old: Mapping[str, Any]) -> tuple[object
         warn("payload=", "the second positional argument")
         payload = options.pop("payload")
     rename(options, "unique_key", "unique")
-    if options.get("unique") is None:
+    if options.get("unique") in (None, False):
         options.pop("unique_ttl_ms", None)  # it has no effect without a key, and was no error
     for name, new in _MILLISECONDS.items():
         if name in options:

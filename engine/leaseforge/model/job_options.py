@@ -8,7 +8,7 @@ from leaseforge.model import compat, limits
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.hints import CELERY_OPTIONS, similar_name
 from leaseforge.model.jobs import JobOptions, NewJob, to_ms
-from leaseforge.model.validation import new_job, plain_job
+from leaseforge.model.validation import new_job, note_sets, plain_job
 
 _DURATIONS: Mapping[str, tuple[str, int, int]] = {
     "delay": ("delay_ms", 0, limits.MAX_DELAY_MS),
@@ -37,7 +37,9 @@ def named_job(name: str, payload: object = None, /, **options: Unpack[JobOptions
 
     Raises BadInput with all invalid options, or PayloadTooLarge.
     """
-    return job_from_options(name, payload, options)
+    job = job_from_options(name, payload, options)
+    note_sets(job, payload)  # it may become the child of a step
+    return job
 
 
 def job_from_options(
@@ -82,7 +84,7 @@ def _to_argument(option: str, value: Any) -> dict[str, Any]:
         elif similar := similar_name(option, known):
             advice = f"did you mean {similar}{', in seconds' if similar in _DURATIONS else ''}?"
         raise BadInput([FieldProblem(option, f"is not a job option: {advice}")])
-    if value is None:
+    if value is None or (option == "unique" and value is False):
         return {}
     if option == "expires" and isinstance(value, datetime):
         return {"expires_at": value}

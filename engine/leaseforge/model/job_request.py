@@ -63,8 +63,11 @@ class JobOptions(SharedOptions, total=False):
     at: datetime
     key: str
     """Jobs with different keys take turns, so that one customer cannot delay the others."""
-    unique: str | None
-    """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored."""
+    unique: str | Literal[False] | None
+    """While an unfinished job of the queue has this key, for at most `unique_for`, no second job is stored.
+
+    False removes the key and the debounce of the task.
+    """
     unique_for: Seconds
     idempotency_key: str
     """For 24 hours, the same request with this key returns the first job."""
@@ -186,7 +189,7 @@ class NewJob(Generic[Out]):
     full_payload: bytes | None = field(default=None, compare=False, repr=False)
     """For the idempotency key: the payload with the unset fields of its models, if it has any."""
     sorted_payload: bytes | None = field(default=None, compare=False, repr=False)
-    """For the idempotency key: the payload with the items of its sets sorted, if it has any."""
+    """For the idempotency key and for `Steps.map`: the payload with the items of its sets sorted, if it has any."""
     layout_1_options: str | None = field(default=None, compare=False, repr=False)
     """For the idempotency key: the options as layout 1 encoded them, if the request names a kind of backoff."""
     bulk_position: int | None = field(default=None, compare=False, repr=False)

@@ -81,7 +81,7 @@ def sort_keys(body: bytes) -> bytes:
 
 def sort_sets(value: Any, body: bytes) -> bytes | None:
     """Returns `body`, the JSON of `value`, with the items of its sets sorted. Returns None if it has no set."""
-    if b"[" not in body or _has_json_types_only(value):
+    if body.find(b"[") < 0 or _has_json_types_only(value):
         return None
     data = _decode_exactly(body)
     sets = [items for part, items in _parts(value, data) if isinstance(part, set | frozenset)]
@@ -97,7 +97,7 @@ def _has_json_types_only(value: Any) -> bool:
         if type(item) is dict:
             pending += item.values()
         elif type(item) is list:
-            pending += item
+            pending += () if _PLAIN_TYPES.issuperset(map(type, item)) else item
         elif type(item) not in _PLAIN_TYPES:
             return False
     return True

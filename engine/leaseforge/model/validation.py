@@ -5,6 +5,7 @@ import math
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, cast
@@ -62,9 +63,16 @@ def new_job(
         **fields,
     )
     check_job(job)
-    if job.idempotency_key is not None and not isinstance(payload, ENCODED_TYPES):
-        job.sorted_payload = sort_sets(payload, body)
+    if job.idempotency_key is not None:
+        note_sets(job, payload)
     return job
+
+
+def note_sets(job: NewJob, payload: object) -> None:
+    """Makes a job comparable with an equal one from another process, in which sets have another order."""
+    if not isinstance(payload, ENCODED_TYPES):
+        with suppress(msgspec.MsgspecError, ArithmeticError, RecursionError):  # it is then compared as it is
+            job.sorted_payload = sort_sets(payload, job.payload)
 
 
 def plain_job(type: str, payload: Any, queue: str, priority: int) -> NewJob:

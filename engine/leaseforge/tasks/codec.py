@@ -45,6 +45,7 @@ class Codec(ABC):
         self.field_names: list[str] = []
         """The names of the arguments or payload fields, if the annotations fix them. Set by `prepare`."""
         self.has_models = False
+        self.has_sets = False
         self.has_decorator = is_decorated(function)
         self._can_lose_data = False
         self._intact_types: set[type] = set(SIMPLE_TYPES)
@@ -171,8 +172,9 @@ class Codec(ABC):
             raise BadInput([FieldProblem(name, reason)])
 
     def _describe(self, annotation: Any, *, has_other_fields: bool = False) -> None:
-        """Sets `schema`, `field_names` and `has_models`, and checks the search fields."""
+        """Sets `schema`, `field_names`, `has_sets` and `has_models`, and checks the search fields."""
         self.schema = payloads.json_schema(annotation)
+        self.has_sets = b'"uniqueItems"' in self.schema
         self.has_models = annotation is not bytes and payloads.has_models(annotation)
         known = payloads.field_names(annotation)
         self.field_names = known or []

@@ -9,7 +9,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Sequence
 from functools import partial, wraps
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, Literal, TypeVar, Unpack, cast
 
 from leaseforge.model import compat
 from leaseforge.model.errors import BadInput
@@ -60,7 +60,7 @@ def task(
     queue: str = "default",
     priority: int = 0,
     key: str | Callable[..., object] | None = None,
-    unique: str | Callable[..., object] | None = None,
+    unique: str | Callable[..., object] | Literal[False] | None = None,
     retry_on: type[Exception] | tuple[type[Exception], ...] | None = None,
     retry_timeouts: bool = True,
     search: Sequence[str] = (),
@@ -138,7 +138,7 @@ def task(
             queue=queue,
             priority=priority,
             key=key,
-            unique=unique,
+            unique=None if unique is False else unique,
             key_limit=example.key_limit,
             job_options={option: value for option, value in shared.items() if option not in _NOT_STORED_WITH_JOBS},
             search=search,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import warnings
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from enum import Enum
 from functools import cached_property
@@ -20,9 +21,10 @@ from leaseforge.model.jobs import JobOptions, NewJob, Options, Out
 from leaseforge.model.limits import MAX_KEY_BYTES
 from leaseforge.model.payloads import to_plain
 from leaseforge.model.schedule import Schedule
-from leaseforge.model.validation import check_job, name_problems, set_key
+from leaseforge.model.validation import check_job, name_problems, note_sets, set_key
 from leaseforge.tasks.arguments import ArgumentsCodec
 from leaseforge.tasks.codec import Codec, PayloadCodec
+from leaseforge.tasks.current import running_attempt
 from leaseforge.tasks.enqueuer import JobHandle, load_default
 from leaseforge.tasks.errors import BadPayload, TaskError
 from leaseforge.tasks.isolation import Isolation
@@ -33,7 +35,8 @@ In = TypeVar("In", contravariant=True)
 Payload = TypeVar("Payload")
 Result = TypeVar("Result")
 
-_NEED_UNIQUE = ("unique_for", "debounce", "debounce_for")
+NEED_UNIQUE = ("unique_for", "debounce", "debounce_for")
+_warned_of_removed_key: set[str] = set()
 
 
 class Task(Generic[In, Out]):
@@ -154,12 +157,25 @@ class Task(Generic[In, Out]):
     def using(self, **options: Unpack[JobOptions]) -> Self:
         """Returns this task with options for the jobs that it creates: `invite.using(delay=60).enqueue(...)`.
 
-        `unique=None` removes the task's unique key and debounce, for example to start it as a child job.
+        `unique=False` removes the task's unique key and debounce, for example to start it as a child job.
+        `unique=None` does the same here, but warns once if the task declares a key.
         """
-        if options.get("unique", "") is None:
-            kept = {name: value for name, value in self.job_options.items() if name not in _NEED_UNIQUE}
-            return self.copy(job_options={**kept, **options}, unique=None, _original=self.original)
+        unique = options.get("unique", "")
+        if unique is None and self.unique is not None:
+            self._warn_of_removed_key()
+        if unique is None or unique is False:
+            kept = {name: value for name, value in self.job_options.items() if name not in NEED_UNIQUE}
+            return self.copy(job_options={**kept, **options, "unique": False}, unique=None, _original=self.original)
         return self.copy(job_options={**self.job_options, **options}, _original=self.original)
+
+    def _warn_of_removed_key(self) -> None:
+        if self.name not in _warned_of_removed_key:
+            _warned_of_removed_key.add(self.name)
+            warnings.warn(
+                f"task '{self.name}': using(unique=None) removes its unique key. "
+                "To remove the key, pass unique=False. To keep it, leave unique out",
+                stacklevel=compat.caller_stacklevel(),
+            )
 
     @overload
     def enqueue(self: Task[None, Result], /, **options: Unpack[JobOptions]) -> JobHandle[Result]: ...
@@ -192,6 +208,8 @@ class Task(Generic[In, Out]):
 
     def create_job(self, payload: object, options: JobOptions) -> NewJob[Out]:
         """Creates a job for either kind of task. The payload of a `FunctionTask` is a dictionary of its arguments."""
+        if options.get("unique") is False and self.job_options.get("unique") is not False:
+            return self.using(unique=False).create_job(payload, options)
         if payload is NO_PAYLOAD:
             self.codec.check_options(options)
             payload = None if "payload" in options else self.codec.default_payload()  # `payload=` is an old spelling
@@ -209,6 +227,9 @@ class Task(Generic[In, Out]):
             job.payload = self.codec.without_unset_fields(payload, full_payload)
             if job.idempotency_key is not None and job.payload != full_payload:
                 job.full_payload = full_payload
+        # It may become the child of a step. Other jobs do not pay for the search.
+        if (self.codec.has_sets or running_attempt.get(None)) and job.idempotency_key is None:
+            note_sets(job, payload)
         try:
             decoded = self.codec.decode(job.payload)
         except BadPayload as error:

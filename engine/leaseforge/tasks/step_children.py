@@ -29,7 +29,7 @@ def open_wait(
     new_jobs = [_child_job(job, parent) for job in jobs]
     if sum(len(job.payload) for job in new_jobs) > MAX_FOLLOW_UP_BYTES:
         raise BadStep(f"has more than {MAX_FOLLOW_UP_BYTES >> 20} MiB of payloads: pass ids, not documents")
-    digests, parent_digest = [_digest(job) for job in new_jobs], _digest(parent)
+    digests, parent_digest = _digests(jobs, earlier), _digest(parent.type, parent.payload)
     has_new_payload = any(child.parent_digest not in ("", parent_digest) for child in earlier)
     matches = _match_by_digest(earlier, digests) if has_new_payload else _match(earlier, digests)
     children, to_create, unfinished = [], [], []
@@ -49,6 +49,12 @@ def open_wait(
     return Suspension(wait, tuple(to_create), is_call, tuple(unfinished))
 
 
+def find_replaced(suspension: Suspension, earlier: Sequence[Child]) -> tuple[Child, ...]:
+    """Returns the children from before a retry that a wait has dropped, if it starts new ones."""
+    ids, earlier_ids = {child.id for child in suspension.wait.children}, {child.id for child in earlier}
+    return tuple(child for child in earlier if child.id not in ids) if ids - earlier_ids else ()
+
+
 def read_results(step: Step, jobs: Sequence[NewJob], *, return_exceptions: bool) -> list[Any]:
     """Returns the result of each job, decoded by its task. Raises StepFailed for the first failed one."""
     if len(step.children) != len(jobs):
@@ -56,7 +62,7 @@ def read_results(step: Step, jobs: Sequence[NewJob], *, return_exceptions: bool)
             f"started {len(step.children)} jobs, and now has {len(jobs)}: "
             "build the list from the payload and from results of steps only"
         )
-    children = [child for child in _match(step.children, [_digest(_check_type(job)) for job in jobs]) if child]
+    children = [child for child in _match(step.children, _digests(jobs, step.children)) if child]
     if len(children) != len(jobs):
         raise BadStep("has other jobs than it started: deploy the earlier code, or retry the job with `from_step`")
     results = []
@@ -88,8 +94,18 @@ def _match_by_digest(children: Sequence[Child], digests: Sequence[str]) -> Seque
     return [by_digest[digest].pop(0) if by_digest.get(digest) else None for digest in digests]
 
 
-def _digest(job: NewJob | Claim) -> str:
-    return sha256(job.type.encode() + b" " + payloads.sort_keys(job.payload)).hexdigest()[:16]
+def _digests(jobs: Sequence[NewJob], children: Sequence[Child]) -> list[str]:
+    """Sets count in sorted order. A child that 1.0.0rc3 started has the digest of their order at that time."""
+    known = {child.digest for child in children}
+    digests = []
+    for job in map(_check_type, jobs):
+        digest = _digest(job.type, job.payload)
+        digests.append(_digest(job.type, job.sorted_payload) if job.sorted_payload and digest not in known else digest)
+    return digests
+
+
+def _digest(job_type: str, payload: bytes) -> str:
+    return sha256(job_type.encode() + b" " + payloads.sort_keys(payload)).hexdigest()[:16]
 
 
 def _check_type(job: object) -> NewJob:
@@ -103,7 +119,7 @@ def _child_job(job: NewJob, parent: Claim) -> NewJob:
     if job.unique_key is not None or job.idempotency_key is not None or job.has_chosen_id:
         raise BadStep(
             "has a job with id, unique or idempotency_key: leave them out, because children start only once. "
-            "For a task with `unique`, write `your_task.using(unique=None).job(...)`"
+            "For a task with `unique`, write `your_task.using(unique=False).job(...)`"
         )
     # A new id, because the same job may be in the list twice, or in a constant that every parent uses.
-    return as_follow_up(replace(job, id=str(uuid.uuid4())), parent)
+    return as_follow_up(replace(job, id=str(uuid.uuid4()), sorted_payload=None), parent)

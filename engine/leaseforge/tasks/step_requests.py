@@ -23,9 +23,10 @@ class SaveStep(msgspec.Struct, frozen=True, tag=True):
 
 
 class RetryChildren(msgspec.Struct, frozen=True, tag=True):
-    """Runs the dead and cancelled ones of these children again."""
+    """Runs the dead and cancelled ones of `children` again, and counts the finished steps of the `replaced` ones."""
 
     children: tuple[Child, ...]
+    replaced: tuple[Child, ...] = ()
 
 
 class ReviewSignal(msgspec.Struct, frozen=True, tag=True):
@@ -49,6 +50,8 @@ class StepReply(msgspec.Struct, frozen=True):
     steps: StoredSteps | None = None
     fault: str = ""
     missing_children: frozenset[str] = frozenset()
+    finished_steps: dict[str, int] = {}
+    """By the id of each replaced child that has any."""
 
 
 Deliver = Callable[[StepReply], None]

@@ -19,7 +19,7 @@ from leaseforge.model.jobs import JobError, JobOptions, JobState, Members, NewJo
 from leaseforge.model.steps import Step
 from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, Task, build_job
+from leaseforge.tasks.definition import NEED_UNIQUE, AnyTask, Task, build_job
 from leaseforge.tasks.django_connections import share_async_connections, share_connections
 from leaseforge.tasks.middleware import Middleware
 from leaseforge.tasks.registry import Registry
@@ -171,6 +171,8 @@ def _build_job(task: AnyTask | NewJob, payload: Any, options: JobOptions) -> New
     elif not task.takes_context and not isinstance(payload, dict | bytes | None):
         raise BadInput([FieldProblem("arguments", "must be part of a job: write run_task(task.job(...))")])
     merged = {"queue": task.queue, "priority": task.priority, **task.job_options, **options}
+    if not merged.get("unique"):  # the task's own key is not computed here, and nothing is stored
+        merged = {name: value for name, value in merged.items() if name not in NEED_UNIQUE or name in options}
     job = named_job(task.name, payload, **merged)  # by name, so that a bad payload fails as it does in a worker
     return replace(job, payload=task.codec.without_unset_fields(payload, job.payload), task=task.original)
 

@@ -2,7 +2,6 @@
 
 The programs leave out what steps do not promise:
 
-- a set inside the payload of a child, which has no stable digest;
 - an item of `map` that is replaced in place, and a deploy that changes both the order and all payloads;
 - the order of `as_completed`;
 - `is` and `isinstance` on a result that could not be stored;
@@ -16,6 +15,8 @@ from collections import Counter
 from dataclasses import dataclass
 from functools import partial
 
+from pydantic import BaseModel
+
 from leaseforge import AsyncSteps, PermanentFailure, StepFailed, StepTimeout, current_context, task
 from tests.worker.effects.effect_ledger import EffectLedger, Member
 
@@ -26,6 +27,13 @@ SHORT_S = 0.02
 SIMPLE_KINDS = ("run", "run", "in_thread", "flaky", "broken", "race", "sleep", "signal", "reminders")
 BLOCK_KINDS = ("loop", "gather", "try_except", "try_finally")
 CHILD_KINDS = ("call", "map", "map", "map_all")
+LINES = (0, 8, 16, 24)
+"""These numbers collide in a small set, so their order there depends on the order of insertion."""
+
+
+class Invoice(BaseModel):
+    lines: set[int]
+    note: str = ""
 
 
 @dataclass(frozen=True)
@@ -73,7 +81,13 @@ class Application:
         """Returns the task of a release. Each orders statements, lists and sets in its own way."""
 
         @task(name="flow", max_attempts=3, retry_delay=0.001)
-        async def flow(path: str, parent: str = "", parent_step: str = "") -> list[str]:
+        async def flow(
+            path: str,
+            parent: str = "",
+            parent_step: str = "",
+            lines: frozenset[int] = frozenset(),
+            invoice: Invoice | None = None,
+        ) -> list[str]:
             member = Member(current_context().job_id, path, parent, parent_step)
             await Attempt(self, flow, release, member).block(self.programs[path])
             return [path, parent]
@@ -236,7 +250,8 @@ class Attempt:
         path = f"{self.member.path}/{name}:{customer}"
         self.application.programs[path] = statement.body
         expires = 0.005 if statement.is_urgent and statement.kind != "map_all" else None
-        return path, self.flow.using(queue=statement.queue, expires=expires).job(path, self.member.id, name)
+        flow, lines = self.flow.using(queue=statement.queue, expires=expires), self.ordered(LINES)
+        return path, flow.job(path, self.member.id, name, frozenset(lines), Invoice(lines=lines))
 
     def check_child(self, name, path, result):
         self.ledger.check_result(self.member, name, result, [path, self.member.id])

@@ -46,7 +46,8 @@ class NewRun:
 
 def pack_definition(job: NewJob, when: Schedule) -> bytes:
     """Packs a job template and its times. Equal definitions give equal bytes."""
-    return msgspec.msgpack.encode((replace(job, id="", task=None, traceparent=None, tracestate=None), when))
+    template = replace(job, id="", task=None, traceparent=None, tracestate=None, sorted_payload=None)
+    return msgspec.msgpack.encode((template, when))
 
 
 def names_call(queue: str, limit: int) -> Call[tuple[int, list[str]]]:

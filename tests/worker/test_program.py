@@ -4,13 +4,17 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import pytest
 import structlog
 
-from leaseforge import Client, Context, JobState, Worker, task
+from leaseforge import Client, Context, JobState, Worker, default_client, task
+from leaseforge.client import default
 from leaseforge.features.workers.task_info import payload_schema_call, task_defaults_call
 from leaseforge.model.errors import SettingsError, StoreUnavailable, WorkerStuck
 from leaseforge.model.retry_policy import RetryPolicy
@@ -314,3 +318,27 @@ def test_the_url_comes_from_the_environment(client: Client, redis_url: str, monk
     Worker([double]).run_until_idle()
 
     assert completed(client, job.id) == b"8"
+
+
+@pytest.mark.parametrize("case", ["bare thread", "with context", "same redis"])
+def test_a_thread_of_a_task_uses_the_workers_redis_or_says_why_not(
+    client: Client, redis_url: str, monkeypatch: pytest.MonkeyPatch, recwarn: pytest.WarningsRecorder, case: str
+) -> None:
+    other_url = f"redis://127.0.0.1:{free_port()}"  # a client connects only at its first call
+    monkeypatch.setenv("LEASEFORGE_REDIS_URL", redis_url if case == "same redis" else other_url)
+    monkeypatch.setattr(default, "_clients", {})
+
+    @task
+    def fans_out() -> bool:
+        find = partial(copy_context().run, default_client) if case == "with context" else default_client
+        with ThreadPoolExecutor(1) as pool:
+            clients = [pool.submit(find).result() for _ in range(2)]
+        return clients == [default_client()] * 2
+
+    with Worker([fans_out], redis_url=redis_url):
+        default_client()  # the main thread works for the program
+        assert not recwarn
+        has_own_client = client.result(client.enqueue(fans_out.job()), timeout=30)
+
+    assert has_own_client is (case == "with context")
+    assert ["no job context" in str(warning.message) for warning in recwarn] == [True] * (case == "bare thread")

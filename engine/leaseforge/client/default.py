@@ -3,6 +3,8 @@
 import asyncio
 import os
 import sys
+import threading
+import warnings
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -16,13 +18,14 @@ from leaseforge.client.async_client import AsyncClient
 from leaseforge.client.plans import check_timeout, job_ref
 from leaseforge.client.sync_client import Client
 from leaseforge.core.transitions.enqueue import enqueue_job
+from leaseforge.model.compat import caller_stacklevel
 from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.hints import refuse_await
 from leaseforge.model.job_request import JobRef, NewJob
 from leaseforge.model.redis_url import parse_redis_url
 from leaseforge.model.times import Seconds
-from leaseforge.tasks.current import running_attempt
+from leaseforge.tasks.current import running_attempt, worker_urls
 from leaseforge.tasks.enqueuer import JobHandle
 
 Result = TypeVar("Result")
@@ -38,6 +41,7 @@ class _Clients:
     timeout: Seconds
     sync: Client
     loops: WeakSet[_Loop] = field(default_factory=WeakSet)
+    has_warned: bool = False
 
     async def of_running_loop(self) -> AsyncClient:
         """The loop holds its client. A reference from here would keep a loop alive that the program has dropped."""
@@ -97,7 +101,21 @@ def _current_clients() -> _Clients:
     if (clients := _clients.get(chosen)) is None:
         url = chosen or urls.find_redis_url()
         clients = _clients.setdefault(chosen, _Clients(url, _timeout, Client(url, timeout=_timeout)))
+    if chosen is None and worker_urls and not clients.has_warned:
+        _warn_of_other_redis(clients)
     return clients
+
+
+def _warn_of_other_redis(clients: _Clients) -> None:
+    """A thread without a job's context may work for a task or for the program, so neither Redis is surely right."""
+    if threading.current_thread() is not threading.main_thread() and set(worker_urls) - {clients.url}:
+        clients.has_warned = True
+        warnings.warn(
+            "this thread has no job context, so it uses the Redis of the environment, not that of the running Worker. "
+            "In a task, start the thread with asyncio.to_thread or contextvars.copy_context().run. "
+            "To use one Redis everywhere, call leaseforge.configure(url=...)",
+            stacklevel=caller_stacklevel(),
+        )
 
 
 def default_client() -> Client:

@@ -12,6 +12,8 @@ running_attempt: ContextVar[tuple[Context, str | None]] = ContextVar("running_at
 """The context and the worker's Redis URL. Each attempt has its own context variables, so nothing resets this one."""
 is_worker_process = False
 """True in `leaseforge worker` and its child processes. There, code outside jobs also ignores eager mode."""
+worker_urls: list[str] = []
+"""The Redis URL of each `Worker` that runs inside this program."""
 
 
 @overload

@@ -9,6 +9,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from leaseforge import task
+from leaseforge.features.workers.model import WorkerState
+from leaseforge.features.workers.registration import command_worker
 from leaseforge.model.validation import new_job
 from leaseforge.tasks.registry import Registry
 from leaseforge_worker.running.recycling import Predecessor
@@ -99,6 +101,24 @@ async def test_the_next_recycling_waits_for_the_predecessor_and_names_its_job(st
 
             assert await process.exit == RECYCLED
     assert [line["job_id"] for line in logs if line["event"] == "recycling_delayed"] == ["long"]
+
+
+async def test_a_quiet_worker_is_replaced_only_when_it_resumes(store, redis_url):
+    async def command(word, state):
+        await store.run(command_worker(process.worker.run_id, word))
+        await eventually(lambda: process.worker.state is state)
+
+    [job_id] = await enqueue(store, new_job("waits"))
+    async with Process(redis_url, max_memory_mb=1, lease_s=1.0).run() as process:
+        await eventually(lambda: process.started)
+        await command("quiet", WorkerState.QUIET)
+        process.may_end.release()
+        await ended(store, job_id)
+        assert (process.worker.state, process.reports) == (WorkerState.QUIET, [])
+
+        await command("resume", WorkerState.STOPPING)
+
+        assert await process.exit == RECYCLED
 
 
 TASKS = """

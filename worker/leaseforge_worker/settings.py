@@ -11,6 +11,7 @@ from leaseforge.model.limits import CHUNK, MAX_BACKOFF_MS, MAX_LEASE_MS, MAX_MEM
 from leaseforge.model.retry_policy import RetryPolicy
 from leaseforge.observability.health_server import PreferredAddress, metrics_address_setting
 from leaseforge.observability.settings import ProcessSettings
+from leaseforge_worker.queue_guards import QueueGuard, parse_guards
 from leaseforge_worker.queue_order import QueueSelection, parse_queues
 
 
@@ -38,6 +39,12 @@ class WorkerSettings(ProcessSettings):
         default=QueueSelection(),
         parse=parse_queues,
         help="queues to serve: a,b in strict order, a=3,b=1 by weight, * for all (default: those of the tasks)",
+    )
+    guarded_queues: tuple[QueueGuard, ...] = setting(
+        "LEASEFORGE_WORKER_GUARDED_QUEUES",
+        default=(),
+        parse=parse_guards,
+        help="queues in which only their own tasks run: a,b.* or *; a=TASK also allows that task",
     )
     concurrency: int = setting(
         "LEASEFORGE_WORKER_CONCURRENCY", default=16, parse=whole_number(1, 1000), help="jobs one worker runs at once"

@@ -1,10 +1,13 @@
 """Jobs time out inside libraries, beside healthy jobs that use the same objects. Run it on each version of Python."""
 
 import asyncio
+import io
 import logging
 import os
 import random
+import shutil
 import sqlite3
+import subprocess
 import threading
 from contextlib import closing
 from functools import partial
@@ -83,9 +86,35 @@ def redis_pool(server):
         yield use
 
 
-@pytest.mark.parametrize("interruptions", [20, pytest.param(500, marks=pytest.mark.slow)])
-async def test_no_healthy_job_hangs_or_fails(running, interruptions, logger, http_client, lock, sqlite, redis_pool):
-    uses = [logger, http_client, lock, sqlite, redis_pool]
+@pytest.fixture
+def program():
+    def use(number):
+        subprocess.run(["sleep", "0.003"], timeout=30, check=True)
+        assert subprocess.check_output(["cat"], input=b"%d" % number, timeout=30) == b"%d" % number
+
+    return use
+
+
+@pytest.fixture
+def stream():
+    shared = threading.Lock()
+
+    def use(number):
+        source, target = io.BytesIO(b"%d" % number * 500), io.BytesIO()
+        with shared:
+            shutil.copyfileobj(source, target, 1)
+        assert target.getvalue() == source.getvalue()
+
+    return use
+
+
+@pytest.fixture
+def uses(logger, http_client, lock, sqlite, redis_pool, program, stream):
+    return [logger, http_client, lock, sqlite, redis_pool, program, stream]
+
+
+@pytest.mark.parametrize("interruptions", [28, pytest.param(500, marks=pytest.mark.slow)])
+async def test_no_healthy_job_hangs_or_fails(running, interruptions, uses):
     draw = random.Random(os.environ.get("LEASEFORGE_TEST_SEED", 0))
     started = set()
 

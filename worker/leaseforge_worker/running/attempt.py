@@ -30,6 +30,7 @@ from leaseforge_worker.jobs.settlements import SettlementQueues
 from leaseforge_worker.jobs.steps import create_step_runner, end_with_steps
 from leaseforge_worker.jobs.variables import AttemptVariables
 from leaseforge_worker.monitoring.monitor import Monitor
+from leaseforge_worker.queue_guards import may_run
 from leaseforge_worker.running.other_workers import OtherWorkers
 from leaseforge_worker.running.recycling import Recycler
 from leaseforge_worker.running.slots import Slots
@@ -80,6 +81,7 @@ class Attempts:
         self._other_workers = other_workers
         self._clock = monitor.clock
         self._release = settings.release
+        self._guards = settings.guarded_queues
         self._is_verbose = monitor.is_verbose
         self._traces = monitor.traces
         self._loop = loop
@@ -156,6 +158,8 @@ class Attempts:
                 job.stopping.reason, job.end = Stop.RELEASED, outcomes.STOPPED
             elif task is None:
                 job.task = self._loop.create_task(self._fail_unknown_type(job), context=self._worker_variables.copy())
+            elif self._guards and not may_run(self._guards, task, claim.queue):
+                job.end = outcomes.wrong_queue(task.name, claim.queue)
             elif task.isolation is not None:
                 self._child_processes.submit(job, task.isolation)
             else:

@@ -33,6 +33,7 @@ class Predecessor(msgspec.Struct, frozen=True):
 class Recycler:
     """Calls `recycle` with the reason when the process has reached a limit and has no predecessor. 0 means no limit.
 
+    A quiet worker is replaced only when it resumes, because its replacement would claim jobs.
     Memory is measured only after a job, so that a limit that is too low does not keep the process from working.
     All methods belong to the event loop.
     """
@@ -65,20 +66,21 @@ class Recycler:
     def set_predecessor(self, predecessor: Predecessor | None) -> None:
         """Uses the slots that the predecessor has freed. None: it has ended."""
         self._predecessor = predecessor
-        self._update()
+        self.update()
 
     def _reach_limit(self, reason: str) -> None:
         self._reason = reason
         if self._predecessor is not None and self._predecessor.busy_slots:
             log.warning(log_events.RECYCLING_DELAYED, reason=reason, **self._predecessor.oldest_job)
-        self._update()
+        self.update()
 
-    def _update(self) -> None:
+    def update(self) -> None:
+        """Recycles the process if that is due and possible. Call it when a quiet worker resumes."""
         busy_slots = 0 if self._predecessor is None else self._predecessor.busy_slots
         if self._reason:
             # A job of the predecessor may run for hours, so this process works on. An idle one exits in a moment.
             self._slots.starts_left = None if busy_slots else 0
-        if self._reason and self._predecessor is None:
+        if self._reason and self._predecessor is None and self._slots.is_accepting:
             self._slots.resize(0)  # a claim that is under way must not start jobs in the slots of the replacement
             self._recycle(self._reason)
         else:

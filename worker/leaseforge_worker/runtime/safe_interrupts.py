@@ -13,11 +13,20 @@ from traceback import walk_stack
 from types import CodeType, FrameType
 
 from leaseforge.tasks.context import Interrupted
-from leaseforge_worker.jobs.outcomes import is_application_code
+from leaseforge_worker.jobs.own_code import is_application_code
 from leaseforge_worker.runtime.safe_points import is_bytecode_known, is_safe, offsets
 
 _CALLBACK_PATIENCE_S = 0.25
 """A library gets this long to return. Then own code that it calls is interrupted too: that may be the whole task."""
+_WAITING_LOOPS = {
+    ("subprocess", "Popen._wait"): ("run", "call", "check_call", "check_output"),
+    ("subprocess", "Popen._communicate"): ("run", "check_output"),
+    ("shutil", "copyfileobj"): ("copyfileobj",),
+}
+"""Loops that count as own code if own code has called one of these functions.
+
+A bare `Popen.wait` is not among them, because nothing would kill its program.
+"""
 
 
 @dataclass
@@ -30,6 +39,9 @@ class _Due:
 
     def owns(self, frame: FrameType) -> bool:
         return is_application_code(str(frame.f_globals.get("__name__", "")), frame.f_code.co_filename, self.task_module)
+
+    def may_stop_in(self, frame: FrameType) -> bool:
+        return self.owns(frame) or bool(_entry_functions(frame))
 
 
 _due: dict[int, _Due] = {}
@@ -64,12 +76,29 @@ def withdraw(thread_id: int) -> bool:
 
 def _watch_stack(due: _Due, top: FrameType) -> None:
     for frame, _ in walk_stack(top):
-        if due.owns(frame):
+        if due.may_stop_in(frame):
             _watch(due, frame)
 
 
+def _entry_functions(frame: FrameType) -> tuple[str, ...]:
+    return _WAITING_LOOPS.get((str(frame.f_globals.get("__name__")), frame.f_code.co_qualname), ())
+
+
+def _skip_waiting_loop(frame: FrameType) -> FrameType:
+    """For a waiting loop under one of its entry functions, returns the caller of that. Otherwise returns the frame."""
+    if not (entries := _entry_functions(frame)):
+        return frame
+    entry = frame
+    while entry.f_back is not None and entry.f_back.f_globals is frame.f_globals:
+        entry = entry.f_back
+    return (entry.f_back or frame) if entry.f_code.co_qualname in entries else frame
+
+
 def _raise_if_safe(due: _Due, frame: FrameType, offset: int) -> None:
-    if not is_safe(frame, offset, due.root) or not due.owns(frame):
+    if not is_safe(frame, offset, due.root):
+        return
+    frame = _skip_waiting_loop(frame)
+    if not due.owns(frame):
         return
     owners = [due.owns(caller) for caller, _ in walk_stack(frame)]
     if (False, True) in pairwise(owners):  # own code called a library, which calls back
@@ -133,7 +162,7 @@ if sys.version_info >= (3, 12):
     def _on_start(code: CodeType, _offset: int) -> object:
         """Finds own code that was not on the stack: a coroutine under `asyncio.run`, a helper, a callback."""
         frame = sys._getframe(1)
-        if not any(due.owns(frame) for due in list(_due.values())):
+        if not any(due.may_stop_in(frame) for due in list(_due.values())):
             return sys.monitoring.DISABLE
         if threading.get_ident() not in _due:
             _starts[id(code)] += 1
@@ -192,7 +221,7 @@ else:
         if due := _due.get(threading.get_ident()):
             if event == "opcode":
                 _raise_if_safe(due, frame, frame.f_lasti)
-            elif event == "call" and due.owns(frame):
+            elif event == "call" and due.may_stop_in(frame):
                 _watch(due, frame)
 
 

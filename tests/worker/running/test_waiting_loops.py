@@ -1,0 +1,125 @@
+"""Loops of the standard library in which a task can stop. They have private names, so run this on each Python."""
+
+import io
+import os
+import queue
+import shutil
+import subprocess
+import threading
+from functools import partial
+
+import pytest
+
+from leaseforge.tasks.decorator import task
+from leaseforge_worker.runtime import safe_interrupts
+from tests.support.waiting import eventually
+
+_library = {"__name__": "library", "lock": threading.Lock()}
+exec(compile("def locked(call):\n    with lock:\n        call()", "/venv/site-packages/library.py", "exec"), _library)
+
+
+class Program:
+    """A program that prints lines until `end`. The test starts it, so that it knows its process id."""
+
+    def __init__(self, folder):
+        self._pid, self._end = folder / "pid", folder / "end"
+        script = 'echo $$ > "$0"; until [ -e "$1" ]; do echo line; sleep 0.01; done'
+        self.command = ["sh", "-c", script, str(self._pid), str(self._end)]
+
+    def has_started(self):
+        return self._pid.exists() and self._pid.read_text().strip()
+
+    def is_running(self):
+        try:
+            os.kill(int(self._pid.read_text()), 0)
+        except ProcessLookupError:
+            return False
+        return True
+
+    def end(self):
+        self._end.touch()
+
+
+@pytest.fixture
+def program(tmp_path):
+    program = Program(tmp_path)
+    yield program
+    program.end()
+
+
+async def time_out(running, function, has_started):
+    runner = running(task(name="works", timeout=60)(lambda: function()))
+    job = runner.start("works")
+    await eventually(has_started)
+    for _deadline in ("timeout", "interruption"):
+        await runner.expire(job)
+    return partial(runner.end, job)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        partial(subprocess.run, timeout=600),
+        partial(subprocess.run, capture_output=True),
+        partial(subprocess.call, timeout=600),
+        partial(subprocess.check_call, timeout=600),
+        partial(subprocess.check_output, timeout=600),
+    ],
+    ids=["run", "run with output", "call", "check_call", "check_output"],
+)
+async def test_waiting_for_a_program_is_interrupted_and_kills_it(running, program, call):
+    end = await time_out(running, lambda: call(program.command), program.has_started)
+
+    settlement = await end()
+
+    assert (settlement.timed_out, settlement.abandoned, program.is_running()) == (True, False, False)
+    assert "subprocess.py" in settlement.traceback
+
+
+async def test_copying_a_stream_is_interrupted(running):
+    chunks, target = queue.SimpleQueue(), io.BytesIO()
+
+    class Source:
+        read = chunks.get  # in C, so that no own code runs
+
+    chunks.put(b"first")
+    end = await time_out(running, lambda: shutil.copyfileobj(Source, target), target.getvalue)
+    for chunk in (b"second", b"third", b""):
+        chunks.put(chunk)
+
+    assert ((await end()).timed_out, b"third" in target.getvalue()) == (True, False)
+
+
+def under_the_lock_of_a_library(command):
+    _library["locked"](partial(subprocess.run, command, timeout=600))
+
+
+def in_finally(command):
+    try:
+        pass
+    finally:
+        subprocess.run(command, timeout=600, check=True)
+
+
+def bare_wait(command):
+    subprocess.Popen(command).wait(600)
+
+
+@pytest.mark.parametrize("code", [under_the_lock_of_a_library, in_finally, bare_wait])
+async def test_other_waits_for_a_program_go_on_to_their_end(running, program, code, monkeypatch):
+    checked, check = [], safe_interrupts._raise_if_safe
+
+    def count_and_check(due, frame, offset):
+        check(due, frame, offset)
+        checked.append(frame.f_code.co_name == "_wait" and offset)
+
+    monkeypatch.setattr(safe_interrupts, "_raise_if_safe", count_and_check)
+    end = await time_out(running, lambda: code(program.command), program.has_started)
+    await eventually(lambda: any(offset and checked.count(offset) > 2 for offset in set(checked)))
+    assert program.is_running()
+    program.end()
+
+    settlement = await end()
+
+    assert (settlement.timed_out, "subprocess.py" in settlement.traceback) == (True, False)
+    assert not _library["lock"].locked()

@@ -7,7 +7,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from functools import partial
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -105,6 +105,11 @@ async def share_async_connections() -> AsyncIterator[None]:
         connections = await sync_to_async(_list_connections)()
     with share_connections(connections):
         yield
+
+
+def pass_on_shared_connections(variables: Context) -> None:
+    """Makes the current `share_connections` block apply in other context variables too."""
+    variables.run(_test_connections.set, _test_connections.get())
 
 
 class StepTransactions:

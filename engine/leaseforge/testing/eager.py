@@ -2,10 +2,11 @@
 
 import asyncio
 import threading
+from collections import deque
 from collections.abc import Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from functools import cached_property
 from typing import Any, TypeVar, Unpack
 
@@ -15,16 +16,19 @@ from leaseforge.model.job_request import NO_PAYLOAD, JobOrId
 from leaseforge.model.jobs import Job, JobOptions, JobRef, JobState, NewJob, Seconds
 from leaseforge.store.sync_store import SyncStore
 from leaseforge.tasks.definition import AnyTask, build_job
-from leaseforge.tasks.django_connections import share_async_connections, share_connections
+from leaseforge.tasks.django_connections import pass_on_shared_connections, share_async_connections, share_connections
 from leaseforge.testing.eager_jobs import EagerAttempt, EagerJob
 from leaseforge.testing.task_runner import has_running_loop
 
 Out = TypeVar("Out")
 
 MAX_KEPT_JOBS = 10_000
+MAX_KEPT_TRACEBACKS = 10
+"""A traceback keeps the variables of its frames alive. The history of each job has it as text."""
 
 _ended: dict[str, tuple[Job, BaseException | None]] = {}
 """The newest jobs of all eager clients, each with the exception of its last attempt."""
+_with_traceback: deque[BaseException] = deque()
 _lock = threading.Lock()
 
 
@@ -36,10 +40,13 @@ class EagerClient(Client):
 
     With `raises`, `enqueue` raises the exception of a dead job. Jobs that a task enqueues do not fail that task: the
     outermost `enqueue` raises their exception.
+
+    As in a worker, a task does not see the caller's context variables. With `copies_variables` it gets a copy of them.
     """
 
-    def __init__(self, *, raises: bool = False) -> None:
+    def __init__(self, *, raises: bool = False, copies_variables: bool = False) -> None:
         self._raises = raises
+        self._copies_variables = copies_variables
 
     @cached_property
     def store(self) -> SyncStore:  # type: ignore[override]
@@ -51,18 +58,31 @@ class EagerClient(Client):
         job = EagerJob(build_job(task, payload, options), _keep)
         for attempt in job.attempts():
             if attempt.task.is_async or has_running_loop():
-                _run_in_new_loop(_run_async(attempt))
+                _run_in_new_loop(self._run_async(attempt))
             else:
                 with share_connections():
-                    copy_context().run(attempt.call)
+                    self._create_variables().run(attempt.call)
         return job.finish(raises=self._raises)
 
     async def aenqueue(self, new_job: NewJob[Out], /) -> JobRef[Out]:
         """`enqueue` for asyncio. An `async def` task runs on this event loop, a `def` task in a thread."""
         job = EagerJob(new_job, _keep)
         for attempt in job.attempts():
-            await asyncio.create_task(_run_async(attempt))  # a task has its own context variables
+            await self._run_async(attempt)
         return job.finish(raises=self._raises)
+
+    async def _run_async(self, attempt: EagerAttempt) -> None:
+        async with share_async_connections():
+            variables = self._create_variables()
+            if attempt.task.is_async:
+                await asyncio.create_task(attempt.acall(), context=variables)
+            else:
+                await asyncio.to_thread(variables.run, attempt.call)
+
+    def _create_variables(self) -> Context:
+        variables = copy_context() if self._copies_variables else Context()
+        pass_on_shared_connections(variables)
+        return variables
 
     def enqueue_many(self, jobs: Iterable[NewJob[Out]], /) -> list[JobRef[Out]]:
         """Runs the jobs one after the other."""
@@ -95,6 +115,20 @@ def _keep(job: Job, exception: BaseException | None) -> None:
         _ended[job.id] = job, exception
         if len(_ended) > MAX_KEPT_JOBS:
             del _ended[next(iter(_ended))]
+        if exception is not None:
+            _with_traceback.append(exception)
+        oldest = _with_traceback.popleft() if len(_with_traceback) > MAX_KEPT_TRACEBACKS else None
+    _drop_tracebacks(oldest)  # outside the lock, because it may run finalizers
+
+
+def _drop_tracebacks(exception: BaseException | None) -> None:
+    pending, seen = [exception], set()
+    for error in pending:
+        if error is not None and id(error) not in seen:
+            seen.add(id(error))
+            error.with_traceback(None)
+            pending += error.__cause__, error.__context__
+            pending += error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
 def _find(job: JobOrId) -> tuple[Job, BaseException | None]:
@@ -102,11 +136,6 @@ def _find(job: JobOrId) -> tuple[Job, BaseException | None]:
     if (found := _ended.get(job_id)) is None:
         raise JobNotFound(job_id)
     return found
-
-
-async def _run_async(attempt: EagerAttempt) -> None:
-    async with share_async_connections():
-        await (attempt.acall() if attempt.task.is_async else asyncio.to_thread(attempt.call))
 
 
 def _run_in_new_loop(main: Coroutine[Any, Any, None]) -> None:

@@ -11,6 +11,7 @@ from leaseforge.model.hints import similar_name
 from leaseforge.model.jobs import NewJob, ResultCode
 from leaseforge.model.payloads import encode_json
 from leaseforge.model.steps import (
+    BAD_STEP,
     MAX_TOTAL_BYTES,
     Approval,
     Child,
@@ -27,6 +28,10 @@ from leaseforge.tasks.step_requests import Deliver, LoadSteps, SaveStep, StepRep
 from leaseforge.tasks.step_results import read_placeholder
 from leaseforge.tasks.step_runner import StepRunner
 from leaseforge.tasks.step_values import Suspension
+
+_NO_ROOM = StepError(
+    BAD_STEP, f"the steps of the parent job hold more than {MAX_TOTAL_BYTES >> 20} MiB: return ids instead of data"
+)
 
 
 class MemorySteps:
@@ -55,8 +60,20 @@ class MemorySteps:
             deliver(StepReply(ResultCode.FENCED if restart and not request.error else ResultCode.OK))
 
     def _has_room(self, result: bytes) -> bool:
-        size = sum(len(step.value or b"") for step in self.steps) + len(result)
-        return size <= MAX_TOTAL_BYTES or not result or bool(read_placeholder(result))
+        return self._used_bytes() + len(result) <= MAX_TOTAL_BYTES or not result or bool(read_placeholder(result))
+
+    def _used_bytes(self) -> int:
+        results = (child.result for step in self.steps for child in step.children)
+        return sum(len(value or b"") for value in (*results, *(step.value for step in self.steps)))
+
+    def _limit_results(self, children: tuple[Child, ...]) -> tuple[Child, ...]:
+        """Refuses the results for which the job has no room, as lib/children.lua does."""
+        room, limited = MAX_TOTAL_BYTES - self._used_bytes(), []
+        for child in children:
+            size = len(child.result or b"")
+            limited.append(child if size <= room else replace(child, state="refused", result=None, error=_NO_ROOM))
+            room -= size if size <= room else 0
+        return tuple(limited)
 
     def end_wait(self, suspension: Suspension) -> bool:
         """Ends a wait with its outcome. Returns False if there is none. Raises BadInput if it does not fit the wait."""
@@ -96,7 +113,7 @@ class MemorySteps:
                 )
 
     def _add(self, kind: StepKind, name: str, outcome: object, children: tuple[Child, ...] = ()) -> None:
-        self.steps.append(_step(len(self.steps) + 1, kind, name, outcome, children))
+        self.steps.append(_step(len(self.steps) + 1, kind, name, outcome, self._limit_results(children)))
 
 
 def warn_of_changed_types(runner: StepRunner | None) -> None:

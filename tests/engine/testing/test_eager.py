@@ -1,8 +1,11 @@
 """Eager mode: `enqueue` runs the job in the caller, without Redis."""
 
 import asyncio
+import gc
+import logging
 import sys
 import threading
+import weakref
 from contextvars import ContextVar
 from datetime import date
 
@@ -64,7 +67,7 @@ def test_arguments_and_results_go_through_json():
     assert job.result() == (date(2030, 1, 2), ["2030-01-03"])
 
 
-def test_task_runs_in_the_callers_thread_with_a_copy_of_its_variables():
+def test_task_runs_in_the_callers_thread_with_its_own_variables():
     @task
     def where():
         before = language.get()
@@ -72,9 +75,67 @@ def test_task_runs_in_the_callers_thread_with_a_copy_of_its_variables():
         return threading.get_ident(), before, current_context().is_eager
 
     token = language.set("de")
-    assert where.enqueue().result() == [threading.get_ident(), "de", True]
+    assert where.enqueue().result() == [threading.get_ident(), "en", True]
     assert (language.get(), current_context(required=False)) == ("de", None)
     language.reset(token)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_task_does_not_see_the_variables_of_an_async_caller(is_async):
+    async def read():
+        return language.get()
+
+    reads = task(name="reads")(read if is_async else lambda: language.get())
+    language.set("de")
+
+    assert [reads.enqueue().result(), (await reads.aenqueue()).result()] == ["en", "en"]
+    client = eager.EagerClient(copies_variables=True)
+    assert client.result(client.enqueue(reads.job())) == "de"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_system_exit_fails_the_job(is_async):
+    async def leave():
+        sys.exit(3)
+
+    job = task(name="leaves", max_attempts=2)(leave if is_async else lambda: sys.exit(3)).enqueue()
+
+    with pytest.raises(JobFailed, match="SystemExit"):
+        job.result()
+
+
+def test_results_of_children_count_towards_the_limit_of_the_parent():
+    @task
+    def large() -> str:
+        return "x" * 250_000
+
+    @task
+    def parent():
+        results = Steps().map("all", [large.job()] * 18, return_exceptions=True)
+        return [result.kind for result in results if isinstance(result, StepFailed)]
+
+    assert parent.enqueue().result() == ["bad_step"] * 2
+
+
+def test_old_failures_keep_their_exception_but_not_its_variables(monkeypatch):
+    monkeypatch.setattr(logging.getLogger("leaseforge"), "disabled", True)  # pytest keeps the records
+    documents = weakref.WeakSet()
+
+    @task(max_attempts=1)
+    def fails():
+        documents.add(document := threading.Event())
+        try:
+            raise KeyError(id(document))
+        except KeyError as error:
+            raise ValueError from error
+
+    oldest, *_ = [fails.enqueue() for _ in range(30)]
+    gc.collect()
+
+    assert len(documents) == eager.MAX_KEPT_TRACEBACKS
+    with pytest.raises(JobFailed) as failed:
+        oldest.result()
+    assert isinstance(failed.value.__cause__, ValueError)
 
 
 def test_async_task_runs_without_an_event_loop():

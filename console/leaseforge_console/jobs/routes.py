@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from typing import Any
+from urllib.parse import parse_qs
 
 from litestar import Response, get
 from litestar.params import FromQuery
@@ -84,6 +85,8 @@ async def list_jobs(
         return await ctx.render_live("jobs/index.html", live_page)
     except (BadInput, QueueNotFound) as error:
         status, text = describe_search_error(error)
+        if not add and any(parse_qs(view.query).get("q") == [q] for view in saved):
+            status = 200  # the view exists, although its search is no longer valid
     except QueueNotPermitted as error:
         status, text = 403, await ctx.explain_refusal(error)
     page = JobsPage(JobQuery(), saved, typed=f"{q} {add}".strip(), error=text)

@@ -135,6 +135,8 @@ class BulkRunner:
         """Does the work that is due for one operation. Returns the seconds until there is more."""
         active = await self._load(operation)
         match operation.state:
+            case BulkState.COLLECTING if operation.order.query.problem:
+                await self._save(active, BulkState.COLLECTING, BulkState.FAILED)
             case BulkState.COLLECTING:
                 return await self._collect(active)
             case BulkState.RUNNING:

@@ -69,6 +69,13 @@ class Term:
 
 
 @dataclass(frozen=True, slots=True)
+class OutdatedTerm(Term):
+    """A stored range that an earlier release accepted. It can be shown, but not searched for."""
+
+    problem: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Condition:
     """A job must have one of the values, or none of them if `is_negated`. Fields appear here as tags."""
 
@@ -107,6 +114,11 @@ class JobQuery:
 
     def __str__(self) -> str:
         return " ".join(map(str, self.terms))
+
+    @property
+    def problem(self) -> str:
+        """Why a stored query can no longer be searched for, or ''."""
+        return next((term.problem for term in self.terms if isinstance(term, OutdatedTerm)), "")
 
     def narrow(self, **values: str | int | Iterable[str] | None) -> "JobQuery":
         """Returns a query for the jobs that also have these values.
@@ -222,7 +234,10 @@ def parse_query(text: str) -> JobQuery:
 
 
 def parse_stored_query(text: str) -> JobQuery:
-    """Reads the `str` of a query from any release. Only `"` quotes a value, and `OR` is a word. Raises BadInput."""
+    """Reads the `str` of a query from any release. Only `"` quotes a value, and `OR` is a word. Raises BadInput.
+
+    Check its `problem` before you search with it.
+    """
     return JobQuery(tuple(_read_terms(text.strip(), is_stored=True)))
 
 
@@ -256,7 +271,10 @@ def _read_terms(text: str, *, is_stored: bool) -> Iterator[Term]:
             yield from (Term(term.name, state, term.sign) for state in _DELAYED)
             continue
         if problem := _term_problem(term):
-            raise BadInput([FieldProblem("q", f"the value in '{truncate(str(term), 80)}' {problem}")])
+            problem = f"the value in '{truncate(str(term), 80)}' {problem}"
+            if not is_stored or term.name not in RANGE_NAMES:
+                raise BadInput([FieldProblem("q", problem)])
+            term = OutdatedTerm(term.name, term.value, term.sign, problem)
         yield term
 
 
@@ -331,7 +349,7 @@ def _term_problem(term: Term) -> str | None:
         return f"must be one of {', '.join([*JobState, *_STATE_LABELS, *SUBSTATES])}"
     if term.name == "was" and term.value not in tuple(JobState):
         return f"must be one of {', '.join([*JobState, *_STATE_LABELS])}"
-    if term.name in RANGE_NAMES:
+    if term.name in RANGE_NAMES and not isinstance(term, OutdatedTerm):
         try:
             parse_range(term.name, term.value, now_ms=0)
         except ValueError as error:

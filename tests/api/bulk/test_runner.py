@@ -219,3 +219,26 @@ async def test_move_waits_for_a_damaged_queue_and_leaves_no_job_behind(
     await runner.turn()
 
     assert redis_client.zcard("lf:{other}:ready") == 2
+
+
+@pytest.mark.parametrize("stage", ["collecting", "running"])
+async def test_an_operation_whose_time_is_no_longer_valid_opens_and_says_so(
+    client: Client, store: Store, operator: dict[str, str], runner: BulkRunner, redis_client: Any, stage: str
+) -> None:
+    ids = await kill_many(store, 2)
+    made = await ask(client, operator, "retry")
+    if stage == "running":
+        await runner.turn()
+        await step(client, operator, made, "run")
+    query = "queue:default created:>2020-01-31T18.30"
+    [key] = redis_client.keys(f"lf:{{sys}}:*{made['id']}")
+    redis_client.hset(key, "query", query)
+
+    for _ in range(4):
+        await runner.turn()
+
+    operation = await shown(client, operator, made)
+    assert (operation["q"], operation["state"]) == (query, "done" if stage == "running" else "failed")
+    assert "no longer valid: the value in 'created:>2020-01-31T18.30' must be a time" in operation["error"]
+    assert await replays(store, ids) == [stage == "running"] * 2
+    assert (await client.get("/api/bulk", headers=operator)).json()["items"] == [operation]

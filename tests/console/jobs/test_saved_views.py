@@ -85,3 +85,14 @@ async def test_a_name_is_text_and_nothing_else(operator: Visitor, store: Store) 
         page = (await operator.get(path)).text
         assert "<b>&" not in page
         assert "&lt;b&gt;&amp;&#34;&#39;" in page
+
+
+async def test_a_view_whose_time_is_no_longer_valid_opens_and_says_so(operator: Visitor, store: Store) -> None:
+    query = "q=created%3A%3E2020-01-31T18.30"
+    await save_view(store, "operator", list_name="jobs", name="Old", query=query)
+
+    answer = await operator.get(f"/console/jobs?{query}")
+
+    assert (answer.status_code, "must be a time, such as" in words(answer.text)) == (200, True)
+    assert "Old created:>2020-01-31T18.30" in await operator.text("/console/views")
+    assert (await operator.get(f"/console/jobs?{query}1")).status_code == 400

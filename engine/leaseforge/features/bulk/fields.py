@@ -81,6 +81,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         state = BulkState(fields["state"])
     except (BadInput, KeyError, ValueError, msgspec.MsgspecError):
         return None
+    problem = order.query.problem and f"its query is no longer valid: {order.query.problem}"
     numbers = {name: int_or_zero(fields.get(field)) for name, field in _NUMBERS.items()}
     return BulkOperation(
         id=operation_id,
@@ -97,7 +98,7 @@ def operation_from(operation_id: str, fields: Fields) -> BulkOperation | None:
         run_from=int_or_zero(fields.get("run_from")),
         pause_after=int_or_zero(fields.get("pause_after")),
         reported=int_or_zero(fields.get("reported")),
-        error=fields.get("error", ""),
+        error=fields.get("error") or problem,
         created_at=datetime_or_none(fields.get("created_at")),
         ready_at=datetime_or_none(fields.get("ready_at")),
         started_at=datetime_or_none(fields.get("started_at")),

@@ -1,11 +1,13 @@
 """Removes the data that a caller may not see, with one rule for each kind of data."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, fields, is_dataclass, replace
-from datetime import datetime
+from datetime import date, datetime, timedelta, tzinfo
+from enum import Enum
 from types import NoneType
 from typing import Any, Generic, TypeVar, cast
 
-from msgspec import structs
+from msgspec import Raw, Struct, structs
 
 from leaseforge.core.queries.queues import QueueInfo
 from leaseforge.features.bulk.model import BulkRequest
@@ -28,6 +30,7 @@ HIDDEN_VALUE = "hidden"
 """Replaces the value of a search field in a query."""
 PUBLIC_TYPES = frozenset({str, int, float, bool, NoneType, datetime, ErrorGroup, History, QueueInfo, Throughput})
 """Types with nothing to hide. Pages have thousands of such values, so `limit` does not look inside them."""
+_VALUE_TYPES = (str, bytes, Raw, int, float, Enum, date, timedelta, tzinfo)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +42,10 @@ class FromPayload(Generic[T]):
 
 
 def limit(identity: Identity, data: T) -> T:
-    """Returns the data without what the caller may not see. Looks inside dataclasses, lists, tuples and dicts."""
+    """Returns the data without what the caller may not see.
+
+    Looks inside dataclasses, Structs and collections. Raises TypeError for other objects, which could hold anything.
+    """
     if identity.queues is None and identity.can(Permission.PAYLOADS_READ):
         return data
     return cast("T", _limit(identity, data))
@@ -77,17 +83,24 @@ def _hide_fields(query: JobQuery) -> JobQuery:
 
 def _limit_parts(identity: Identity, data: Any) -> object:
     """Limits the parts of a container. Copies it only if a part changes, because live pages share their data."""
-    if type(data) in (list, tuple):
-        return type(data)(limited.values()) if (limited := _limit_values(identity, dict(enumerate(data)))) else data
-    if type(data) is dict:
-        return _limit_values(identity, data) or data
+    if isinstance(data, _VALUE_TYPES):
+        return data
     if is_dataclass(data) and not isinstance(data, type):
         limited = _limit_values(identity, {field.name: getattr(data, field.name) for field in fields(data)})
         return replace(data, **limited) if limited else data
-    return data
+    if isinstance(data, Struct):
+        limited = _limit_values(identity, structs.asdict(data))
+        return structs.replace(data, **limited) if limited else data
+    if isinstance(data, Mapping):
+        return _limit_values(identity, data) or data
+    if isinstance(data, list | tuple | set | frozenset):
+        limited = _limit_values(identity, dict(enumerate(data)))
+        create = getattr(data, "_make", type(data))  # a NamedTuple does not take an iterable
+        return create(limited.values()) if limited else data
+    raise TypeError(f"{type(data).__name__} has no rule for callers with limited access: add one to visibility.py")
 
 
-def _limit_values(identity: Identity, values: dict[Any, object]) -> dict[Any, object] | None:
+def _limit_values(identity: Identity, values: Mapping[Any, object]) -> dict[Any, object] | None:
     """Returns the limited values, or None if none has changed."""
     limited = {key: _limit(identity, value) for key, value in values.items()}
     return limited if any(limited[key] is not value for key, value in values.items()) else None

@@ -51,6 +51,7 @@ class WaitCounter:
 
     async def read(self, snapshot: Snapshot, queue: str = "") -> WaitCounts:
         """Returns the counts of one queue or of all queues, and requests a pass for those that are outdated."""
+        self._forget_deleted_queues(snapshot)
         sizes = {info.name: info.counts[JobState.SCHEDULED] for info in snapshot.queues if queue in ("", info.name)}
         parts, large, budget = [], [], MAX_AT_ONCE
         for name in sorted(filter(sizes.get, sizes), key=sizes.__getitem__):
@@ -89,6 +90,12 @@ class WaitCounter:
             self._has_requests.clear()
             self._is_idle.set()
             await self._has_requests.wait()
+
+    def _forget_deleted_queues(self, snapshot: Snapshot) -> None:
+        """Their passes would go on delaying the others, and a new queue of the same name would get their counts."""
+        for name in self._took_s.keys() - {info.name for info in snapshot.queues}:
+            for by_queue in (self._counts, self._due_at, self._took_s):
+                by_queue.pop(name, None)
 
     async def _request(self, queues: Iterable[str], now: datetime) -> None:
         due = [name for name in queues if name not in self._requested and time.monotonic() >= self._due_at.get(name, 0)]

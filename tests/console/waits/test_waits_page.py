@@ -1,10 +1,15 @@
 """The page "Waits": its counts, its lists, and answering the selected jobs."""
 
+import asyncio
 import html
 import re
+from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
+from leaseforge.core.queries.queues import get_queue
+from leaseforge.core.transitions.job_actions import cancel_job
 from leaseforge.core.transitions.steps import decide_step
 from leaseforge.features.waits import queries
 from leaseforge.model.jobs import JobState
@@ -81,6 +86,26 @@ async def test_a_large_queue_is_counted_in_the_background_and_lists_its_oldest_j
     assert "The oldest 2 of 7 jobs, counted" in words(group)
     [link] = re.findall(r'href="([^"]+)"\s*>Show all in Jobs', group)
     assert "7 jobs" in await viewer.text(html.unescape(link))
+
+
+async def test_the_counts_of_a_deleted_queue_are_forgotten(store, queue, monkeypatch):
+    monkeypatch.setattr(wait_counter, "MAX_AT_ONCE", 0)
+    [job_id] = add_waits(queue, 1, StepKind.SIGNAL)
+    counter, now = wait_counter.WaitCounter(store), datetime.now(UTC)
+    snapshot = SimpleNamespace(queues=[await store.run(get_queue(queue.name))], now=now)
+
+    async def has_groups():
+        return bool((await counter.read(snapshot)).groups)
+
+    counting = asyncio.create_task(counter.run())
+    try:
+        await eventually(has_groups)
+        queue.run(cancel_job(job_id, action_id="op"))
+        await counter.read(SimpleNamespace(queues=[], now=now))
+
+        assert not await has_groups()
+    finally:
+        counting.cancel()
 
 
 async def test_a_search_finds_waiting_jobs_only(viewer, queue):

@@ -15,6 +15,7 @@ from leaseforge.model.query import parse_query
 from leaseforge.observability import log_events
 from leaseforge_api.action_access import confirms, performs
 from leaseforge_api.dependencies import SessionsDep
+from leaseforge_api.streams import closing_stream
 from leaseforge_console.context import Ctx
 from leaseforge_console.jobs.export_file import MAX_JOBS, MAX_JOBS_WITH_PAYLOADS, MEDIA_TYPES, Excel, Format, write_file
 from leaseforge_console.jobs.views import jobs_path
@@ -94,4 +95,4 @@ async def export_jobs(
 
     name = f"jobs-{datetime.now(UTC):%Y%m%d-%H%M%S}.{format}"
     headers = {"Content-Disposition": f'attachment; filename="{name}"', "Cache-Control": "no-store"}
-    return Stream(chunks(), media_type=MEDIA_TYPES[format], headers=headers)
+    return closing_stream(chunks(), media_type=MEDIA_TYPES[format], headers=headers)

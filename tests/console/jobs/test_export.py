@@ -329,8 +329,41 @@ async def test_a_file_ends_with_its_session(operator: Visitor, store: Store, mon
     assert lines[-1]["cut"]["message"].endswith("your session has ended")
 
 
+async def test_a_dropped_export_frees_its_place_at_once(operator: Visitor, store: Store, app: Any) -> None:
+    await enqueue(store, count=5)
+    request = operator.client.build_request("GET", "/console/export/jobs.jsonl")
+    statuses = []
+
+    async def drop_export() -> None:
+        has_data = asyncio.Event()
+
+        async def receive() -> dict[str, Any]:
+            await has_data.wait()
+            return {"type": "http.disconnect"}
+
+        async def send(message: dict[str, Any]) -> None:
+            if message["type"] == "http.response.start":
+                statuses.append(message["status"])
+            elif message.get("more_body"):
+                has_data.set()
+                await asyncio.Event().wait()  # the browser has stopped reading
+
+        scope = {"type": "http", "method": "GET", "scheme": request.url.scheme, "http_version": "1.1"}
+        scope |= {"path": request.url.path, "raw_path": request.url.raw_path, "query_string": b"", "root_path": ""}
+        headers = [(name.lower(), value) for name, value in request.headers.raw]
+        await app(scope | {"headers": headers, "client": ("127.0.0.1", 1), "state": {}}, receive, send)
+
+    gc.disable()
+    try:
+        for _ in range(export_limits.MAX_EXPORTS_PER_USER + 1):
+            await drop_export()
+    finally:
+        gc.enable()
+
+    assert statuses == [200] * (export_limits.MAX_EXPORTS_PER_USER + 1)
+
+
 async def test_running_exports_are_limited(operator: Visitor, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    gc.collect()  # an export that an earlier test has dropped keeps its place until it is collected
     await enqueue(store, count=5)
     going_on = asyncio.Event()
     begun = 0

@@ -2,6 +2,8 @@
 
 import threading
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from typing import Literal
 
 import pytest
 
@@ -42,6 +44,36 @@ async def new_sign_up(number: int):
 
 @task(name="welcome")
 async def payload_welcome(ctx: Context, address: str): ...
+
+
+@dataclass
+class Mail:
+    kind: Literal["welcome"]
+
+
+@dataclass
+class NewMail:
+    kind: Literal["welcome", "receipt"] = "welcome"
+    dry_run: bool = False
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [({"kind": "welcome", "dry_run": True}, None), ({"kind": "receipt"}, "bad_payload"), ({}, "bad_payload")],
+)
+async def test_an_old_worker_does_not_hand_on_a_change_inside_an_argument(redis_url, store, fields, reason):
+    @task(name="send")
+    async def old_send(mail: Mail): ...
+
+    @task(name="send")
+    async def new_send(mail: NewMail): ...
+
+    async with a_worker(redis_url, new_send, queues="other") as new, a_worker(redis_url, old_send):
+        await ready(new)
+        [job_id] = await enqueue(store, named_job("send", {"mail": fields}))
+        job = await ended(store, job_id)
+
+    assert (job.reason, job.attempts) == (reason, 1)
 
 
 async def ready(worker):

@@ -187,6 +187,7 @@ async def test_page_explains_why_the_password_cannot_change(
 
 async def test_new_token_is_shown_once_and_works(ada: Visitor, store: Store) -> None:
     form = words((await ada.get("/console/account/tokens/new")).text)
+    assert re.search("can run any task of its worker.* --guarded-queues", form)
     assert "Operator Can also" in form
     assert "Admin Full access" not in form
 

@@ -31,6 +31,10 @@ ALLOWED = {
     "engine/leaseforge/client/default.py: _store_job",
     "engine/leaseforge/celery/app.py: _find_task",
     "engine/leaseforge/celery/result.py: _read",
+    "worker/leaseforge_worker/program.py: _run",
+    # Only compared with the names of frames. test_waiting_loops.py notices a change on each Python.
+    "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._communicate",
+    "worker/leaseforge_worker/runtime/safe_interrupts.py: Popen._wait",
 }
 
 

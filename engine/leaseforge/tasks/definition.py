@@ -228,7 +228,7 @@ class Task(Generic[In, Out]):
             if job.idempotency_key is not None and job.payload != full_payload:
                 job.full_payload = full_payload
         # It may become the child of a step. Other jobs do not pay for the search.
-        if (self.codec.has_sets or running_attempt.get(None)) and job.idempotency_key is None:
+        if (self.codec.has_sets or running_attempt.get(None) is not None) and job.idempotency_key is None:
             note_sets(job, payload)
         try:
             decoded = self.codec.decode(job.payload)

@@ -36,6 +36,8 @@
   dialog.addEventListener("submit", ({ target }) => target.method === "get" && dialog.close());
   // Cancelling posts the form to its `data-on-cancel` URL, so the server can discard what it prepared.
   dialog.addEventListener("close", () => {
+    // This event comes later than the closing. The next dialog may be open by then.
+    if (dialog.open) return;
     const form = dialog.querySelector("[data-on-cancel]");
     if (form && !isSubmitted) {
       const body = new URLSearchParams(new FormData(form));

@@ -1,7 +1,7 @@
 """Adds a release to these tests: `python -m tests.releases.add COMMIT`.
 
 The commit's own code writes the data. Its folder gets redis.jsonl, journal.json, readable.json, surface.json,
-redis-users.acl and examples/. Only this command needs the git history.
+redis-users.acl, examples/ and the files of its Redis in deploy/. Only this command needs the git history.
 """
 
 import asyncio
@@ -47,6 +47,9 @@ CREATE TABLE leaseforge.migrations (version integer PRIMARY KEY, name text NOT N
 """  # noqa: E501
 
 
+REDIS_FILES = ("compose/compose.yaml", "compose/redis*", "kubernetes/base/redis/[krs]*")
+
+
 def add_release(commit: str) -> None:
     commit = _git("rev-parse", "--short=8", commit).decode().strip()
     target = FOLDER / commit
@@ -60,6 +63,10 @@ def add_release(commit: str) -> None:
         shutil.copytree(
             code / "examples", target / "examples", dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.md")
         )
+        for file in (file for pattern in REDIS_FILES for file in code.glob(f"deploy/{pattern}")):
+            copy = target / file.relative_to(code)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(file, copy)
 
 
 @contextmanager
@@ -68,7 +75,7 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
     with TemporaryDirectory() as folder:
         code = Path(folder)
         subprocess.run(["tar", "-x", "-C", code], input=_git("archive", commit), check=True)
-        for module in ("tasks", "workflows"):
+        for module in ("tasks", "workflows", "celery_app"):
             shutil.copy(FOLDER / f"{module}.py", code / f"release_{module}.py")
         (code / "sitecustomize.py").write_text(SITECUSTOMIZE)
         env = {name: value for name, value in os.environ.items() if not name.startswith("LEASEFORGE_")}
@@ -121,6 +128,9 @@ def _use_release(code: Path, env: Mapping[str, str], url: str, dsn: str) -> dict
             recording.add_running_job(start_worker(start, url, "release_tasks", "--queues", "stuck", env=env))
             if recording.has_steps:
                 _record_workflows(recording, start, url, env, code / "ledger")
+            if (code / "engine/leaseforge/celery").exists():
+                with start_worker(start, url, "release_celery_app", "--queues", "celery", env=env):
+                    recording.add_celery_jobs(env)
             recording.add_views()
             if dsn:
                 recording.wait("/api/system/health", lambda health: health["journal"]["waiting_changes"] == 0)

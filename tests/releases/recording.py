@@ -1,5 +1,6 @@
 """Uses a running release as its users do, and notes what they must be able to read after an upgrade."""
 
+import json
 import re
 import signal
 import subprocess
@@ -192,6 +193,16 @@ class Recording:
         self.send("POST", "/api/queues/flows/pause", {"key": "globex", "until": until})
         self.enqueue("held", "echo", "flows", until="scheduled", key="acme")
 
+    def add_celery_jobs(self, env: Mapping[str, str]) -> None:
+        """Needs a worker for the queue `celery`. A retry and the open chain then wait."""
+        self.facts["jobs"] |= json.loads(subprocess.check_output([sys.executable, "-m", "release_celery_app"], env=env))
+
+        def is_settled(queue: Any) -> bool:
+            counts = queue["counts"]
+            return counts["ready"] + counts["running"] == 0 and counts["retrying"] + counts["scheduled"] == 2
+
+        self.wait("/api/queues/celery", is_settled)
+
     def add_limited_accounts(self) -> None:
         account = {"roles": ["operator"], "password": PASSWORD}
         self.send("POST", "/api/users", account | {"username": "mia", "queues": ["mail"]})
@@ -242,5 +253,6 @@ class Recording:
 
 def _stable(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _stable(item) for name, item in value.items() if name not in VOLATILE}
+        kept = {name: item for name, item in value.items() if name not in VOLATILE}
+        return {name: item if name in ("payload", "result") else _stable(item) for name, item in kept.items()}
     return [_stable(item) for item in value] if isinstance(value, list) else value

@@ -51,7 +51,8 @@ def test_users_of_b508b056_have_every_rule_that_a_start_checks(role):
     lines = (FOLDER / "b508b056" / "redis-users.acl").read_text().splitlines()
     [old_rules] = [line.split() for line in lines if line.startswith(f"user leaseforge-{role} ")]
 
-    assert set(user_rules()[f"leaseforge-{role}"].split()) <= set(old_rules)
+    # Without this rule, the server only skips one check.
+    assert set(user_rules()[f"leaseforge-{role}"].split()) - {"+acl|dryrun"} <= set(old_rules)
 
 
 def test_reader_sees_a_queue_whose_outbox_has_jobs(queue, url):

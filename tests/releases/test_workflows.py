@@ -74,9 +74,9 @@ def test_each_workflow_continues_and_no_finished_step_runs_again(continued):
     steps += [f"{name}: work" for name in ("called", "retrying", "waiting", "running", "scheduled", "ready")]
     steps += ["dead-step: work", "bad: work"]
     # The retry of a parent replaces a failed child of b508b056 with a new job, which has no finished step.
-    steps += ["bad: before"]
-    assert sorted(continued.ledger.read_text().splitlines()) == sorted(steps)
-    assert set(steps) & set(continued.facts["finished_steps"]) == {"bad: before"}
+    repeated = ["bad: before"] if continued.facts["version"] == "1.0.0rc2" else []
+    assert sorted(continued.ledger.read_text().splitlines()) == sorted(steps + repeated)
+    assert set(steps + repeated) & set(continued.facts["finished_steps"]) == set(repeated)
 
 
 def test_only_jobs_past_their_time_expire(continued):

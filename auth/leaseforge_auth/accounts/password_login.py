@@ -64,6 +64,7 @@ class PasswordLogin:
         self._store = store
         self._passwords = passwords
         self._throttle = throttle
+        self._declared: Sequence[DeclaredAccount] = ()
 
     async def authenticate(
         self, username: str, password: str, *, address: str, host: str = "localhost", action: Action | None = None
@@ -96,6 +97,7 @@ class PasswordLogin:
             raise HttpsRequired
         username = username.strip()
         await self._throttle.charge(username.lower(), address)
+        await self._restore_declared()
         account = None
         if USERNAME.fullmatch(username):
             account = await self._store.run(read_account(await self._store.run(find_username(username))))
@@ -124,6 +126,7 @@ class PasswordLogin:
 
         With `has_sso` there is no warning, because single sign-on creates accounts at the first login.
         """
+        self._declared = declared
         spellings = Counter(account.username.lower() for account in declared)
         for account in declared:
             # Settings that list an address in two spellings mean two accounts.
@@ -136,6 +139,12 @@ class PasswordLogin:
                 advice="there are no accounts: create one with `leaseforge users create NAME --role admin --generate`, "
                 "or set LEASEFORGE_ADMIN_PASSWORD or LEASEFORGE_USERS and restart",
             )
+
+    async def _restore_declared(self) -> None:
+        """Creates the accounts from the settings again if Redis has lost all accounts."""
+        if self._declared and await self._store.run(count_accounts()) == 0:
+            log.warning(log_events.ACCOUNTS_LOST)
+            await self.bootstrap(self._declared)
 
     async def _declare(self, declared: DeclaredAccount) -> None:
         known = await self._store.run(read_account(declared.username))

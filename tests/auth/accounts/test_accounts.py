@@ -12,7 +12,14 @@ from leaseforge_auth import keys
 from leaseforge_auth.access.permissions import Role
 from leaseforge_auth.accounts.password_login import DeclaredAccount, PasswordLogin
 from leaseforge_auth.accounts.passwords import Passwords
-from leaseforge_auth.accounts.store import Account, Origin, create_account, declare_account, read_account
+from leaseforge_auth.accounts.store import (
+    Account,
+    Origin,
+    create_account,
+    declare_account,
+    delete_account,
+    read_account,
+)
 from leaseforge_auth.accounts.throttle import AttemptRate, LoginThrottle
 from leaseforge_auth.errors import TooManyAttempts
 from tests.support.raw_client import raw_client
@@ -43,6 +50,19 @@ async def test_a_declared_account_can_log_in(accounts: PasswordLogin) -> None:
 
     assert account is not None
     assert (account.username, account.roles) == ("ada", (Role.OPERATOR,))
+
+
+async def test_declared_accounts_return_only_when_redis_has_no_account(accounts, store, redis_url) -> None:
+    await accounts.bootstrap([ADA, DeclaredAccount("grace", (Role.ADMIN,), password="battery staple")])
+    await store.run(delete_account("ada"))
+    assert await accounts.authenticate("ada", "correct horse", address=HERE) is None
+
+    with raw_client(redis_url) as raw:
+        raw.flushdb()
+    with capture_logs() as lines:
+        assert await accounts.authenticate("ada", "correct horse", address=HERE) is not None
+
+    assert "accounts_lost" in [line["event"] for line in lines]
 
 
 async def test_wrong_passwords_and_unknown_names_are_refused_alike(accounts: PasswordLogin) -> None:

@@ -5,6 +5,7 @@ it with the newest packages that pyproject.toml allows (LEASEFORGE_TEST_PACKAGES
 the oldest ones. Otherwise the wheel borrows the packages of the developer's environment, without a network.
 """
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -19,8 +20,11 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.auth.oidc.providers.fake import CLIENT_ID, CLIENT_SECRET, fake_provider
+from tests.auth.oidc.providers.running import CALLBACK
 from tests.faults.servers import FaultyServer
 from tests.support import Process, eventually_sync, free_port
+from tests.support.sentry import LOOPBACK_ONLY
 
 ROOT = Path(__file__).parents[2]
 # Package -> the folder of this repository that holds it.
@@ -159,7 +163,9 @@ def test_the_licence_travels_along(contents: frozenset[str], wheel: Path) -> Non
 
 
 @contextmanager
-def serving(start: Callable[..., Process], scripts: Path, redis_url: str, folder: Path) -> Iterator[httpx.Client]:
+def serving(
+    start: Callable[..., Process], scripts: Path, redis_url: str, folder: Path, **env: str
+) -> Iterator[httpx.Client]:
     """The installed server, once it is ready."""
     port = free_port()
     server = start(
@@ -171,6 +177,7 @@ def serving(start: Callable[..., Process], scripts: Path, redis_url: str, folder
             "LEASEFORGE_AUTH_SECRET": "only-for-this-test-and-not-a-secret-of-anything",
             "LEASEFORGE_ADMIN_PASSWORD": PASSWORD,
             "PYTHONPATH": None,
+            **env,
         },
     )
 
@@ -228,6 +235,27 @@ def test_installed_server_and_worker_run_an_authors_modules_and_recover_from_an_
 
         eventually_sync(lambda: is_ready(client), within_s=60)
         run_job()
+
+
+@pytest.mark.slow
+async def test_installed_server_signs_on_with_a_secret_that_needs_encoding(scripts, redis_url, tmp_path, processes):
+    # The guard cannot see the connections of uvloop.
+    (tmp_path / "sitecustomize.py").write_text(f"{LOOPBACK_ONLY}\nsys.modules['uvloop'] = None\n")
+
+    def sign_on(provider):
+        settings = {"ISSUER": provider.issuer, "CLIENT_ID": CLIENT_ID, "CLIENT_SECRET": CLIENT_SECRET}
+        settings |= {"ADMIN_EMAILS": "ada@example.com", "REDIRECT_URL": CALLBACK}
+        env = {f"LEASEFORGE_OIDC_{name}": value for name, value in settings.items()}
+        with serving(processes, scripts, redis_url, tmp_path, PYTHONPATH=str(tmp_path), **env) as client:
+            client.headers["Host"] = httpx.URL(CALLBACK).netloc.decode()
+            asked = httpx.URL(client.get("/api/auth/oidc/login").headers["location"]).params
+            provider.answer_with(provider.sign(provider.claims(asked["nonce"])))
+            client.get("/api/auth/oidc/callback", params={"code": "code", "state": asked["state"]})
+            return client.get("/console/account").text
+
+    async with fake_provider() as provider:
+        assert "ada@example.com" in await asyncio.to_thread(sign_on, provider)
+    assert set("+/=") <= set(CLIENT_SECRET)
 
 
 @pytest.mark.slow

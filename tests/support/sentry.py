@@ -3,9 +3,8 @@
 import json
 from pathlib import Path
 
-SENTRY_SETUP = """
-import json, os, socket, sys, sentry_sdk
-from sentry_sdk.integrations.logging import LoggingIntegration
+LOOPBACK_ONLY = """
+import socket, sys
 
 def stay_on_this_machine(event, arguments):
     if event == "socket.connect" and arguments[0].family != socket.AF_UNIX and arguments[1][0] != "127.0.0.1":
@@ -14,6 +13,14 @@ def stay_on_this_machine(event, arguments):
         raise socket.gaierror("tests resolve no names")
 
 sys.addaudithook(stay_on_this_machine)
+"""
+"""Source code that blocks name resolution and connections for other hosts."""
+
+SENTRY_SETUP = (
+    LOOPBACK_ONLY
+    + """
+import json, os, sentry_sdk
+from sentry_sdk.integrations.logging import LoggingIntegration
 
 class FileTransport(sentry_sdk.Transport):
     def capture_envelope(self, envelope):
@@ -26,6 +33,7 @@ class FileTransport(sentry_sdk.Transport):
 options = {"integrations": [LoggingIntegration(event_level=40)], "auto_enabling_integrations": False}
 sentry_sdk.init("http://key@127.0.0.1/1", transport=FileTransport, **options if os.environ.get("LOG_EVENTS") else {})
 """
+)
 """Source code for a module of the program under test."""
 
 

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import httpcore
 import msgspec
 
+from leaseforge.model.tls import create_tls_context
 from leaseforge_auth.access.addresses import is_allowed_address, is_loopback
 from leaseforge_auth.oidc.errors import SsoMisconfigured, SsoUnavailable
 
@@ -60,7 +61,7 @@ class Fetcher:
         # Created on first use, because loading the system's certificates is slow.
         if self._open_pool is None:
             self._open_pool = httpcore.AsyncConnectionPool(
-                ssl_context=self._tls or ssl.create_default_context(),
+                ssl_context=self._tls or create_tls_context(),
                 max_connections=_MAX_CONNECTIONS,
                 keepalive_expiry=10.0,
                 network_backend=self._network,
@@ -94,6 +95,10 @@ class Fetcher:
         except (httpcore.TimeoutException, TimeoutError) as error:
             raise SsoUnavailable("provider_slow", f"{host} did not respond within {self._timeout_s:g} s") from error
         except (httpcore.NetworkError, httpcore.ProtocolError, OSError) as error:
+            if error.args and isinstance(error.args[0], ssl.SSLCertVerificationError):
+                advice = "for a private certificate authority, name its file in SSL_CERT_FILE"
+                message = f"the certificate of {host} is not trusted ({error.args[0].verify_message}): {advice}"
+                raise SsoUnavailable("provider_certificate", message) from error
             raise SsoUnavailable("provider_down", f"{host} cannot be reached") from error
 
 

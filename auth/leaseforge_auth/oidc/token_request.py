@@ -1,5 +1,6 @@
 """OAuth 2 requests to the provider. Authlib builds them, our Fetcher sends them."""
 
+from base64 import b64encode
 from urllib.parse import quote_plus, urlsplit
 
 from authlib.oauth2.auth import ClientAuth
@@ -36,15 +37,15 @@ def token_request(settings: OidcSettings, *, code: str, verifier: str, takes_bas
         "authorization_code", code=code, redirect_uri=settings.redirect_url, code_verifier=verifier
     )
     if settings.client_secret and takes_basic:
-        # RFC 6749, 2.3.1 requires form encoding of both values, which the library leaves to the caller.
-        auth = ClientAuth(quote_plus(settings.client_id), quote_plus(settings.client_secret), "client_secret_basic")
-    elif settings.client_secret:
+        # RFC 6749, 2.3.1 requires form encoding of both values. Authlib does it only from version 1.10.
+        credentials = f"{quote_plus(settings.client_id)}:{quote_plus(settings.client_secret)}"
+        return body.encode(), f"Basic {b64encode(credentials.encode()).decode()}"
+    if settings.client_secret:
         auth = ClientAuth(settings.client_id, settings.client_secret, "client_secret_post")
     else:
         auth = ClientAuth(settings.client_id, None, "none")
-    headers: dict[str, str] = {}
-    _, _, signed = auth.prepare("POST", "", headers, body)
-    return signed.encode(), headers.get("Authorization", "")
+    _, _, signed = auth.prepare("POST", "", {}, body)
+    return signed.encode(), ""
 
 
 _CLIENT_ERRORS = ("invalid_client", "unauthorized_client", "unsupported_grant_type", "invalid_scope")

@@ -12,6 +12,7 @@ import msgspec
 
 from leaseforge.model.config import read_settings
 from leaseforge.model.retry_delays import RetryDelays
+from leaseforge.model.tls import create_tls_context
 from leaseforge_cli.api_client.saved_login import ApiCredentials, load_credentials
 from leaseforge_cli.api_client.settings import ClientSettings
 from leaseforge_cli.exit_codes import CommandFailed, ExitCode
@@ -105,7 +106,7 @@ class ApiClient:
         host, port = parts.hostname or "", parts.port
         self._connection: http.client.HTTPConnection
         if parts.scheme == "https":
-            context = ssl.create_default_context()
+            context = create_tls_context()
             self._connection = http.client.HTTPSConnection(host, port, timeout=timeout_s, context=context)
         else:
             self._connection = http.client.HTTPConnection(host, port, timeout=timeout_s)

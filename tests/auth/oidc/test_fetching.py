@@ -1,6 +1,7 @@
 """Requests to the provider: which addresses are asked, and what ends a request."""
 
 import asyncio
+import ssl
 from collections.abc import Sequence
 
 import pytest
@@ -9,6 +10,8 @@ from leaseforge_auth.access.addresses import is_allowed_address
 from leaseforge_auth.oidc.errors import SsoMisconfigured, SsoUnavailable
 from leaseforge_auth.oidc.fetching import MAX_BYTES, Fetcher, check_url
 from tests.auth.oidc.providers.fake import FakeProvider
+from tests.deploy.proxies import certificate
+from tests.support import free_port
 
 PATH = "/.well-known/openid-configuration"
 
@@ -177,7 +180,7 @@ async def test_an_answer_that_drips_ends_the_request_as_well() -> None:
                 writer.write(b" ")
                 await writer.drain()
                 await asyncio.sleep(0.02)
-        except ConnectionError:
+        except (ConnectionError, asyncio.IncompleteReadError):
             pass
         finally:
             writer.close()
@@ -194,6 +197,34 @@ async def test_an_answer_that_drips_ends_the_request_as_well() -> None:
 
 async def test_nobody_there_is_told() -> None:
     with pytest.raises(SsoUnavailable) as refused:
-        await Fetcher(["127.0.0.1"]).get("http://127.0.0.1:9/")
+        await Fetcher(["127.0.0.1"]).get(f"http://127.0.0.1:{free_port()}/")
 
     assert refused.value.cause == "provider_down"
+
+
+async def test_a_private_authority_is_named_as_the_cause_and_works_once_it_is_trusted(tmp_path, monkeypatch) -> None:
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}")
+        writer.close()
+        await writer.wait_closed()
+
+    def strict_context(create=ssl.create_default_context) -> ssl.SSLContext:
+        """The default of Python 3.13."""
+        context = create()
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    (tmp_path / "server").mkdir()
+    authority = certificate(tmp_path)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*certificate(tmp_path / "server", signed_by=authority))
+    monkeypatch.setattr(ssl, "create_default_context", strict_context)
+    async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=tls) as server:
+        url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+        with pytest.raises(SsoUnavailable, match=r"is not trusted .*SSL_CERT_FILE"):
+            await Fetcher(["127.0.0.1"]).get(url)
+
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority[0]))
+
+        assert (await Fetcher(["127.0.0.1"]).get(url)).status == 200

@@ -4,20 +4,21 @@ import asyncio
 import base64
 import hashlib
 import json
+import re
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, unquote_plus
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
 CLIENT_ID = "leaseforge"
-CLIENT_SECRET = "the secret both sides know, of more than 32 bytes"
+CLIENT_SECRET = "the secret both sides know, with + and / and ="
 ACCESS_TOKEN = "an access token"
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 OTHER_RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -132,6 +133,8 @@ class FakeProvider:
             body = (await reader.readexactly(length)).decode()
             self.asked[path] += 1
             status, document = self._answer(path, body)
+            if path == "/token" and _has_wrong_secret(head):
+                status, document = 401, {"error": "invalid_client"}
             status = self.statuses.get(path, status)
             payload = self.raw.get(path, json.dumps(document).encode())
             location = "Location: http://127.0.0.1:1/elsewhere\r\n" if 300 <= status < 400 else ""
@@ -145,6 +148,11 @@ class FakeProvider:
             pass
         finally:
             writer.close()
+
+
+def _has_wrong_secret(head: str) -> bool:
+    sent = re.search(r"authorization: Basic (\S+)", head, re.IGNORECASE)
+    return bool(sent) and unquote_plus(base64.b64decode(sent[1]).decode().partition(":")[2]) != CLIENT_SECRET
 
 
 @asynccontextmanager

@@ -23,7 +23,7 @@ from leaseforge.model.config import EagerMode
 from leaseforge.model.errors import StoreUnavailable
 from leaseforge.model.hints import refuse_await
 from leaseforge.model.job_request import JobRef, NewJob
-from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.model.redis_url import Secret, parse_redis_url
 from leaseforge.model.times import Seconds
 from leaseforge.tasks.current import running_attempt, worker_urls
 from leaseforge.tasks.enqueuer import JobHandle
@@ -140,6 +140,7 @@ def configure(*, url: str | None = None, timeout: Seconds = 5, eager: EagerMode 
     global _timeout
     check_timeout(timeout)
     if url is not None:
+        url = Secret(url)
         parse_redis_url(url)
     if eager is not None:
         eager_mode.set_mode(eager)

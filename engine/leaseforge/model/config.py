@@ -17,7 +17,7 @@ from typing import Any, Literal, TypeVar
 
 from leaseforge.model.compat import read_variable
 from leaseforge.model.errors import BadInput, FieldProblem, SettingsError
-from leaseforge.model.redis_url import parse_redis_url
+from leaseforge.model.redis_url import Secret, parse_redis_url
 from leaseforge.model.sockets import find_all_interfaces
 from leaseforge.model.times import parse_duration
 from leaseforge.model.typed_text import decode_text, unquote
@@ -141,7 +141,7 @@ def one_of(*words: str) -> Callable[[str], str]:
 def redis_url(text: str) -> str:
     """Checks the URL of a Redis server, Sentinel or Cluster."""
     parse_redis_url(text)
-    return text
+    return Secret(text)
 
 
 def host_and_port(text: str) -> tuple[str, int]:

@@ -24,6 +24,15 @@ _REDIS_CLI_COMMAND = re.compile(r"(?:redis|valkey)-cli(?: +--tls)? +-u +(\S+)(?:
 _ELASTICACHE_CLUSTER_HOST = re.compile(r"(.+\.)?clustercfg\..+\.amazonaws\.com")
 
 
+class Secret(str):
+    """A password, or a URL with one. Error trackers send the repr of local variables, so the repr hides the text."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return "'[masked]'"
+
+
 @dataclass(frozen=True, slots=True)
 class RedisUrl:
     """The address of Redis. `kind` is single, sentinel or cluster.
@@ -124,12 +133,14 @@ def parse_redis_url(url: str) -> RedisUrl:
         path=path if is_unix else None,
         db=int(db_text),
         username=unquote(username) or None,
-        password=unquote(password) or None,
+        password=Secret(unquote(password)) or None,
         tls=has_tls,
         service=service,
         protocol=int(query["protocol"]) if "protocol" in query else None,
         tls_options=tls_options,
-        sentinel_auth={name: value for name in ("username", "password") if (value := query.get(f"sentinel_{name}"))},
+        sentinel_auth={
+            name: Secret(value) for name in ("username", "password") if (value := query.get(f"sentinel_{name}"))
+        },
         sentinel_tls=sentinel_tls if has_sentinel_tls else None,
     )
     _check(address, allow_plaintext=_flag(query, "allow_plaintext", default=False))

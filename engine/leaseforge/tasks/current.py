@@ -6,9 +6,10 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Literal, overload
 
 if TYPE_CHECKING:
+    from leaseforge.model.redis_url import Secret
     from leaseforge.tasks.context import Context, RunState
 
-running_attempt: ContextVar[tuple[Context, str | None]] = ContextVar("running_attempt")
+running_attempt: ContextVar[tuple[Context, Secret | None]] = ContextVar("running_attempt")
 """The context and the worker's Redis URL. Each attempt has its own context variables, so nothing resets this one."""
 is_worker_process = False
 """True in `leaseforge worker` and its child processes. There, code outside jobs also ignores eager mode."""

@@ -7,6 +7,7 @@ import msgspec
 
 from leaseforge.model.claim import Claim
 from leaseforge.model.jobs import NewJob
+from leaseforge.model.redis_url import Secret
 from leaseforge.tasks.isolation import Isolation, TaskReference
 from leaseforge.tasks.step_requests import StepReply, StepRequest
 from leaseforge.tasks.step_values import Suspension
@@ -35,7 +36,7 @@ class Begin(msgspec.Struct, tag=True):
     log_level: str
     log_format: str
     is_tracing: bool = False
-    redis_url: str | None = None
+    redis_url: Secret | None = None
     setup_modules: tuple[str, ...] = ()
     """Modules to import before the tasks."""
 
@@ -145,8 +146,9 @@ class Raised(msgspec.Struct, tag=True):
 ToChild = Begin | Run | StepAnswer | Renewed | StopRun | InterruptRun | ShowStack | Exit
 FromChild = Ready | TaskUnavailable | ProgressFrame | StepCall | Stack | Returned | Suspended | Raised
 
-_encode = msgspec.msgpack.Encoder().encode
-decode_to_child = msgspec.msgpack.Decoder(ToChild).decode
+# The hooks convert a Secret to plain text and back.
+_encode = msgspec.msgpack.Encoder(enc_hook=str.__str__).encode
+decode_to_child = msgspec.msgpack.Decoder(ToChild, dec_hook=lambda _, text: Secret(text)).decode
 decode_from_child = msgspec.msgpack.Decoder(FromChild).decode
 
 

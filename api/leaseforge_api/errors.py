@@ -112,6 +112,14 @@ _KINDS: Mapping[type[Exception], ErrorKind] = {
         hides_message=True,
         retry_after_s=30,
     ),
+    errors.StoreDiskFailing: ErrorKind(
+        503,
+        "store-full",
+        "Redis is full",
+        "Redis cannot write to its disk and refuses all changes. Free space on that disk before you stop Redis.",
+        hides_message=True,
+        retry_after_s=30,
+    ),
     errors.JournalLate: ErrorKind(503, "journal-late", "Postgres does not have the job yet", retry_after_s=2),
     errors.JournalUnavailable: ErrorKind(
         503,

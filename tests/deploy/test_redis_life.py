@@ -1,5 +1,7 @@
 """The shipped Redis keeps its data through restarts, crashes, rewrites, and the procedures of upgrading.md."""
 
+import json
+import os
 import shutil
 import signal
 import subprocess
@@ -12,12 +14,12 @@ from dataclasses import replace
 import pytest
 import redis
 
-from leaseforge import Client, StoreUnavailable
+from leaseforge import Client, StoreFull, StoreUnavailable
 from tests.deploy.kubernetes_rendering import ROOT
 from tests.deploy.platforms import CommandFailed, Compose, Kubernetes
 from tests.support import eventually_sync
 from tests.support.docs import code_blocks
-from tests.support.leaseforge_processes import PASSWORD
+from tests.support.leaseforge_processes import LEASEFORGE, PASSWORD
 
 pytestmark = [pytest.mark.system, pytest.mark.linux]
 
@@ -289,6 +291,61 @@ def test_latest_data_of_a_killed_redis_is_kept_only_after_its_snapshot_is_accept
     finish_upgrade(platform)
 
     assert observe(platform, {}) == snapshot
+
+
+def test_check_and_console_warn_before_and_after_a_loss(install):
+    platform = install(Compose, OLD)
+    use(platform, "first")
+
+    def warnings():
+        env = os.environ | {"LEASEFORGE_REDIS_URL": platform.url("server")}
+        report = json.loads(subprocess.check_output([*LEASEFORGE, "check", "--json"], env=env))
+        return {finding["check"] for finding in report["findings"] if finding["level"] != "ok"} - {"latency"}
+
+    def system_page():
+        with platform.server.client({"Sec-Fetch-Site": "same-origin"}) as browser:
+            browser.post("/console/login", data={"username": "admin", "password": PASSWORD})
+            return browser.get("/console/system").text
+
+    # The users of the old release may not ask for the setting.
+    assert warnings() == set()
+    users = platform.deploy / "compose" / "secrets" / "redis_acl"
+    users.chmod(0o644)
+    users.write_text(users.read_text().replace("+slowlog|get", "+slowlog|get +acl|dryrun"))
+    lose_data(platform)
+
+    assert warnings() == {"replay", "dropped"}
+    page = system_page()
+    assert "Redis can lose data at a restart" in page
+    assert "Redis may have dropped writes" in page
+
+    try_fix(platform)
+    follow(platform, "keep latest")
+    finish_upgrade(platform)
+
+    assert warnings() == set()
+    assert "data at a restart" not in system_page()
+
+
+def test_failing_disk_is_not_reported_as_full_memory(install):
+    platform = install(Compose)
+    size = sum(file.stat().st_size for file in platform.redis.data.glob("appendonlydir/*.incr.aof"))
+    platform.redis.stop()
+    limit = ["prlimit", f"--fsize={size + 200_000}", "sh", "-c", 'trap "" XFSZ; exec "$@"', "sh"]
+    platform.redis.start(replace(platform.container, command=[*limit, *platform.container.command]))
+    eventually_sync(lambda: is_ready(platform))
+
+    with platform.server.client(platform.server.login()) as http, Client(platform.url("producer")) as client:
+        with suppress(StoreFull):
+            client.enqueue("echo", "x" * 500_000)
+        eventually_sync(lambda: info(platform)["aof_last_write_status"] == "err")
+        with pytest.raises(StoreFull, match="cannot write to its disk"):
+            client.enqueue("echo")
+        refused = http.post("/api/jobs", json={"type": "echo"})
+
+    assert (refused.status_code, refused.json()["type"]) == (503, "urn:leaseforge:problem:store-full")
+    assert "disk" in refused.json()["detail"]
+    platform.redis.stop(signal.SIGKILL)
 
 
 def test_old_container_does_not_start_with_the_new_files(install):

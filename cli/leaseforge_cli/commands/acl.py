@@ -7,12 +7,8 @@ from hashlib import sha256
 import click
 
 from leaseforge.features.migrations.conversion import migration_permissions
-from leaseforge.store.permissions import (
-    DEFAULT_USER_RULES,
-    producer_permissions,
-    reader_permissions,
-    worker_permissions,
-)
+from leaseforge.store.permissions import producer_permissions, reader_permissions, worker_permissions
+from leaseforge.store.server_check import DEFAULT_USER_RULES
 from leaseforge_auth.redis_users import gateway_permissions, server_permissions
 
 ROLES = {
@@ -26,7 +22,7 @@ ROLES = {
 # Commands of redis-py for connecting and for clusters. CLIENT TRACKING would reveal the names of all keys.
 _CONNECT = ("+@connection", "-@dangerous", "-client|tracking", "+cluster|slots", "+cluster|shards")
 # The server works without these, but its system page shows less.
-_SERVER_REPORT = ("+config|get", "+slowlog|get")
+_SERVER_REPORT = ("+config|get", "+slowlog|get", "+acl|dryrun")
 
 
 def user_rules() -> Mapping[str, str]:

@@ -1,12 +1,12 @@
 """The incidents of Redis and the Postgres journal."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from functools import partial
 
-from leaseforge.store.server_check import CLOCK_SKEW_MS
-from leaseforge.store.server_report import MEMORY_HIGH, ServerReport
+from leaseforge.store.server_check import CLOCK_SKEW_MS, RESTART_GUIDE
+from leaseforge.store.server_report import MEMORY_HIGH, Persistence, ServerReport
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.incidents.model import Action, FailoverLoss, Incident, Signals
 
@@ -70,7 +70,7 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
     name = f"Redis {address}".strip()
     warning = partial(Incident, action=SEE_SYSTEM, subject=address)
     critical = partial(warning, is_critical=True)
-    memory, disk = report.memory, report.persistence
+    memory = report.memory
     if report.has_too_few_replicas:
         cause = (
             "Too few replicas are in sync. Jobs cannot be enqueued, start or end. Healthy workers may show as crashed. "
@@ -87,13 +87,8 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
     if memory and memory.evicted:
         cause = "Jobs may be lost. CONFIG RESETSTAT resets this count."
         yield critical("keys_evicted", f"{name} evicted keys", cause, count=memory.evicted, unit="evicted")
-    if disk and not disk.append_ok:
-        yield critical("appendonly_failing", f"{name} cannot write its append-only file", "Check its disk and its log.")
-    if disk and not disk.append_only:
-        cause = "A restart loses all jobs since the last snapshot. Set appendonly to yes."
-        yield warning("appendonly_off", f"{name} has no append-only file", cause)
-    if disk and not disk.snapshot_ok:
-        yield warning("snapshot_failed", f"{name} could not save a snapshot", "Check its disk and its log.")
+    if report.persistence:
+        yield from _check_disk(report.persistence, name, warning)
     if rejected := report.rejected:
         cause = "Raise maxclients. CONFIG RESETSTAT resets this count."
         yield warning("connections_rejected", f"{name} rejected connections", cause, count=rejected, unit="rejected")
@@ -101,3 +96,21 @@ def _check_server(report: ServerReport, address: str) -> Iterator[Incident]:
     if (skew_ms := abs(report.clock_ahead_ms or 0)) >= CLOCK_SKEW_MS + report.latency_ms:
         cause = "Scheduled jobs may run early or late. Check the time service on both machines."
         yield warning("clock_skew", f"The clock of {name} differs by {skew_ms / 1000:,.0f} s", cause)
+
+
+def _check_disk(disk: Persistence, name: str, warning: Callable[..., Incident]) -> Iterator[Incident]:
+    if not disk.append_ok:
+        cause = "Check its disk and its log. Free space before you stop Redis."
+        yield warning("appendonly_failing", f"{name} cannot write its append-only file", cause, is_critical=True)
+    if not disk.append_only:
+        cause = "A restart loses all jobs since the last snapshot. Set appendonly to yes."
+        yield warning("appendonly_off", f"{name} has no append-only file", cause)
+    if not disk.snapshot_ok:
+        yield warning("snapshot_failed", f"{name} could not save a snapshot", "Check its disk and its log.")
+    if not disk.can_replay:
+        cause = f"Its user default may not replay the append-only file. Before Redis starts again, {RESTART_GUIDE}."
+        yield warning("replay_refused", f"{name} can lose data at a restart", cause, is_critical=True)
+    if disk.dropped_writes:
+        cause = f"Read its log. If that says NOPERM, {RESTART_GUIDE}."
+        title = f"{name} may have dropped writes"
+        yield warning("writes_dropped", title, cause, count=disk.dropped_writes, unit="errors")

@@ -284,6 +284,10 @@ class StoreFull(StoreError):
     """Redis is out of memory and refuses new jobs. Running jobs, retries and purges still work."""
 
 
+class StoreDiskFailing(StoreFull):
+    """Redis cannot write to its disk, which is usually full. It refuses all writes."""
+
+
 class JournalFull(StoreError):
     """The journal is full because Postgres has not taken changes for a while. No job of the call was stored."""
 

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from leaseforge.model.keys import QUEUE_KEYS, queue_key, system_key, waiter_channel
@@ -10,8 +10,6 @@ from leaseforge.store.scripts import SCRIPTS, ScriptLibrary
 from leaseforge.store.server_report import SendCommand
 
 JOB_KEYS = "lf:*"
-DEFAULT_USER_RULES = "off resetpass ~* &* +@all"
-"""The user `default` cannot log in. It needs its rights, because Redis replays the append-only file as this user."""
 JOB_TRANSITIONS = ("enqueue", "claim", "settle", "delete")
 _NOTIFICATION_RULES = (f"&{waiter_channel('*')}", "+publish", "+subscribe")
 # Commands that the stores send outside of scripts.
@@ -90,4 +88,9 @@ async def find_missing(send: SendCommand, needed: Permissions) -> list[str]:
 async def allows_notifications(send: SendCommand) -> bool:
     """Returns whether the connected user has the optional rules."""
     channel = waiter_channel("check")
-    return all(await send("EVAL", _PROBE, 0, json.dumps([["publish", channel, ""], ["subscribe", channel]])))
+    return await allows_commands(send, ["publish", channel, ""], ["subscribe", channel])
+
+
+async def allows_commands(send: SendCommand, *commands: Sequence[str]) -> bool:
+    """Returns whether the connected user may run these commands. A refusal does not enter the ACL log."""
+    return all(await send("EVAL", _PROBE, 0, json.dumps(commands)))

@@ -10,6 +10,7 @@ from leaseforge.model.errors import (
     ReplicasUnavailable,
     ScriptFault,
     StoreAccessDenied,
+    StoreDiskFailing,
     StoreFull,
     StoreUnavailable,
 )
@@ -110,7 +111,9 @@ def to_store_error(error: Exception) -> LeaseforgeError:
         return StoreAccessDenied(f"Redis refuses our credentials: check the user and the password in the URL. {error}")
     if isinstance(error, faults.NoPermissionError):
         return StoreAccessDenied(f"{_PERMISSION_ADVICE}. {error}")
-    if isinstance(error, faults.OutOfMemoryError) or str(error).startswith(("OOM", "MISCONF")):
+    if str(error).startswith("MISCONF"):
+        return StoreDiskFailing(f"Redis cannot write to its disk. Free space before you stop Redis: {error}")
+    if isinstance(error, faults.OutOfMemoryError) or str(error).startswith("OOM"):
         return StoreFull(f"Redis takes no new data: {error}")
     if isinstance(error, faults.MovedError):
         return StoreUnavailable(

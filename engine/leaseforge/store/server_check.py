@@ -15,6 +15,9 @@ from leaseforge.store.server_report import software_name
 MIN_VERSION = (7, 0)
 CLOCK_SKEW_MS = 1000
 HIGH_LATENCY_MS = 50
+DEFAULT_USER_RULES = "off resetpass ~* &* +@all"
+"""The user `default` cannot log in. It needs its rights, because Redis replays the append-only file as this user."""
+RESTART_GUIDE = 'follow "Data loss at a Redis restart" in docs/upgrading.md'
 _WRONG_SCHEME = {
     "cluster": (
         "the URL names one node of a cluster",
@@ -70,6 +73,9 @@ def check_info(info: Mapping[str, Any], kind: str = "single") -> Iterator[Findin
         yield Finding("eviction", "error", "Redis may evict jobs", fix)
     if "aof_enabled" in info:
         yield _check_persistence(info)
+    if dropped := info.get("unexpected_error_replies"):
+        detail = f"Redis may have dropped writes while it loaded or replicated data (errors: {dropped:,})"
+        yield Finding("dropped", "warning", detail, f"read the log of Redis; if it says NOPERM, {RESTART_GUIDE}")
     if "role" in info:
         yield _check_replicas(info)
     if kind == "sentinel" and info.get("connected_slaves") in (0, 1):
@@ -86,6 +92,14 @@ def _check_persistence(info: Mapping[str, Any]) -> Finding:
         fix = "set appendonly to yes; where the provider has no such setting, run a replica or the journal"
         return Finding("persistence", "warning", detail, fix)
     return Finding("persistence", "ok", "appendonly is on")
+
+
+def check_replay(reply: bytes) -> Finding:
+    """Checks the reply of REPLAY_PROBE."""
+    if reply == b"OK":
+        return Finding("replay", "ok", "the user default may replay the append-only file")
+    detail = "a restart can lose data, because the user default may not replay the append-only file"
+    return Finding("replay", "warning", detail, f"before Redis starts again, {RESTART_GUIDE}")
 
 
 def _check_replicas(info: Mapping[str, Any]) -> Finding:

@@ -23,6 +23,8 @@ SendCommand = Callable[..., Awaitable[Any]]
 MAX_SLOW_CALLS = 64
 MEMORY_HIGH = 0.8
 """Share of the memory limit at which pages show a warning. A full server refuses new jobs."""
+REPLAY_PROBE = ("ACL", "DRYRUN", "default", "HSET", "lf:check", "field", "value")
+"""Redis replays its append-only file as the user `default`. This command answers OK if that user may write."""
 _MIN_REPLICAS = "min-replicas-to-write"
 _REFUSALS = (faults.NoPermissionError, faults.ResponseError)
 
@@ -53,6 +55,9 @@ class Persistence:
     snapshot_ok: bool
     saved_at: datetime | None
     changes_since: int
+    can_replay: bool = True
+    """False if a restart is known to drop writes of the append-only file."""
+    dropped_writes: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +142,7 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
     in_sync = info.get("min_slaves_good_slaves")
     # If CONFIG is refused, we only know that at least one replica is required.
     required = _setting(await try_send("CONFIG", "GET", _MIN_REPLICAS), _MIN_REPLICAS) if in_sync and fsync else None
+    replay = await try_send(*REPLAY_PROBE) if info.get("aof_enabled") else None
     slow = await try_send("SLOWLOG", "GET", MAX_SLOW_CALLS)
     return ServerReport(
         address=address,
@@ -150,7 +156,7 @@ async def read_report(address: str, send: SendCommand) -> ServerReport:
         replicas=_int_field(info, "connected_slaves"),
         calls_per_s=_int_field(info, "instantaneous_ops_per_sec"),
         memory=_memory(info) if "used_memory" in info else None,
-        persistence=_persistence(info, fsync) if "aof_enabled" in info else None,
+        persistence=_persistence(info, fsync, replay) if "aof_enabled" in info else None,
         latency_ms=took * 1000,
         clock_ahead_ms=_clock_ahead_ms(clock, before + took / 2),
         # Naming the first slow script loads all Lua files, which would block the event loop.
@@ -203,7 +209,7 @@ def _memory(info: Mapping[str, Any]) -> Memory:
     )
 
 
-def _persistence(info: Mapping[str, Any], fsync: str | None) -> Persistence:
+def _persistence(info: Mapping[str, Any], fsync: str | None, replay: bytes | None) -> Persistence:
     saved = _int_field(info, "rdb_last_save_time")
     return Persistence(
         append_only=_int_field(info, "aof_enabled") == 1,
@@ -212,6 +218,8 @@ def _persistence(info: Mapping[str, Any], fsync: str | None) -> Persistence:
         snapshot_ok=info.get("rdb_last_bgsave_status", "ok") == "ok",
         saved_at=datetime.fromtimestamp(saved, UTC) if saved else None,
         changes_since=_int_field(info, "rdb_changes_since_last_save"),
+        can_replay=replay in (None, b"OK"),
+        dropped_writes=_int_field(info, "unexpected_error_replies"),
     )
 
 

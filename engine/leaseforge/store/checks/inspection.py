@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 
 import redis.exceptions as faults
 
@@ -11,10 +12,18 @@ from leaseforge.model.redis_url import RedisUrl
 from leaseforge.store.async_store import Store
 from leaseforge.store.checks.probe import APPLY_ACL, probe_job, probe_lua, probe_scripts, scratch_queues
 from leaseforge.store.checks.topology import check_password, check_sentinels, check_slots, find_missing_slots
-from leaseforge.store.permissions import Permissions, allows_notifications, find_missing
+from leaseforge.store.permissions import Permissions, allows_commands, allows_notifications, find_missing
 from leaseforge.store.retry import CLIENT_ERRORS, is_retryable, to_store_error
-from leaseforge.store.server_check import Finding, check_info, check_layout, check_timing, enforce, layout_call
-from leaseforge.store.server_report import SendCommand
+from leaseforge.store.server_check import (
+    Finding,
+    check_info,
+    check_layout,
+    check_replay,
+    check_timing,
+    enforce,
+    layout_call,
+)
+from leaseforge.store.server_report import REPLAY_PROBE, SendCommand
 
 _ROUND_TRIPS = 3
 
@@ -64,6 +73,10 @@ async def _inspect_primary(
     # File permissions protect a server that listens only on a unix socket.
     if address.path is None or info.get("tcp_port"):
         found.append(await check_password(address))
+    # Most users may not ask, and hosted servers lack the command.
+    with suppress(faults.ResponseError):
+        if info.get("aof_enabled") and await allows_commands(send, REPLAY_PROBE):
+            found.append(check_replay(await send(*REPLAY_PROBE)))
     found.append(await _check_permissions(send, needed))
     if not _has_error(found):
         found.append(await probe_lua(send, queue))

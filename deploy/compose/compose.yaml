@@ -54,7 +54,7 @@ x-server-environment: &server-environment
 services:
   redis:
     <<: *defaults
-    image: ${REDIS_IMAGE:-redis:7.4.9-alpine}
+    image: ${REDIS_IMAGE:-redis:7.4.11-alpine}
     user: "999:1000"
     command: [sh, /etc/redis/start-redis, /run/secrets/redis_acl, /etc/redis/redis.conf, --maxmemory, "${REDIS_MEMORY:-1gb}"]
     environment:
@@ -82,12 +82,6 @@ services:
 
   server:
     <<: *server
-    build:
-      context: ../..
-      dockerfile: deploy/docker/Dockerfile
-      target: server
-      args: &build-args
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
     environment:
       <<: *server-environment
     # Plain http is for this machine's own browsers; others come through a proxy with https (docs/operations/one-machine.md).
@@ -96,11 +90,6 @@ services:
   worker:
     <<: *process
     image: ${LEASEFORGE_WORKER_IMAGE:-leaseforge-worker:1.0.0rc3}
-    build:
-      context: ../..
-      dockerfile: deploy/docker/Dockerfile
-      target: worker
-      args: *build-args
     # Modules with tasks, which an image of yours holds (deploy/docker/tasks.Dockerfile); the demo tasks unless named.
     command: worker ${LEASEFORGE_TASKS:---demo}
     scale: ${LEASEFORGE_WORKERS:-1}
@@ -115,6 +104,25 @@ services:
     healthcheck:
       <<: *server-health
       test: [CMD, leaseforge, probe, worker, --ready]
+
+  # --- these two only build our images: a build in `server` or `worker` would overwrite an image of yours -------------
+  server-image: &image
+    <<: *defaults
+    image: leaseforge-server:1.0.0rc3
+    build: &build
+      context: ../..
+      dockerfile: deploy/docker/Dockerfile
+      target: server
+      args:
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.13-slim-bookworm}
+    scale: 0
+    mem_limit: 64m
+    network_mode: none
+
+  worker-image:
+    <<: *image
+    image: leaseforge-worker:1.0.0rc3
+    build: {<<: *build, target: worker}
 
   # --- profile migrate: `docker compose run --rm migrate` converts the data of an earlier release ----------------------
   migrate:

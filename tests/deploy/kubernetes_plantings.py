@@ -116,8 +116,12 @@ PLANTED: dict[str, list[Planting]] = {
         lambda all: container(all).update(lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "sleep 5"]}}}),
         lambda all: container(all)["livenessProbe"].update(exec={"command": ["bash", "-c", "true"]}),
     ],
+    "has_an_init": [
+        lambda all: pod(all).pop("shareProcessNamespace"),
+        lambda all: pod(all)["containers"].append(container(all)),
+    ],
     "shares_nothing_with_its_node": [
-        lambda all: pod(all).update(shareProcessNamespace=True),
+        lambda all: pod(all).update(hostPID=True),
         lambda all: pod(all)["volumes"].append({"name": "oops", "nfs": {"server": "nfs", "path": "/"}}),
         lambda all: pod(all).update(hostNetwork=True),
         lambda all: pod(all)["volumes"].append({"name": "oops", "hostPath": {"path": "/"}}),

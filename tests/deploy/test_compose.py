@@ -199,6 +199,8 @@ def test_nothing_but_redis_server_and_worker_runs_without_a_profile(composition:
         "redis": None,
         "server": None,
         "worker": None,
+        "server-image": None,
+        "worker-image": None,
         "gateway": ["grpc"],
         "migrate": ["migrate"],
         "jaeger": ["tracing"],
@@ -239,12 +241,21 @@ def test_the_images_are_targets_of_the_dockerfile(composition: dict[str, Any]) -
     file = parse((DOCKER / "Dockerfile").read_text("utf-8"))
 
     for name in ("server", "worker"):
-        build = composition["services"][name]["build"]
+        build = composition["services"][f"{name}-image"]["build"]
+        assert composition["services"][f"{name}-image"]["image"] == composition["services"][name]["image"]
         assert (Path(build["context"]) / build["dockerfile"]).resolve() == (DOCKER / "Dockerfile")
         assert build["target"] in file.stages
         assert build["args"] == {"PYTHON_IMAGE": file.arguments["PYTHON_IMAGE"]}
         tag = composition["services"][name]["image"].rpartition(":")[2]
         assert f"VERSION={tag}" in file.stages["runtime"].all("ARG")
+
+
+@pytest.mark.system
+def test_no_build_replaces_an_image_of_the_user() -> None:
+    services = read({"LEASEFORGE_SERVER_IMAGE": "mine:1", "LEASEFORGE_WORKER_IMAGE": "mine:2"})["services"].values()
+
+    assert [service["scale"] for service in services if "build" in service] == [0, 0]
+    assert not [service for service in services if "build" in service and service["image"].startswith("mine")]
 
 
 @pytest.mark.system

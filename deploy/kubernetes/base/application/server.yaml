@@ -23,6 +23,8 @@ spec:
       automountServiceAccountToken: false
       # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
       enableServiceLinks: false
+      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      shareProcessNamespace: true
       # LEASEFORGE_STOP_DELAY until nobody sends requests any more, then 10 s at most for those that are open.
       terminationGracePeriodSeconds: 60
       securityContext:

@@ -24,6 +24,8 @@ spec:
       automountServiceAccountToken: false
       # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
       enableServiceLinks: false
+      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      shareProcessNamespace: true
       # SIGTERM drains for LEASEFORGE_DRAIN_SECONDS (30) and then gives back what still runs: this must be longer.
       terminationGracePeriodSeconds: 60
       securityContext:

@@ -17,4 +17,4 @@ configMapGenerator:
         app.kubernetes.io/name: leaseforge-redis
 images:
   - name: redis
-    newTag: 7.4.9-alpine
+    newTag: 7.4.11-alpine

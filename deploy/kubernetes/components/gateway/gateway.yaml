@@ -26,6 +26,8 @@ spec:
       automountServiceAccountToken: false
       # Kubernetes would set LEASEFORGE_SERVER_PORT and the like, which are no settings of ours.
       enableServiceLinks: false
+      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      shareProcessNamespace: true
       # LEASEFORGE_STOP_DELAY for clients to find other pods, then time for running calls to finish.
       terminationGracePeriodSeconds: 60
       securityContext:

@@ -21,6 +21,8 @@ spec:
       serviceAccountName: leaseforge-server
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # Gives the pod an init. As process 1, ours would miss an early SIGTERM and leave zombies.
+      shareProcessNamespace: true
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001

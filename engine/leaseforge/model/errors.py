@@ -68,14 +68,17 @@ class FieldProblem:
     """An invalid field and the rule it breaks."""
 
     field: str
+    """The name of the argument or option."""
     message: str
+    """What is wrong with its value."""
 
 
 class BadInput(LeaseforgeError):
-    """One or more values are invalid. `problems` lists all of them. Nothing was changed."""
+    """One or more values are invalid. Nothing was changed."""
 
     def __init__(self, problems: Sequence[FieldProblem]) -> None:
         self.problems = tuple(problems)
+        """All invalid values."""
         super().__init__("; ".join(f"{p.field}: {p.message}" for p in self.problems))
 
 
@@ -96,14 +99,16 @@ class JobNotFound(LeaseforgeError):
 
     def __init__(self, job_id: str) -> None:
         self.job_id = job_id
+        """The id that was not found."""
         super().__init__(f"job {job_id} not found")
 
 
 class JobFailed(LeaseforgeError):
-    """The job has no result, because it is dead or cancelled. `job` has its error and its attempts."""
+    """The job has no result, because it is dead or cancelled."""
 
     def __init__(self, job: "Job") -> None:
         self.job = job
+        """The job, with its error and its attempts."""
         cause = f": {job.error.kind}: {job.error.message}" if job.error and job.state == "dead" else ""
         if job.reason == "expired":
             cause = ": it expired"
@@ -115,6 +120,7 @@ class QueueNotFound(LeaseforgeError):
 
     def __init__(self, queue: str) -> None:
         self.queue = queue
+        """The name that was not found."""
         super().__init__(f"queue {queue} not found")
 
 
@@ -123,6 +129,7 @@ class ErrorGroupNotFound(LeaseforgeError):
 
     def __init__(self, group: str) -> None:
         self.group = group
+        """The key that was not found."""
         super().__init__(f"the queue has no error group {group!r}")
 
 
@@ -138,6 +145,7 @@ class ScheduleNotFound(LeaseforgeError):
 
     def __init__(self, name: str) -> None:
         self.name = name
+        """The name that was not found."""
         super().__init__(f"schedule {name} not found")
 
 
@@ -146,6 +154,7 @@ class ScheduleInCode(LeaseforgeError):
 
     def __init__(self, name: str) -> None:
         self.name = name
+        """The name of the schedule."""
         super().__init__(f"schedule {name} is declared in code: change it there, or pause it")
 
 
@@ -179,7 +188,9 @@ class UniqueKeyTaken(LeaseforgeError):
 
     def __init__(self, job_id: str, holder: str) -> None:
         self.job_id = job_id
+        """The job that was to run again."""
         self.holder = holder
+        """The id of the job that has the key."""
         super().__init__(f"cannot enqueue job {job_id} again: the unfinished job {holder} has the same unique key")
 
 
@@ -188,6 +199,7 @@ class BatchOver(LeaseforgeError):
 
     def __init__(self, batch_id: str) -> None:
         self.batch_id = batch_id
+        """The id of the batch."""
         super().__init__(f"batch {batch_id} has ended or does not exist: start a new batch")
 
 
@@ -196,6 +208,7 @@ class BulkNotFound(LeaseforgeError):
 
     def __init__(self, operation_id: str) -> None:
         self.operation_id = operation_id
+        """The id that was not found."""
         super().__init__(f"bulk operation {operation_id} not found")
 
 
@@ -204,8 +217,11 @@ class BulkNotPossible(LeaseforgeError):
 
     def __init__(self, operation_id: str, state: str, verb: str) -> None:
         self.operation_id = operation_id
+        """The id of the operation."""
         self.state = state
+        """Its current state."""
         self.verb = verb
+        """The refused action, such as `run`."""
         super().__init__(f"cannot {verb} bulk operation {operation_id}: it is {state}")
 
 
@@ -233,7 +249,9 @@ class IdempotencyConflict(LeaseforgeError):
 
     def __init__(self, key: str, job_id: str) -> None:
         self.key = key
+        """The idempotency key."""
         self.job_id = job_id
+        """The job of the first request."""
         super().__init__(f"idempotency key {key!r} was used for a different request ({job_id}) in the last 24 hours")
 
 

@@ -40,10 +40,15 @@ class SharedOptions(TypedDict, total=False):
     key_limit: int | None
     """At most this many jobs with the same key run at once in the queue."""
     max_attempts: int | None
+    """The number of failures after which the job is dead. 0 means no limit."""
     timeout: Seconds | None
+    """The time limit of one attempt."""
     retry_delay: Seconds | None
+    """The delay after the first failure. It doubles with each further one."""
     max_retry_delay: Seconds | None
+    """The upper limit of that delay."""
     keep_result: Seconds | None
+    """The completed job and its result stay readable by id for at least this long."""
     debounce: Seconds | None
     """With `unique`: the job waits this long. Each further request replaces its payload and starts the wait again."""
     debounce_for: Seconds | None
@@ -56,11 +61,17 @@ class JobOptions(SharedOptions, total=False):
     """Options of one job. They take precedence over the options of `@task`."""
 
     queue: str
+    """The name of the queue."""
     priority: int
+    """Higher runs first."""
     tags: Sequence[str]
+    """Up to 16 labels to search by."""
     id: str | UUID
+    """A UUID. While a job with this id is stored, no second one is."""
     delay: Seconds
+    """The job starts after this duration."""
     at: datetime
+    """The job starts at this time, which needs a time zone."""
     key: str
     """Jobs with different keys take turns, so that one customer cannot delay the others."""
     unique: str | Literal[False] | None
@@ -69,13 +80,19 @@ class JobOptions(SharedOptions, total=False):
     False removes the key and the debounce of the task.
     """
     unique_for: Seconds
+    """How long the job holds its unique key after it is due. Default: 24 hours."""
     idempotency_key: str
     """For 24 hours, the same request with this key returns the first job."""
     durability: Durability | Literal["local", "replicated", "journal"]
+    """Where the job must be stored before the call returns: in Redis, also in a replica, or also in Postgres."""
     content_type: str
+    """The media type of the payload. The default fits JSON and bytes."""
     created_by: str
+    """The creator that searches and the console show."""
     traceparent: str
+    """The W3C trace context, to continue a trace."""
     tracestate: str
+    """The W3C trace state that belongs to `traceparent`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,10 +178,14 @@ class NewJob(Generic[Out]):
     """
 
     id: str
+    """The UUID that the job will have."""
     type: str
+    """The name of its task."""
     payload: bytes
+    """The encoded arguments."""
     content_type: str = "application/json"
     queue: str = "default"
+    """The name of its queue."""
     priority: int = 0
     delay_ms: int = 0
     at: datetime | None = None
@@ -209,11 +230,14 @@ class NewJob(Generic[Out]):
 
 @dataclass(frozen=True, init=False)
 class JobRef(Generic[Out]):
-    """An enqueued job. If `created` is False, the request was a duplicate and `id` is the id of the first job."""
+    """An enqueued job."""
 
     id: str
+    """The id of the job. For a duplicate, it is the id of the first job."""
     queue: str
+    """The name of its queue."""
     created: bool
+    """False if the request was a duplicate."""
     task: Any = field(default=None, compare=False, repr=False)
     """The `Task` that decodes the result, or None for a job enqueued by name."""
 

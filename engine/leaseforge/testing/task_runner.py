@@ -52,30 +52,34 @@ class TaskNotCompleted(LeaseforgeError):
 
 @dataclass(frozen=True, slots=True)
 class TaskResult:
-    """The result of an attempt.
-
-    `state` is the state of the job after it: completed, retrying, dead or cancelled. `reason` says why the job is dead
-    (attempts_exhausted, permanent, bad_payload, bad_result, result_too_large, step_failed, bad_step). `retry_in` is the
-    seconds before the next attempt.
-    `result` is the return value of the task, `stored` its encoded form. `error` is the stored error,
-    `exception` the original one.
-    `follow_ups` are the jobs that the attempt enqueued; there are none if it did not complete. `progress` is the last
-    progress, `log` has the log lines. `steps` are the steps that ran or waited, `children` the jobs that they started.
-    """
+    """The result of an attempt."""
 
     state: JobState
+    """The state of the job after it: completed, retrying, dead or cancelled."""
     result: Any = None
+    """The return value of the task."""
     stored: bytes = b""
+    """The encoded form of `result`."""
     error: JobError | None = None
+    """The error as it would be stored."""
     exception: BaseException | None = None
+    """The exception that the task raised."""
     traceback: str = ""
+    """The traceback as it would be stored."""
     reason: str | None = None
+    """Why the job is dead, such as attempts_exhausted, permanent, bad_payload or step_failed."""
     retry_in: float | None = None
+    """Seconds until the next attempt, if the job is retrying."""
     follow_ups: tuple[NewJob, ...] = ()
+    """The jobs that the attempt enqueued. There are none if it did not complete."""
     progress: Progress | None = None
+    """The last progress that the task reported."""
     log: tuple[str, ...] = ()
+    """The lines of `ctx.log`."""
     steps: tuple[Step, ...] = ()
+    """The steps that ran or waited."""
     children: tuple[NewJob, ...] = ()
+    """The jobs that `call` and `map` started."""
 
     def raise_if_failed(self) -> "TaskResult":
         """Returns the result if the attempt completed. Otherwise raises the task's exception or TaskNotCompleted."""

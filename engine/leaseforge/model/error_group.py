@@ -26,6 +26,10 @@ class ErrorGroup:
     hourly: tuple[int, ...]
     releases: tuple[str, ...]
     is_new: bool
+    is_known: bool = False
+    """True if an operator has marked it as known."""
+    is_polling: bool = False
+    """True if the newest failure was a `Retry` without an exception."""
 
     @property
     def title(self) -> str:

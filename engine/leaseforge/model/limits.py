@@ -64,6 +64,7 @@ MAX_SEARCHED = 5000
 """Jobs that a search without an index reads for one page."""
 
 MAX_WORKERS = 1000
+FAILURE_WINDOW_S = 300  # in which workers and incidents count recent attempts
 """Workers that are included in totals."""
 
 MAX_BULK = 1000

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from leaseforge import task
 from leaseforge.core.queries.search_fields import list_search_fields
 from leaseforge.features.workers.model import Registered, WorkerState
@@ -82,6 +84,23 @@ def test_a_command_with_a_new_id_runs_again() -> None:
     harness.report(3)
 
     assert harness.commands == ["quiet", "resume", "quiet"]
+
+
+@pytest.mark.parametrize(
+    ("replies", "commands"),
+    [
+        ([Registered("1@1000", "quiet", {}), NOTHING, NOTHING], ["quiet", "resume"]),
+        ([Registered("1@99999999999999", "quiet", {}), NOTHING, NOTHING], ["quiet"]),
+        ([Registered("1@1000", "quiet", {}), Registered("2", "quiet", {}), NOTHING], ["quiet", "quiet"]),
+    ],
+    ids=["ended", "not ended", "replaced"],
+)
+def test_a_quiet_worker_resumes_once_at_the_end_of_its_command(replies, commands) -> None:
+    harness = RegistrationHarness(*replies)
+
+    harness.report(3)
+
+    assert harness.commands == commands
 
 
 def test_task_details_are_published_once_after_the_first_successful_report() -> None:

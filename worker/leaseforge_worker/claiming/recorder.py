@@ -68,10 +68,18 @@ class JobRecorder:
         """Redis answered the settlements of a call."""
         for ended_as in filter(None, set(answer.states)):
             self.metrics.ended(ended_as, answer.states.count(ended_as))
+        attempts = self.metrics.attempts
         for job, settlement, code, state in zip(jobs, settlements, answer.settled, answer.states, strict=True):
             if self._traces is not None:
                 self._traces.settled(job, settlement, code, state)
             if state is not None:
+                counts = attempts.of(job.claim.queue, job.claim.type)
+                if state is JobState.COMPLETED:
+                    counts.completed += 1
+                elif settlement.outcome is Outcome.FAIL and not (settlement.is_polling or settlement.is_free_retry):
+                    counts.add_error()
+                else:
+                    counts.other += 1
                 if settlement.error_kind or self._lines is not None:
                     self._report_end(job, settlement, state)
                 if self._is_verbose and state in _DEBUG_EVENTS:

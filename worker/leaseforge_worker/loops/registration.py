@@ -12,7 +12,7 @@ from importlib.metadata import version
 import structlog
 
 from leaseforge.core.queries.search_fields import publish_search_fields
-from leaseforge.features.workers.model import ReportedJob, WorkerReport, WorkerState
+from leaseforge.features.workers.model import Command, ReportedJob, WorkerReport, WorkerState
 from leaseforge.features.workers.registration import deregister_worker, register_worker
 from leaseforge.features.workers.task_info import (
     digest_signatures,
@@ -97,6 +97,7 @@ class WorkerRegistration:
         self._unpublished = list(self._publications)
         self._published: Callable[[], None] | None = published
         self._last_command_id = ""
+        self._quiet_until_ms = 0
         self._started_ms = int(time.time() * 1000)
         self._host = socket.gethostname()
 
@@ -113,13 +114,19 @@ class WorkerRegistration:
         self.consumers = dict(registered.consumers)
         if registered.command and registered.command_id != self._last_command_id:
             self._last_command_id = registered.command_id
-            log.info(log_events.WORKER_COMMAND, command=registered.command)
-            self._command(registered.command)
+            self._obey(registered.command, registered.until_ms)
+        elif 0 < self._quiet_until_ms <= time.time() * 1000:
+            self._obey(Command.RESUME.value)
         if registered.stack_requests:
             self._answer_stacks(registered.stack_requests)
         if registered.is_new:
             self._unpublished = list(self._publications)
         self._publish()
+
+    def _obey(self, command: str, until_ms: int = 0) -> None:
+        self._quiet_until_ms = until_ms
+        log.info(log_events.WORKER_COMMAND, command=command)
+        self._command(command)
 
     def _publish(self) -> None:
         """Tries again after the next report if a call fails."""
@@ -174,6 +181,8 @@ class WorkerRegistration:
             abandoned_count=len(abandoned),
             can_inspect=True,
             signatures=self._signatures_digest,
+            quiet_until_ms=self._quiet_until_ms,
+            attempts=self._metrics.attempts.recent(self._clock()),
         )
 
     def _describe(self, jobs: Sequence[ClaimedJob]) -> tuple[ReportedJob, ...]:

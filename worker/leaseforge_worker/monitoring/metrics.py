@@ -21,6 +21,7 @@ from leaseforge.observability.metrics import (
     process_metrics,
     render_metrics,
 )
+from leaseforge_worker.monitoring.attempts import AttemptCounter
 from leaseforge_worker.monitoring.compat import OLD_CALLS
 
 CALLS = {
@@ -41,6 +42,7 @@ class WorkerMetrics:
     types: frozenset[str] = frozenset()
     """The known job types. Other types are not counted one by one, because their number has no limit."""
     handlers: HistogramByLabel = field(init=False)
+    attempts: AttemptCounter = field(init=False)
     waits: HistogramByLabel = field(default_factory=lambda: HistogramByLabel(WAIT_BOUNDS_S))
     """Time from ready to the start of the handler, by queue. Compares the clocks of Redis and this machine."""
     calls: dict[str, Histogram] = field(default_factory=dict)
@@ -54,6 +56,7 @@ class WorkerMetrics:
 
     def __post_init__(self) -> None:
         self.handlers = HistogramByLabel(RUN_BOUNDS_S, known=self.types)
+        self.attempts = AttemptCounter(self.types)
 
     def ran(self, type: str, seconds: float) -> None:
         """Records the run time of a handler."""
@@ -143,6 +146,12 @@ def _since_start(metrics: WorkerMetrics) -> Iterator[Metric]:
     for state, count in list(metrics.settled.items()):
         settled.add_metric([state], count)
     yield settled
+    attempts = CounterMetricFamily(
+        "leaseforge_task_attempts", "Ended attempts of this process by outcome", labels=["type", "outcome"]
+    )
+    for labels, count in metrics.attempts.by_outcome().items():
+        attempts.add_metric(labels, count)
+    yield attempts
     yield histogram(
         "leaseforge_task_duration_seconds", "Run time of handlers", ["type"], _by_one_label(metrics.handlers)
     )

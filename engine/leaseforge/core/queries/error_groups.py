@@ -117,4 +117,6 @@ def _read_group(queue: str, row: Sequence[Any], *, now_ms: int) -> ErrorGroup:
         hourly=tuple([number(name) if name in fields else 0 for name in _hour_fields(hour)]),
         releases=tuple(fields.get("releases", "").split()),
         is_new=not number("known") and now_ms - first_ms < _NEW_FOR_MS,
+        is_known=bool(number("known")),
+        is_polling=bool(number("polling")),
     )

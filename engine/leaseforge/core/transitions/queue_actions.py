@@ -108,6 +108,12 @@ class Purged:
     restorable: int
 
 
+def check_pause_end(until_ms: int, now_ms: int) -> None:
+    """Raises BadInput unless a pause may end at this time."""
+    if not 0 < until_ms - now_ms <= limits.MAX_PAUSE_MS:
+        raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
+
+
 def pause_queue(
     queue: str,
     *,
@@ -124,8 +130,7 @@ def pause_queue(
     queue, reason, until_ms = check_queue_name(queue), check_reason(reason), 0
     if until is not None:
         until_ms = to_unix_ms(until, "until")
-        if not 0 < until_ms - (yield from get_queue(queue)).as_of_ms <= limits.MAX_PAUSE_MS:
-            raise BadInput([FieldProblem("until", "must be in the future, and within a year")])
+        check_pause_end(until_ms, (yield from get_queue(queue)).as_of_ms)
     if key is None:
         result = yield from pause_call(queue, until_ms, user, may_shorten=may_shorten, reason=reason)
         return _check_found(queue, result)

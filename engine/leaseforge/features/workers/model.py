@@ -55,6 +55,27 @@ class ReportedJob(msgspec.Struct, frozen=True, array_like=True):
         return datetime_or_epoch(self.started_ms)
 
 
+class TypeAttempts(msgspec.Struct, frozen=True, array_like=True):
+    """A worker's recent attempts of one job type. `streak` counts the completions since its last failure."""
+
+    queue: str
+    type: str
+    completed: int
+    failed: int
+    streak: int = 0
+
+
+class RecentAttempts(msgspec.Struct, frozen=True):
+    """A worker's attempts in the last five minutes. Snoozes and retries without an exception are no failures.
+
+    `types` has at most 50 entries, those with the most failures first. The totals include all types.
+    """
+
+    completed: int = 0
+    failed: int = 0
+    types: tuple[TypeAttempts, ...] = ()
+
+
 class WorkerReport(msgspec.Struct, frozen=True):
     """The state that a worker reports each time it renews its leases.
 
@@ -89,6 +110,10 @@ class WorkerReport(msgspec.Struct, frozen=True):
     signatures: str = ""
     has_all_queues: bool = False
     """True if it also takes queues that are newer than this report."""
+    quiet_until_ms: int = 0
+    """When a quiet worker resumes, as Unix time. 0 if it waits for a command."""
+    attempts: RecentAttempts | None = None
+    """None for workers of earlier releases. They also ignore the end of a quiet command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +131,12 @@ class Registered:
     stack_requests: tuple[str, ...] = ()
     """The ids of the jobs whose stacks operators want to see."""
 
+    @property
+    def until_ms(self) -> int:
+        """When a quiet command ends, as Unix time. 0 if it has no end."""
+        end = self.command_id.partition("@")[2]
+        return int(end) if end.isdecimal() else 0
+
 
 class WorkerInfo(WorkerReport, frozen=True, kw_only=True):
     """A worker's last report, and when Redis got it. `state` is lost if the report has expired.
@@ -120,6 +151,12 @@ class WorkerInfo(WorkerReport, frozen=True, kw_only=True):
     def started_at(self) -> datetime:
         """`started_ms` as a datetime."""
         return datetime_or_epoch(self.started_ms)
+
+    @property
+    def quiet_until(self) -> datetime | None:
+        """When the worker resumes by itself, if it is quiet."""
+        has_end = self.quiet_until_ms and self.state is WorkerState.QUIET
+        return datetime_or_epoch(self.quiet_until_ms) if has_end else None
 
 
 def separate_claimed_ahead(queues: Sequence[QueueInfo], workers: Iterable[WorkerInfo]) -> list[QueueInfo]:

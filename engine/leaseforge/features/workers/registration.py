@@ -1,6 +1,7 @@
 """Registers workers and sends them commands."""
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -10,6 +11,7 @@ from leaseforge.features.workers.stacks import stack_requests_key
 from leaseforge.model.errors import BadInput, FieldProblem
 from leaseforge.model.jobs import ResultCode
 from leaseforge.model.keys import SYSTEM, worker_command_key, worker_key
+from leaseforge.model.schedule import to_unix_ms
 from leaseforge.store.call import Call, Plan, read_result_code, script_call
 
 _pack = msgspec.msgpack.Encoder().encode
@@ -51,19 +53,20 @@ def _worker_keys(worker_id: str) -> dict[str, str]:
     return {"worker": worker_key(worker_id), "command": worker_command_key(worker_id)}
 
 
-def command_worker(worker_id: str, command: str) -> Plan[bool]:
+def command_worker(worker_id: str, command: str, *, until: datetime | None = None) -> Plan[bool]:
     """Sends quiet, resume or stop to a worker, which receives it with its next report. False for an unknown worker.
 
-    A newer command replaces one that the worker has not confirmed. Raises BadInput.
+    A newer command replaces one that the worker has not confirmed. A quiet worker resumes at `until`. Raises BadInput.
     """
     if command not in tuple(Command):
         raise BadInput([FieldProblem("command", f"must be one of {', '.join(Command)}")])
     if not is_worker_id(worker_id):
         return False
+    until_ms = to_unix_ms(until, "until") if until and command == Command.QUIET else 0
     call: Call[ResultCode] = script_call(
         "command_worker",
         SYSTEM,
-        (("id", worker_id), ("command", command), ("ttl_ms", 60_000)),
+        (("id", worker_id), ("command", command), ("ttl_ms", 60_000), ("until_ms", until_ms)),
         read_result_code,
         **_worker_keys(worker_id),
     )

@@ -81,7 +81,7 @@ end
 local last_group
 
 -- Counts one occurrence of an error and returns the key of its group. `cause` has `type` and `kind`, and may have
--- `message`, `frame` and `release`. Damaged keys never make it raise.
+-- `message`, `frame`, `release` and `polling`. Damaged keys never make it raise.
 local function record_error(K, fingerprint, cause)
   if not last_group or last_group.fingerprint ~= fingerprint or last_group.release ~= cause.release then
     last_group = open_group(K, fingerprint, cause.release)
@@ -91,10 +91,10 @@ local function record_error(K, fingerprint, cause)
   redis.call('HSET', group.key, 'total', text(group.total), group.hour_field, text(group.in_hour))
   local last = group.cause
   if not last or last.message ~= cause.message or last.frame ~= cause.frame or last.kind ~= cause.kind
-      or last.type ~= cause.type then
+      or last.type ~= cause.type or last.polling ~= cause.polling then
     group.cause = cause
     redis.call('HSET', group.key, 'type', cause.type or 'unknown', 'kind', cause.kind or '',
-      'message', cause.message or '', 'frame', cause.frame or '')
+      'message', cause.message or '', 'frame', cause.frame or '', 'polling', cause.polling and '1' or '0')
   end
   return group.name
 end

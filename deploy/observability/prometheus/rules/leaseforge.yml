@@ -66,6 +66,19 @@ groups:
           summary: "Jobs of queue {{ $labels.queue }} wait too long"
           description: "The oldest has been ready for {{ $value | humanizeDuration }}."
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/oldest-job-waits.md"
+      - alert: LeaseforgeTypeFailing
+        expr: |-
+          sum by (type) (increase(leaseforge_task_attempts_total{outcome="error"}[5m])) >= 20
+          and sum by (type) (increase(leaseforge_task_attempts_total{outcome="error"}[5m]))
+          > sum by (type) (increase(leaseforge_task_attempts_total[5m])) / 2
+        for: 1m
+        keep_firing_for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Most attempts of {{ $labels.type }} fail"
+          description: "About {{ $value | humanize }} failed within 5 minutes. Their jobs wait to retry, or have died."
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}{{ else }}docs/runbook{{ end }}/type-failing.md"
       - alert: LeaseforgeDeadLettersGrow
         expr: |-
           max by (queue) (increase(leaseforge_tasks_dead_lettered_total[15m])) > 10

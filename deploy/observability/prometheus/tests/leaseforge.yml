@@ -177,6 +177,29 @@ tests:
               description: "About 15 within 15 minutes: workers die, hang, or do not reach Redis in time."
               runbook_url: docs/runbook/lease-losses.md
 
+  - name: one type fails on two workers until its jobs wait, while others poll, fail rarely or fail a few times
+    interval: 1m
+    input_series:
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="charge",outcome="error"}', values: "0x5 150x30"}
+      - {series: 'leaseforge_task_attempts_total{instance="b",type="charge",outcome="error"}', values: "0x5 150x30"}
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="charge",outcome="completed"}', values: "900x36"}
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="poll",outcome="error"}', values: "0+20x36"}
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="poll",outcome="other"}', values: "0+980x36"}
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="mail",outcome="error"}', values: "0+20x36"}
+      - {series: 'leaseforge_task_attempts_total{instance="b",type="mail",outcome="completed"}', values: "0+980x36"}
+      - {series: 'leaseforge_task_attempts_total{instance="a",type="rare",outcome="error"}', values: "0+3x36"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: LeaseforgeTypeFailing}
+      - eval_time: 7m
+        alertname: LeaseforgeTypeFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, type: charge}
+            exp_annotations:
+              summary: Most attempts of charge fail
+              description: About 300 failed within 5 minutes. Their jobs wait to retry, or have died.
+              runbook_url: docs/runbook/type-failing.md
+      - {eval_time: 30m, alertname: LeaseforgeTypeFailing}
+
   - name: a stuck job, reported by two servers until it is restarted
     interval: 1m
     input_series:

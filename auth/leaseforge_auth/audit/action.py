@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import structlog
 
-from leaseforge.model.errors import BadInput, StoreError
+from leaseforge.model.errors import BadInput, FieldProblem, StoreError
 from leaseforge.model.text import truncate
 from leaseforge.observability import log_events
 from leaseforge_auth.access.identity import Identity
@@ -194,19 +194,24 @@ def new_action(
 
 
 async def read_reason(request: "Request[Any, Any, Any]", read_json: ReadJson) -> str:
-    """Reads `reason` from the JSON body, the form, or the query of a DELETE request. Returns '' if there is none."""
+    """Reads `reason` from the JSON body, the form, or the query of a DELETE request. Returns '' if there is none.
+
+    Raises BadInput if the reason of a form is too long. The API checks that with the rest of its input.
+    """
     if request.method == "DELETE":
         return request.query_params.get("reason", "")
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     try:
         if kind == "application/json":
             return str(read_json(await request.body(), _WithReason).reason)
-        if kind == "application/x-www-form-urlencoded":
-            given = (await request.form()).get("reason", "")
-            return given if isinstance(given, str) else ""
+        if kind != "application/x-www-form-urlencoded":
+            return request.query_params.get("reason", "")
+        given = (await request.form()).get("reason", "")
     except (BadInput, UnicodeDecodeError):
         return ""  # the route reports what is wrong with the body
-    return request.query_params.get("reason", "")
+    if isinstance(given, str) and len(given) > MAX_REASON:
+        raise BadInput([FieldProblem("reason", f"must be {MAX_REASON} characters at most")])
+    return given if isinstance(given, str) else ""
 
 
 def _shorten(reason: str) -> str:

@@ -105,6 +105,11 @@ def is_connection_limit(error: Exception) -> bool:
     return "max number of clients" in str(error)
 
 
+def _without_errno(error: Exception) -> str:
+    """Turns "Error 111 connecting to host:6379. Connection refused." into words. The number differs by system."""
+    return re.sub(r"^Error -?\d+ connecting to", "cannot connect to", str(error))
+
+
 def to_store_error(error: Exception) -> LeaseforgeError:
     """Converts an error of redis-py to one of ours. The text never contains keys, arguments or credentials."""
     if isinstance(error, faults.AuthenticationError):
@@ -127,7 +132,7 @@ def to_store_error(error: Exception) -> LeaseforgeError:
     if advice := advise_on_certificate(error):
         return StoreUnavailable(f"Redis is not available: {error}. {advice}")
     if is_retryable(error):
-        return StoreUnavailable(f"Redis is not available: {str(error) or 'no answer in time'}")
+        return StoreUnavailable(f"Redis is not available: {_without_errno(error) or 'no answer in time'}")
     if _SCRIPT_DENIED.search(str(error)):
         return ScriptFault(f"{_PERMISSION_ADVICE}. {error}")
     return ScriptFault(str(error))

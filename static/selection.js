@@ -49,6 +49,11 @@
     update();
   });
   document.addEventListener("reset", () => setTimeout(update));
-  document.addEventListener("htmx:after:swap", update);
+  // A confirmed action ends the selection. Its rows may still be there, and would keep the list paused.
+  document.addEventListener("htmx:after:swap", ({ detail: { ctx } }) => {
+    const isNextDialog = ctx.target === "#dialog" || ctx.target?.id === "dialog";
+    if (ctx.sourceElement?.id === "confirm" && ctx.response?.raw.ok && !isNextDialog) find("[data-selection]")?.reset();
+    update();
+  });
   window.addEventListener("pageshow", update);
 })();

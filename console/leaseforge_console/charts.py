@@ -66,6 +66,12 @@ class Chart:
     ticks: tuple[tuple[float, str], ...]
     marks: tuple[tuple[float, str], ...]
     points: str
+    step_s: int = 1
+
+    @property
+    def per_step(self) -> str:
+        """The unit of a chart that counts, such as "per 5 min"."""
+        return "per " + {60: "minute", 3600: "hour", 86_400: "day"}.get(self.step_s, duration(self.step_s))
 
 
 def chart(
@@ -99,7 +105,13 @@ def chart(
         ticks=tuple(_place_ticks(start, span).items()),
         marks=tuple(_place_marks(marks, start, span)),
         points=json.dumps(columns, separators=(",", ":"), ensure_ascii=False),
+        step_s=step_s,
     )
+
+
+def in_total(count: float) -> str:
+    """The legend's value of a series that counts. Without these words it would read as a value on the axis."""
+    return f"{number(round(count))} in total"
 
 
 def deploy_marks(deploys: Iterable[Deploy]) -> list[tuple[datetime, str]]:

@@ -108,10 +108,14 @@ class Table(Generic[Row]):
     search_texts: Callable[[Row], Iterator[str]]
     page_size: int
 
+    def find(self, rows: Sequence[Row], query: TableQuery) -> list[Row]:
+        """Returns the rows that match the search and the filter."""
+        only = next((matches for name, _, matches in self.filters if name == query.only), None)
+        return [row for row in rows if (only is None or only(row)) and self._matches(row, query.search)]
+
     def page(self, rows: Sequence[Row], query: TableQuery) -> TablePage[Row]:
         """Returns one page of matching rows. An invalid offset or column falls back to the first."""
-        only = next((matches for name, _, matches in self.filters if name == query.only), None)
-        found = [row for row in rows if (only is None or only(row)) and self._matches(row, query.search)]
+        found = self.find(rows, query)
         column, is_reversed = self._sorted_by(query.sort)
         found.sort(key=column.key, reverse=column.descending is not is_reversed)
         offset = query.offset if query.offset < len(found) else 0

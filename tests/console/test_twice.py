@@ -82,6 +82,10 @@ UNLINKED = (
     "/console/operations/new?action=retry&q=queue:dead state:dead",
     "/console/views/new?q=type:echo",
     "/console/queues/ready/settings/review?max_running=7",
+    "/console/selected-queues?action=pause&queue=ready",
+    "/console/selected-queues?action=resume&queue=held",
+    "/console/selected-workers?action=quiet&all=1",
+    "/console/selected-workers?action=resume&all=1",
 )
 """Pages that the walk does not reach with these parameters."""
 # Written with every action or by the clock, whatever is asked for.

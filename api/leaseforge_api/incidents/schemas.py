@@ -13,7 +13,7 @@ MAX_MUTE_S = 30 * 86_400
 class MuteRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """Without `seconds`, the mute lasts until the incident's count doubles.
 
-    `known` marks expired jobs as intended: the mute has no end, and `seconds` is ignored.
+    `known` marks expired jobs or retried failures as intended: the mute has no end, and `seconds` is ignored.
     """
 
     seconds: Annotated[int, Meta(ge=1, le=MAX_MUTE_S)] | None = None

@@ -71,7 +71,7 @@ async def health(request: Request[Any, Any, Any], store: StoreDep, live: NamedDe
     error = progress.error if progress is not None else ""
     journal = journal_health(await store.run(read_journal_lag()), error=error)
     snapshot = await live.snapshot()
-    known = {key for key, record in snapshot.incident_records.items() if record.known_by}
+    known = {key for key, record in snapshot.incident_records.items() if record.is_known}
     found = list(repeat_with_old_kinds(finding(each) for each in snapshot.incidents if each.key not in known))
     return SystemHealth("degraded" if found else "ok", redis, journal, found[:_MAX_FINDINGS], len(found))
 

@@ -20,6 +20,7 @@ class Worker(Struct, frozen=True):
     """A worker process. `running` has the first 100 of its `running_count` jobs.
 
     `state` is running, quiet (claims no new jobs), stopping or lost (no heartbeats).
+    `recent_completed` and `recent_failed` count its attempts in the last five minutes. Older workers have null.
     """
 
     id: str
@@ -37,6 +38,8 @@ class Worker(Struct, frozen=True):
     longest_renewal_gap_ms: int
     started_at: Instant
     last_seen_at: Instant
+    recent_completed: int | None = None
+    recent_failed: int | None = None
     hidden_fields: HiddenFields | UnsetType = UNSET
 
 
@@ -58,4 +61,6 @@ def worker(info: WorkerInfo) -> Worker:
         longest_renewal_gap_ms=info.longest_renewal_gap_ms,
         started_at=instant(info.started_at),
         last_seen_at=instant(info.last_seen_at),
+        recent_completed=info.attempts.completed if info.attempts else None,
+        recent_failed=info.attempts.failed if info.attempts else None,
     )

@@ -89,8 +89,9 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
     match entry.action, entry.detail:
         case "bulk.run", {"action": str(action), "total": int(total), "done": int(done)}:
             noun, scope = _selection(entry.detail)
+            early = " early" if action == "promote" else ""
             part = f"{done:,} of " if is_bulk_result(entry) and done != total else ""
-            phrase, name = f"{_bulk_verb(action)} {{}}{scope}", part + plural(total, noun)
+            phrase, name = f"{_bulk_verb(action)} {{}}{scope}{early}", part + plural(total, noun)
         case "queue.purge", {"removed": int(removed)}:
             phrase = f"purge/purged {plural(removed, 'job')} from {{}}"
         case "dlq.purge", {"removed": int(removed)}:
@@ -102,6 +103,8 @@ def _phrase(entry: Entry, name: str) -> tuple[str, str]:
             phrase = f"{'approve/approved' if approved else 'reject/rejected'} {plural(done, 'waiting job')}"
         case _, {"selected": int(), "done": int(done)} if resource == "job":
             phrase = phrase.replace("job {}", plural(done, "waiting job"))
+        case _, {"selected": int(), "done": int(done)}:
+            phrase = phrase.replace(f"{resource} {{}}", plural(done, resource))
         case "job.decide", {"approved": approved}:
             verbs = "approve/approved" if approved else "reject/rejected"
             phrase = f"{verbs} job {{}}{_scope(entry.detail)}{_step(entry.detail)}"

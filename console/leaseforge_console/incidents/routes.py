@@ -61,7 +61,7 @@ def open_page(snapshot: Snapshot, records: list[IncidentRecord], *, identity: Id
     """Sorts like the overview. Known incidents and those whose cause is gone come last."""
 
     def order(record: IncidentRecord) -> tuple[bool, bool, int]:
-        return bool(record.cleared_at or record.known_by), not is_own(record.incident, identity), rank(record.incident)
+        return bool(record.cleared_at or record.is_known), not is_own(record.incident, identity), rank(record.incident)
 
     unstored = [
         incident
@@ -106,9 +106,7 @@ async def mute_incident(ctx: Ctx, incident_id: FromPath[str]) -> Response[Any]:
     undo = Link("Undo", f"/incidents/{incident_id}/unmute", is_post=True)
     if length == "known":
         await actions.mark_known(ctx.action, incident_id)
-        return ctx.redirect(
-            ctx.page_behind_dialog(_LIST), "Marked as known. Expired jobs are still counted.", link=undo
-        )
+        return ctx.redirect(ctx.page_behind_dialog(_LIST), "Marked as known. Its jobs are still counted.", link=undo)
     if length not in _MUTE_S:
         raise BadInput([FieldProblem("length", f"must be one of {', '.join(_MUTE_S)}")])
     await actions.mute(ctx.action, incident_id, _MUTE_S[length])

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from leaseforge.features.statistics.history import DAY_S, WEEK_S
 from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.statistics.trends import MAX_HISTORY_S, History, Summary, TypeTrend, compare_histories
-from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, deploy_marks, spark
+from leaseforge_console.charts import Chart, Drawing, Series, Values, chart, deploy_marks, in_total, spark
 from leaseforge_console.filters import about, number, rate
 from leaseforge_console.jobs.export_file import escape_formulas
 from leaseforge_console.tables import Column, Table, TablePage, TableQuery, offset_pager
@@ -221,21 +221,22 @@ def _rate_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
         else None
         for index, (point, end) in enumerate(zip(now.points, ends, strict=True))
     ]
-    lines = [Series("Completed", rates, "completed", rate(60 * now.total.completed / max(end_s - start_s, 1)))]
+    average = 60 * now.total.completed / max(end_s - start_s, 1)
+    lines = [Series("Completed", rates, "completed", f"{rate(average)} on average")]
     if data.before and (completed := data.before.timeline(query.type).total.completed):
         points, before_s = _earlier_points(query, data.now, data.before), data.before.step_s
         rates = [60 * point.completed / before_s if point.finished else None for point in points]
         average = 60 * completed / (before_s * len(data.before.all_types.points))
-        lines.append(Series(data.comparisons[query.compare].capitalize(), rates, "was", rate(average)))
+        lines.append(Series(data.comparisons[query.compare].capitalize(), rates, "was", f"{rate(average)} on average"))
     return lines
 
 
 def _failure_series(query: MetricsQuery, data: MetricsData) -> list[Series]:
     now = data.now.timeline(query.type)
     lines = [
-        Series("Failed", [point.dead for point in now.points], "failed", number(now.total.dead)),
-        Series("Failed attempts", [point.failed for point in now.points], "completed", number(now.total.failed)),
+        Series("Failed", [point.dead for point in now.points], "failed", in_total(now.total.dead)),
+        Series("Failed attempts", [point.failed for point in now.points], "completed", in_total(now.total.failed)),
     ]
     if now.total.expired:
-        lines.append(Series("Expired", [point.expired for point in now.points], "l1", number(now.total.expired)))
+        lines.append(Series("Expired", [point.expired for point in now.points], "l1", in_total(now.total.expired)))
     return lines

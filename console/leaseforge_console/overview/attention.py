@@ -7,8 +7,6 @@ from urllib.parse import quote
 
 from leaseforge.core.queries.queues import PausedKey, QueueInfo
 from leaseforge.features.search.composition import Composition
-from leaseforge.model.jobs import JobState
-from leaseforge.model.query import JobQuery
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console import charts
@@ -20,7 +18,6 @@ from leaseforge_control.incidents.reminders import is_forgotten
 from leaseforge_control.incidents.rules import rank
 from leaseforge_control.live.snapshot import Snapshot
 
-MAX_RETRY_GROUPS = 100
 FLOOD_JOBS = 100
 FLOOD_SHARE = 0.8
 _BACKLOG_KINDS = ("backlog", "no_worker", "queue_behind", "paused_with_jobs", "queue_damaged")
@@ -50,13 +47,6 @@ class Item:
     paused_queue: QueueInfo | None = None
     paused_keys: Sequence[PausedKey] = ()
     has_workers: bool = False
-
-    @property
-    def retry_query(self) -> str:
-        """Selects the incident's failed jobs. Empty if a retry is not the main action."""
-        if not 0 < len(self.incident.groups) <= MAX_RETRY_GROUPS:
-            return ""
-        return str(JobQuery().narrow(queue=self.incident.queue, state=JobState.DEAD, group=self.incident.groups))
 
     @property
     def run_path(self) -> str:

@@ -12,7 +12,6 @@ from leaseforge.model.jobs import JobState
 from leaseforge_auth.access.identity import Identity
 from leaseforge_auth.access.permissions import Permission
 from leaseforge_console import charts
-from leaseforge_console.filters import number
 from leaseforge_console.overview.attention import Backlog, Item, add_details, list_items
 from leaseforge_console.tables import Pager, offset_pager
 from leaseforge_control.live.snapshot import Snapshot
@@ -95,16 +94,16 @@ def finished_chart(throughput: Throughput, last_week: Throughput, releases: Sequ
     points, step_s = throughput.points, throughput.step_s
     completed, failed = [point.completed for point in points], [point.dead for point in points]
     series = [
-        charts.Series("Completed", completed, "completed", number(sum(completed))),
-        charts.Series("Failed", failed, "failed", number(sum(failed))),
+        charts.Series("Completed", completed, "completed", charts.in_total(sum(completed))),
+        charts.Series("Failed", failed, "failed", charts.in_total(sum(failed))),
     ]
     if any(expired := [point.expired for point in points]):
-        series.append(charts.Series("Expired", expired, "l1", number(sum(expired))))
+        series.append(charts.Series("Expired", expired, "l1", charts.in_total(sum(expired))))
     by_hour = {point.at + timedelta(weeks=1): point.completed for point in last_week.points}
     hours = [point.at.replace(minute=0, second=0) for point in points]
     before = [by_hour[hour] * step_s / last_week.step_s for hour in hours if hour in by_hour]
     if any(before) and len(before) == len(points):
-        series.append(charts.Series("Last week", before, "was", number(round(sum(before)))))
+        series.append(charts.Series("Last week", before, "was", charts.in_total(sum(before))))
     # The last step is unfinished and would look like a drop. It is drawn only if it already shows a rise.
     if len(points) > 1 and completed[-1] < completed[-2] and failed[-1] <= failed[-2] and expired[-1] <= expired[-2]:
         series = [replace(each, values=each.values[:-1]) for each in series]

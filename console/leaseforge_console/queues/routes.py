@@ -31,7 +31,7 @@ from leaseforge_console.cache import TimedCache
 from leaseforge_console.context import Ctx
 from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
-from leaseforge_console.queues import action_routes, views
+from leaseforge_console.queues import action_routes, selection_routes, views
 from leaseforge_console.tables import TableQuery
 from leaseforge_console.waits.views import count_by_kind
 from leaseforge_control.background.wait_counter import WaitCounter
@@ -74,10 +74,11 @@ async def _load_list(store: Store, snapshot: Snapshot, query: TableQuery, cache:
     table = views.TABLE.page([views.queue_row(info, snapshot) for info in snapshot.queues], query)
     names = [row.info.name for row in table.rows]
     rates, histories = await store.run(get_rates(names)), await store.run(get_waiting(names))
+    latest = await store.run(get_waiting(names, seconds=views.RECENT_S))
     trends = {}
-    for name, rate, waiting in zip(names, rates, histories, strict=True):
+    for name, rate, waiting, recent in zip(names, rates, histories, latest, strict=True):
         wait_p95_ms = await cache.get(("wait_p95", name), partial(_read_wait_p95, store, name), ttl_s=30)
-        trends[name] = views.Trend(rate, charts.spark(waiting.values), wait_p95_ms)
+        trends[name] = views.Trend(rate, charts.spark(waiting.values), wait_p95_ms, recent.values)
     return views.QueueList(table, trends)
 
 
@@ -108,6 +109,7 @@ async def _load_queue(
         expired=expired,
         running=await store.run(list_jobs(name, JobState.RUNNING, limit=views.PANEL_ROWS)),
         held_keys=await store.run(held_keys_call(name, 0, views.PANEL_ROWS + len(info.paused_keys))),
+        recent=(await store.run(get_waiting([name], seconds=views.RECENT_S)))[0].values,
     )
 
 
@@ -120,4 +122,4 @@ def _find_queue(snapshot: Snapshot, name: str) -> QueueInfo:
     return info
 
 
-routes = [list_queues, show_queue, *action_routes.routes]
+routes = [list_queues, show_queue, *action_routes.routes, *selection_routes.routes]

@@ -11,7 +11,7 @@ from leaseforge.features.search.composition import Composition, Share
 from leaseforge.features.statistics.history import Rate, Throughput, Waiting
 from leaseforge.model.jobs import Job, JobState
 from leaseforge.model.query import Term
-from leaseforge_console.charts import Chart, Drawing, Series, chart
+from leaseforge_console.charts import Chart, Drawing, Series, chart, in_total
 from leaseforge_console.filters import NOTHING, about
 from leaseforge_console.queues.settings import SETTINGS
 from leaseforge_console.tables import Column, Table, TablePage
@@ -21,6 +21,8 @@ from leaseforge_control.live.snapshot import Snapshot
 
 RANGES = {"1h": 3600, "3h": 3 * 3600, "24h": 86_400, "7d": 7 * 86_400}
 PANEL_ROWS = 8
+RECENT_S = 30
+"""The time in which a queue is seen to grow or shrink."""
 _MAX_TAG_GROUPS = 2
 _KEYS = "Job key"
 """Has a space, so that it differs from the tab of any tag."""
@@ -29,7 +31,7 @@ _MIN_FLOOD_JOBS = 20
 
 @dataclass(frozen=True, slots=True)
 class QueueRow:
-    """A queue and its workers. They may share their `slots` with other queues. `incident` is its worst one.
+    """A queue and its workers. They may share their `slots` with other queues. `incidents` has the worst first.
 
     `expired` counts the last hour.
     """
@@ -38,8 +40,13 @@ class QueueRow:
     diagnosis: Diagnosis | None
     workers: int
     slots: int
-    incident: Incident | None = None
+    incidents: Sequence[Incident] = ()
     expired: int = 0
+
+    @property
+    def incident(self) -> Incident | None:
+        """The worst incident."""
+        return self.incidents[0] if self.incidents else None
 
     @property
     def needs_a_look(self) -> bool:
@@ -66,15 +73,21 @@ class QueueRow:
         """The text of each setting by name."""
         return {each.name: each.format(getattr(self.info.limits, each.name)) for each in SETTINGS}
 
-    def time_to_empty(self, rate: Rate) -> str:
-        """The time until no job waits at this rate, or one word if there is no such time."""
+    def time_to_empty(self, rate: Rate, recent: Sequence[int | None] = ()) -> str:
+        """The time until no job waits at this rate, or one word if there is no such time.
+
+        The rate covers a minute and lags. So the `recent` numbers of waiting jobs, oldest first, can overrule it.
+        """
         if not self.info.waiting:
             return NOTHING
         if self.info.paused or self.info.held_by_pause or self.is_stuck:
             return "never" if self.is_stuck else "paused"
         if not rate.completed:
             return "unknown"
+        before = next((count for count in recent if count is not None), self.info.waiting)
         if rate.completed <= rate.enqueued:
+            if self.info.waiting < before:
+                return "shrinking" if self.diagnosis else "steady"
             return "growing" if self.diagnosis and rate.completed < rate.enqueued else "steady"
         return about(max(self.info.waiting / (rate.completed - rate.enqueued), 1))
 
@@ -84,14 +97,14 @@ def queue_row(info: QueueInfo, snapshot: Snapshot) -> QueueRow:
     workers = snapshot.workers_of(info.name)
     slots = sum(worker.slots for worker in workers)
     slots = min(slots, info.limits.max_running or slots)
-    incident = next((each for each in snapshot.incidents if each.queue == info.name and _counts(each, snapshot)), None)
-    return QueueRow(info, diagnose(info, workers), len(workers), slots, incident, snapshot.expired.get(info.name, 0))
+    incidents = [each for each in snapshot.incidents if each.queue == info.name and _counts(each, snapshot)]
+    return QueueRow(info, diagnose(info, workers), len(workers), slots, incidents, snapshot.expired.get(info.name, 0))
 
 
 def _counts(incident: Incident, snapshot: Snapshot) -> bool:
-    """Muting hides a warning. A critical incident still means that the queue is not normal."""
+    """Muting hides a warning. A critical incident still means that the queue is not normal, unless it is known."""
     record = snapshot.incident_records.get(incident.key)
-    return incident.is_critical or not (record and record.is_muted)
+    return not (record and record.is_muted) or (incident.is_critical and not record.is_known)
 
 
 TABLE: Table[QueueRow] = Table(
@@ -125,6 +138,7 @@ class Trend:
     rate: Rate
     waiting: Drawing
     wait_p95_ms: float | None
+    recent: Sequence[int | None] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +196,7 @@ class QueueData:
     """For each step of `waiting`. Empty if no job has ever expired."""
     running: Page[Job]
     held_keys: Page[HeldKey]
+    recent: Sequence[int | None] = ()
 
     @property
     def limited_keys(self) -> list[HeldKey]:
@@ -220,8 +235,8 @@ def queue_page(data: QueueData, groups: Mapping[str, list[Slice]], group: str, t
     main_tag = min(tags, key=lambda tag: tag.share.fraction == 1, default=None)
     main_group = main_tag.label.partition(":")[0].capitalize() if main_tag else _KEYS if keys else ""
     group = next((label for label in (group, main_group) if label in groups), "Type")
-    series = [Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,}")]
+    series = [Series("Waiting", data.waiting.values, "area", f"{data.row.info.waiting:,} now")]
     if any(data.expired):
-        series.append(Series("Expired", data.expired, "l2", f"{sum(data.expired):,}"))
+        series.append(Series("Expired", data.expired, "l2", in_total(sum(data.expired))))
     plot = chart("Waiting jobs", data.waiting.start, data.waiting.step_s, series)
     return QueuePage(data, plot, time_range, groups, group, main_tag, keys[0] if keys else None)

@@ -8,7 +8,6 @@ from datetime import datetime
 
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.statistics.memory import MemoryUse
-from leaseforge.model.keys import LAYOUT_VERSION
 from leaseforge.store.server_report import ServerReport, SlowCall
 from leaseforge_control.incidents.model import Incident
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM
@@ -38,7 +37,6 @@ class SystemPage:
     slow_calls: Sequence[SlowRow] | None
     memory_use: Sequence[MemoryUse] = ()
     python_version: str = platform.python_version()
-    layout_version: int = LAYOUT_VERSION
 
 
 def system_page(snapshot: Snapshot, servers: Sequence[ServerReport], journal: JournalLag) -> SystemPage:

@@ -21,7 +21,7 @@ from leaseforge_console.layout import PageInfo
 from leaseforge_console.live import LivePage
 from leaseforge_console.paths import HOME
 from leaseforge_console.tables import TableQuery
-from leaseforge_console.workers import views
+from leaseforge_console.workers import selection_routes, views
 from leaseforge_control.actions import catalog
 from leaseforge_control.actions.workers import dismiss_worker, send_command
 from leaseforge_control.live.poller import Topic
@@ -99,7 +99,16 @@ async def dismiss_crash(ctx: Ctx, worker_id: FromPath[str]) -> Response[Any]:
 async def _send(ctx: RequestContext, worker_id: str, command: Command, *, back: str = "") -> Response[Any]:
     worker = views.Worker(await ctx.store.run(get_worker(worker_id)))
     await send_command(ctx.action, worker_id, command)
-    return ctx.redirect(back or ctx.page_behind_dialog(HOME + worker.path), f"Sent {command} to {worker.name}.")
+    return ctx.redirect(back or ctx.page_behind_dialog(HOME + worker.path), views.describe_sent(command, worker.name))
 
 
-routes = [list_workers, show_worker, quiet_worker, resume_worker, confirm_stop, stop_worker, dismiss_crash]
+routes = [
+    list_workers,
+    show_worker,
+    quiet_worker,
+    resume_worker,
+    confirm_stop,
+    stop_worker,
+    dismiss_crash,
+    *selection_routes.routes,
+]

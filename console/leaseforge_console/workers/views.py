@@ -1,7 +1,7 @@
 """View models of the worker list, one worker and its crash."""
 
 import signal
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import quote
 
@@ -25,6 +25,7 @@ TABLE: Table[WorkerInfo] = Table(
         Column("state", "State", lambda worker: _STATE_ORDER.index(worker.state), "State"),
         Column("worker", "Worker", lambda worker: (worker.host, worker.pid), "Name", descending=False),
         Column("busy", "Busy", lambda worker: (worker.running_count, worker.slots), "Busiest"),
+        Column("failed", "Failed", lambda worker: worker.attempts.failed if worker.attempts else -1, "Most failed"),
         Column("release", "Release", lambda worker: worker.release, "Release", descending=False),
         Column("memory", "Memory", lambda worker: worker.rss_bytes, "Most memory"),
         Column("started", "Started", lambda worker: worker.started_at, "Newest"),
@@ -114,13 +115,24 @@ def worker_details(
     def order(entry: ReportedJobLease) -> tuple[bool, int]:
         return (entry.lease is None or entry.lease.left.total_seconds() >= 0, entry.job.started_ms)
 
-    sole_queues = [
+    return Worker(info, sorted(leases, key=order), interrupted, find_sole_queues([info], snapshot))
+
+
+def find_sole_queues(workers: Sequence[WorkerInfo], snapshot: Snapshot) -> list[tuple[str, int]]:
+    """Returns the queues that only these workers serve, each with its number of waiting jobs."""
+    ids, names = {worker.id for worker in workers}, {name for worker in workers for name in worker.queues}
+    has_all_queues = any(worker.has_all_queues for worker in workers)
+    return [
         (queue.name, queue.waiting)
         for queue in snapshot.queues
-        if (queue.name in info.queues or info.has_all_queues)
-        and all(worker.id == info.id for worker in snapshot.workers_of(queue.name))
+        if (has_all_queues or queue.name in names) and all(each.id in ids for each in snapshot.workers_of(queue.name))
     ]
-    return Worker(info, sorted(leases, key=order), interrupted, sole_queues)
+
+
+def describe_sent(command: Command, name: str) -> str:
+    """The message after a command. A worker obeys at its next heartbeat, so nothing has changed yet."""
+    effect = {Command.QUIET: "stop taking jobs", Command.RESUME: "take jobs again", Command.STOP: "finish up and exit"}
+    return f"Asked {name} to {effect[command]}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +145,8 @@ class WorkerList:
     crashes: Sequence[Worker]
     release: str
     unserved: Sequence[QueueInfo]
+    failing: Mapping[str, Sequence[str]]
+    """For each worker that an incident names: the job types that fail there."""
 
     @property
     def older(self) -> tuple[str, str] | None:
@@ -156,4 +170,8 @@ def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Relea
         if not queue.paused and queue.waiting > queue.held_by_pause and not snapshot.workers_of(queue.name)
     ]
     unserved.sort(key=lambda queue: -queue.waiting)
-    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved)
+    failing: dict[str, list[str]] = {}
+    for incident in snapshot.incidents:
+        for worker_id in incident.suspect.worker_ids if incident.suspect else ():
+            failing.setdefault(worker_id, []).append(incident.subject)
+    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved, failing)

@@ -73,7 +73,7 @@ JOB_SIGNAL = ActionRule("job.signal", "signal/signalled job {}", (Permission.JOB
 WAITS_SIGNAL = ActionRule(JOB_SIGNAL.audit, JOB_SIGNAL.phrase, (Permission.JOBS_WRITE,))
 
 # Narrower permissions, for accounts that handle only delayed or only dead jobs.
-JOB_PROMOTE = ActionRule("job.promote", "promote/promoted job {}", (Permission.DELAYED_WRITE,), states=DELAYED)
+JOB_PROMOTE = ActionRule("job.promote", "run/ran job {} early", (Permission.DELAYED_WRITE,), states=DELAYED)
 DELAYED_CANCEL = ActionRule(
     "job.cancel", "cancel/cancelled job {}", (Permission.DELAYED_WRITE,), states=DELAYED, is_narrow=True
 )

@@ -40,7 +40,9 @@ async def mark_known(context: ActionContext, incident_id: str) -> IncidentRecord
 
     def known(record: IncidentRecord) -> IncidentRecord:
         if not record.incident.can_be_known:
-            raise BadInput([FieldProblem("known", "is only for expired jobs: mute this incident for a time")])
+            raise BadInput(
+                [FieldProblem("known", "is only for expired jobs and failures that are retried: mute it for a time")]
+            )
         return replace(record, muted_until=None, muted_until_count=None, known_by=context.identity.username)
 
     context.note(known=True)

@@ -1,5 +1,7 @@
 """Actions on a worker: send a command, dismiss a crash."""
 
+from datetime import datetime
+
 from leaseforge.features.workers.model import Command, WorkerState
 from leaseforge.features.workers.queries import get_worker
 from leaseforge.features.workers.registration import command_worker, deregister_worker
@@ -8,10 +10,12 @@ from leaseforge.observability import log_events
 from leaseforge_control.actions.context import ActionContext
 
 
-async def send_command(context: ActionContext, worker_id: str, command: Command) -> None:
-    """Leaves a command that the worker reads at its next heartbeat. Raises WorkerNotFound."""
-    if not await context.store.run(command_worker(worker_id, command)):
+async def send_command(context: ActionContext, worker_id: str, command: Command, until: datetime | None = None) -> None:
+    """Leaves a command that the worker reads at its next heartbeat. `until` ends a quiet. Raises WorkerNotFound."""
+    if not await context.store.run(command_worker(worker_id, command, until=until)):
         raise WorkerNotFound(worker_id)
+    if until:
+        context.note(until=until.isoformat())
     context.finish(log_events.WORKER_COMMANDED, worker=worker_id, command=command)
 
 

@@ -90,7 +90,7 @@ class Message:
 
 def find_due_messages(rule: AlertRule, records: Sequence[IncidentRecord], now: datetime) -> list[Message]:
     """Compares the open incidents with those that the rule has announced. Closed ones come first, then critical."""
-    open_ids = {record.id for record in records if not record.known_by}  # a known incident stays for weeks
+    open_ids = {record.id for record in records if not record.is_known}  # a known incident stays for weeks
     closed = [
         Message("closed", incident_id, f"Resolved: {title}", "The incident is closed.", "/incidents?state=closed")
         for incident_id, title in rule.announced.items()

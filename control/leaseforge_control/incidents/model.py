@@ -2,21 +2,26 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache
 from urllib.parse import urlencode
 
 from leaseforge.features.journal.lag import JournalLag
 from leaseforge.features.leases.stalls import Stalls
 from leaseforge.features.schedules.model import ScheduleInfo
+from leaseforge.features.statistics.attempts import Attempts
 from leaseforge.features.statistics.history import Point, Rate, TypeStatistics
 from leaseforge.features.statistics.releases import Deploy
 from leaseforge.features.workers.leases import LostJob
 from leaseforge.model.errors import BadInput
-from leaseforge.model.jobs import ErrorGroup
+from leaseforge.model.jobs import ErrorGroup, JobState
 from leaseforge.model.query import JobQuery
 from leaseforge.store.server_report import ServerReport
 from leaseforge_auth.access.permissions import Permission
+
+MANY_FAILURES = 20
+MAX_RETRY_GROUPS = 100
+ERROR_WINDOW = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,8 +33,13 @@ class Action:
     permission: Permission
 
 
+def type_key(queue: str, job_type: str) -> str:
+    """The key of the incident of a failing job type."""
+    return f"type_failing:{queue}:{job_type}"
+
+
 @lru_cache(maxsize=1024)  # the rules run for every page
-def search_path(page: str, **terms: str) -> str:
+def search_path(page: str, **terms: str | tuple[str, ...]) -> str:
     """The path of a page with a search for these terms."""
     try:
         return f"{page}?{urlencode({'q': JobQuery().narrow(**terms)})}"
@@ -38,12 +48,45 @@ def search_path(page: str, **terms: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class Suspect:
+    """The worker, or the workers of one host, on which a job type fails while others complete it.
+
+    `failed` of the type's `all_failed` attempts were theirs. `release` is set if none of the others runs it.
+    `running_ids` are those of its workers that still take jobs.
+    """
+
+    name: str
+    worker_ids: tuple[str, ...]
+    failed: int
+    all_failed: int
+    release: str = ""
+    running_ids: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A time in which most attempts of a job type failed. The incident keeps it, because statistics move on.
+
+    `last_at` is its latest failure, and `kinds` are its kinds of error. `dead_before` is the number of the type's jobs
+    that were dead at its start. It is None for a new error, whose group counts them.
+    """
+
+    since: datetime
+    last_at: datetime
+    kinds: tuple[str, ...]
+    error: str
+    dead_before: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Incident:
     """One open problem. `title` and `cause` are plain text.
 
-    `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with `dlq:read`.
+    `subject` is the job type, schedule, batch or Redis server. `error` is job data: show it only with the
+    permission of `action`.
+
     `count` is a number of `unit`. `trend` has recent counts, oldest first. `groups` are the keys of the error groups
-    whose dead jobs can be retried.
+    whose dead jobs can be retried. `can_run_now` means that most of its jobs wait to retry.
     """
 
     kind: str
@@ -60,6 +103,9 @@ class Incident:
     since: datetime | None = None
     trend: tuple[int, ...] = ()
     groups: tuple[str, ...] = ()
+    can_run_now: bool = False
+    outage: Outage | None = None
+    suspect: Suspect | None = None
 
     @property
     def job_type(self) -> str:
@@ -67,9 +113,23 @@ class Incident:
         return self.subject if self.queue and not self.kind.startswith(("schedule_", "batch_")) else ""
 
     @property
+    def retry_query(self) -> str:
+        """Selects the incident's dead jobs. Empty if it has none, or too many errors for one query."""
+        if not 0 < len(self.groups) <= MAX_RETRY_GROUPS:
+            return ""
+        return str(JobQuery().narrow(queue=self.queue, state=JobState.DEAD, group=self.groups))
+
+    @property
+    def run_query(self) -> str:
+        """Selects the incident's jobs that wait to retry. Empty unless most of its jobs do."""
+        if not self.can_run_now:
+            return ""
+        return str(JobQuery().narrow(queue=self.queue, type=self.subject, state=JobState.RETRYING))
+
+    @property
     def can_be_known(self) -> bool:
-        """True if it may be intended, and lasts. A known error is marked in its error group instead."""
-        return self.kind == "jobs_expired"
+        """True if it may be intended, and lasts. The error of dead jobs is marked in its error group instead."""
+        return self.kind == "jobs_expired" or (self.kind == "type_failing" and not self.groups and not self.suspect)
 
     @property
     def key(self) -> str:
@@ -97,9 +157,14 @@ class IncidentRecord:
     known_by: str | None = None
 
     @property
+    def is_known(self) -> bool:
+        """Whether the mark applies now. It does not while jobs of a failing type die, or one worker fails them."""
+        return bool(self.known_by and (self.incident.can_be_known or self.cleared_at))
+
+    @property
     def is_muted(self) -> bool:
         """Whether the incident is hidden from the overview and the bell."""
-        return bool(self.muted_until or self.muted_until_count or self.known_by)
+        return bool(self.muted_until or self.muted_until_count or self.is_known)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,12 +190,28 @@ class Expired:
 
 
 @dataclass(frozen=True, slots=True)
+class FailingType:
+    """A job type in an outage. `retrying` counts all its jobs in this state, `died` those that the outage killed.
+
+    `has_unfinished` is true if a job that failed in the outage has not ended yet.
+    """
+
+    attempts: Attempts
+    outage: Outage
+    has_unfinished: bool
+    retrying: int
+    died: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Signals:
     """The costly input of the rules. The keys of the mappings are queues."""
 
     error_groups: Sequence[ErrorGroup] = ()
     child_errors: Mapping[ErrorGroup, ErrorGroup] = field(default_factory=dict)
     """Maps errors of child jobs to the errors that they have caused in their parents."""
+    failing_types: Mapping[tuple[str, str], FailingType] = field(default_factory=dict)
+    """By queue and type."""
     crashed_jobs: Sequence[LostJob] = ()
     waiting_types: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     rates: Mapping[str, Rate] = field(default_factory=dict)

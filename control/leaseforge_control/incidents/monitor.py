@@ -27,7 +27,8 @@ from leaseforge_control.incidents import rules
 from leaseforge_control.incidents.expiry import count_expired
 from leaseforge_control.incidents.failovers import FailoverWatcher
 from leaseforge_control.incidents.families import find_child_errors
-from leaseforge_control.incidents.model import Incident, Signals
+from leaseforge_control.incidents.model import ERROR_WINDOW, Incident, Signals
+from leaseforge_control.incidents.outages import find_failing_types
 from leaseforge_control.incidents.reminders import find_older_since
 from leaseforge_control.incidents.storage_rules import describe_failover
 from leaseforge_control.incidents.store import find_stored
@@ -117,6 +118,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
     return Signals(
         crashed_jobs=[job for jobs in crashed for job in jobs],
         error_groups=error_groups,
+        failing_types=await store.run(find_failing_types(snapshot, error_groups)),
         child_errors=await store.run(find_child_errors(error_groups)),
         waiting_types=await store.run(_count_waiting_types(waiting)),
         rates=dict(zip(slow, await store.run(get_rates(slow)), strict=True)),
@@ -132,7 +134,7 @@ async def read_signals(store: Store, snapshot: Snapshot) -> Signals:
 
 
 def _read_error_groups() -> Plan[list[ErrorGroup]]:
-    page = yield from read_largest_groups(None, seconds=rules.ERROR_WINDOW.total_seconds(), limit=MAX_ERROR_GROUPS)
+    page = yield from read_largest_groups(None, seconds=ERROR_WINDOW.total_seconds(), limit=MAX_ERROR_GROUPS)
     return list(page.items)
 
 

@@ -14,20 +14,20 @@ from leaseforge_auth.access.permissions import Permission
 from leaseforge_control.diagnosis import diagnose
 from leaseforge_control.incidents.expiry import check_expiry
 from leaseforge_control.incidents.families import find_top
-from leaseforge_control.incidents.model import Action, Incident, Signals, search_path
+from leaseforge_control.incidents.model import ERROR_WINDOW, MANY_FAILURES, Action, Incident, Signals, search_path
+from leaseforge_control.incidents.outages import describe_outage
 from leaseforge_control.incidents.reminders import check_older_workers, check_paused_keys
 from leaseforge_control.incidents.stall_rules import check_stalls
 from leaseforge_control.incidents.storage_rules import SEE_SYSTEM, check_failovers, check_storage
+from leaseforge_control.incidents.suspects import Reports, collect_reports, find_suspect, name_suspect, recall_suspect
 from leaseforge_control.live.snapshot import Snapshot
 
 NO_WORKER_S = 60
 PAUSED_S = 3600
 BEHIND_S = 300
 BEHIND_FACTOR = 10
-MANY_FAILURES = 20
 SPIKE_FACTOR = 3
 SPIKE_WINDOW = timedelta(minutes=5)
-ERROR_WINDOW = timedelta(hours=1)
 LEASE_WINDOW_S = 900
 MAX_UNKNOWN_TYPES = 10
 """For each queue. A faulty producer can send any number of types."""
@@ -73,11 +73,63 @@ def _check_errors(snapshot: Snapshot, signals: Signals) -> Iterator[Incident]:
                 by_type[group.queue, group.type].append(group)
         elif _has_recent_dead_jobs(group, snapshot.now):
             yield _crashing_jobs(group) if group.kind == "poison" else _rejected_jobs(group)
-    for groups in by_type.values():
-        if new := [group for group in groups if group.is_new and _has_recent_dead_jobs(group, snapshot.now)]:
-            yield _name_children(_name_release(_failed_jobs(new), new, snapshot, signals), new, signals)
-        else:
-            yield from _check_spike(groups, snapshot.now)
+    reports = collect_reports(snapshot)
+    for key in dict.fromkeys([*by_type, *signals.failing_types, *reports]):
+        if incident := _check_type(*key, by_type[key], reports.get(key, ()), snapshot, signals):
+            yield incident
+
+
+def _check_type(
+    queue: str, job_type: str, groups: Sequence[ErrorGroup], reports: Reports, snapshot: Snapshot, signals: Signals
+) -> Incident | None:
+    """A job type has one incident, whether its jobs wait to retry, have died, or fail on one worker."""
+    incident = _check_failures(queue, job_type, groups, snapshot, signals)
+    suspect = find_suspect(reports)
+    if suspect and not incident and suspect.running_ids:
+        # Its jobs complete elsewhere at their next attempt, so the type as a whole may look well.
+        latest = max((each for each in groups if not each.is_polling), key=lambda each: each.last_at, default=None)
+        incident = Incident(
+            "type_failing",
+            "",
+            "",
+            Action("See jobs", search_path("/jobs", queue=queue, type=job_type), Permission.JOBS_READ),
+            queue=queue,
+            subject=job_type,
+            error=latest.title if latest else "",
+            count=suspect.failed,
+            unit="attempts failed",
+        )
+    if incident and (suspect := suspect or recall_suspect(snapshot, queue, job_type, reports)):
+        return name_suspect(incident, suspect)
+    return incident
+
+
+def _check_failures(
+    queue: str, job_type: str, groups: Sequence[ErrorGroup], snapshot: Snapshot, signals: Signals
+) -> Incident | None:
+    """Describes the larger part of the failed jobs: those that wait to retry, or those that are dead."""
+    recent = [group for group in groups if _has_recent_dead_jobs(group, snapshot.now)]
+    dead, incident = [group for group in recent if group.is_new], None
+    if dead:
+        incident = _name_children(_name_release(_failed_jobs(dead), dead, snapshot, signals), dead, signals)
+    failing = signals.failing_types.get((queue, job_type))
+    if failing is None or failing.outage.kinds == ("unknown_type",):
+        return incident or _check_spike(groups, snapshot.now)
+    outage, died = failing.outage, failing.died
+    dead = [group for group in recent if group.kind in outage.kinds and not group.is_known]
+    if not incident and dead and died >= (MANY_FAILURES if failing.has_unfinished else 1):
+        cause = f"Most attempts failed in {queue}, with an error that has occurred before."
+        incident = replace(_failed_jobs(dead), cause=cause, count=died, unit=_jobs(died, "failed"), since=outage.since)
+    if not failing.has_unfinished:
+        return replace(incident, outage=outage) if incident else _check_spike(groups, snapshot.now)
+    waiting = describe_outage(queue, job_type, failing, signals.deploys)
+    if incident is None:
+        return waiting
+    if failing.retrying > (count := incident.count or 0):
+        cause = f"{waiting.cause} {count:,} {incident.unit} for good."
+        return replace(waiting, cause=cause, groups=incident.groups)
+    cause = f"{incident.cause} {failing.retrying:,} {waiting.unit}." if failing.retrying else incident.cause
+    return replace(incident, cause=cause, is_critical=True, outage=outage)
 
 
 def _name_children(incident: Incident, groups: Sequence[ErrorGroup], signals: Signals) -> Incident:
@@ -133,24 +185,28 @@ def _name_release(incident: Incident, groups: Sequence[ErrorGroup], snapshot: Sn
     return replace(incident, title=f"{incident.title} in release {release}", cause=cause, since=since)
 
 
-def _check_spike(groups: Sequence[ErrorGroup], now: datetime) -> Iterator[Incident]:
+def _check_spike(all_groups: Sequence[ErrorGroup], now: datetime) -> Incident | None:
     """Compares this hour and the last with the 24 hours before them. This hour may have only just begun."""
+    groups = [group for group in all_groups if not group.is_polling]
     active = [group for group in groups if now - group.last_at < SPIKE_WINDOW]
+    if not active:
+        return None
     recent = max(_hourly(active)[-2:], default=0)
     hours = (now - min(group.first_at for group in groups)) // timedelta(hours=1) - 2
     usual = sum(_hourly(groups)[-26:-2]) / min(max(hours, 1), 24)
-    if hours > 0 and recent >= max(MANY_FAILURES, SPIKE_FACTOR * usual):
-        incident = _failed_jobs(sorted(active, key=lambda group: -sum(group.hourly[-2:])))
-        yield replace(
-            incident,
-            title=f"{incident.subject} fails more often than usual",
-            cause=f"It usually fails {usual:,.0f} times an hour in {incident.queue}.",
-            is_critical=True,
-            count=recent,
-            unit="failures in an hour",
-            since=None,
-            groups=(),
-        )
+    if hours <= 0 or recent < max(MANY_FAILURES, SPIKE_FACTOR * usual):
+        return None
+    incident = _failed_jobs(sorted(active, key=lambda group: -sum(group.hourly[-2:])))
+    return replace(
+        incident,
+        title=f"{incident.subject} fails more often than usual",
+        cause=f"It usually fails {usual:,.0f} times an hour in {incident.queue}.",
+        is_critical=True,
+        count=recent,
+        unit="failures in an hour",
+        since=None,
+        groups=(),
+    )
 
 
 def _check_crashes(signals: Signals) -> Iterator[Incident]:

@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from litestar import Litestar
 
 from leaseforge import Schedule
@@ -14,6 +15,7 @@ from leaseforge_control.incidents.rules import SEE_WORKERS
 from leaseforge_control.incidents.store import list_open, sync_incidents
 from tests.api.support import evaluate_incidents, kill_job
 from tests.console.browsing import Visitor, live_regions
+from tests.control.incidents.attempts import DOWN, run_jobs
 from tests.support.raw_client import raw_client
 
 
@@ -70,3 +72,36 @@ async def test_critical_incident_is_listed_above_a_newer_warning(viewer, store):
     text = await viewer.text("/console/incidents")
 
     assert text.index("Old and critical") < text.index("New warning")
+
+
+@pytest.mark.parametrize("path", ["/", "/incidents", "/queues/pay"])
+async def test_every_page_of_a_failing_type_has_its_error_its_count_and_run_now(operator, viewer, store, app, path):
+    await run_jobs(store, 30, **DOWN)
+    await evaluate_incidents(store)
+    app.state.live.refresh()
+
+    page = await operator.text(f"/console{path}")
+
+    for text in ("charge is failing", "ConnectionError: no route to the provider", "30 jobs wait to retry", "Run now…"):
+        assert text in page
+    assert "No waiting jobs" not in page
+    assert "Run now" not in await viewer.text(f"/console{path}")
+    assert "charge is failing: 30 jobs wait to retry" in await viewer.text("/console/queues")
+
+
+async def test_incidents_offers_the_retry_of_dead_jobs(operator, store):
+    await run_jobs(store, 3, **DOWN, max_attempts=1)
+    await evaluate_incidents(store)
+
+    assert "Retry…" in await operator.text("/console/incidents")
+
+
+async def test_a_known_type_leaves_the_overview_and_its_queue_runs_normally(operator, store):
+    await run_jobs(store, 30, **DOWN)
+    await evaluate_incidents(store)
+    [record] = [each for each in await store.run(list_open()) if each.incident.queue]
+    assert "Mark as known" in await operator.text("/console/incidents")
+
+    await operator.post(f"/console/incidents/{record.id}/mute", length="known")
+
+    assert "is failing" not in await operator.text("/console/") + await operator.text("/console/queues")

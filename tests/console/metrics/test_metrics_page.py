@@ -65,7 +65,7 @@ async def test_expired_jobs_have_a_series_and_do_not_count_as_failed(
 
     for query in ("", "queue=sms", "type=echo"):
         text = await viewer.text(f"/console/metrics?range=15m&{query}")
-        assert "Failed 0 Failed attempts 0 Expired 3 Share of jobs 0%" in text
+        assert "Failed 0 in total Failed attempts 0 in total Expired 3 in total Share of jobs 0%" in text
     assert "Expired" not in await viewer.text("/console/metrics?range=15m&type=other")
 
 

@@ -84,7 +84,7 @@ def test_last_week_is_drawn_only_if_it_covers_the_range(steps: int, totals: list
 
     chart = views.finished_chart(sample.throughput(*[10] * steps, step_s=300), last_week, [])
 
-    assert [value for _, _, value in chart.legend] == totals
+    assert [value for _, _, value in chart.legend] == [f"{total} in total" for total in totals]
 
 
 @pytest.mark.parametrize(("completed", "dead", "steps"), [(3, 0, 2), (30, 0, 3), (3, 1, 3)])
@@ -95,7 +95,7 @@ def test_the_unfinished_step_is_drawn_only_if_it_shows_a_rise(completed: int, de
     chart = views.finished_chart(throughput, sample.throughput(0), [])
 
     assert chart.drawing.width == steps
-    assert chart.legend[0][2] == str(20 + completed)
+    assert chart.legend[0][2] == f"{20 + completed} in total"
 
 
 def test_unknown_type_links_to_its_jobs() -> None:

@@ -95,6 +95,15 @@ def test_time_to_empty(served: str, rate: Rate, text: str) -> None:
     assert views.queue_row(info, sample.snapshot(info, sample.worker(served))).time_to_empty(rate) == text
 
 
+@pytest.mark.parametrize(
+    ("recent", "text"), [((None, 700, 650), "shrinking"), ((500, 550), "growing"), ((), "growing")]
+)
+def test_a_queue_whose_line_falls_is_not_growing(recent, text):
+    info = sample.queue("mail", ready=600, oldest_s=60)
+
+    assert views.queue_row(info, sample.snapshot(info, sample.worker())).time_to_empty(Rate(3, 1), recent) == text
+
+
 async def test_list_of_many_queues_stays_small(operator: Visitor, store: Store) -> None:
     await store.run(enqueue_jobs([new_job("echo", queue=f"a-queue-with-a-long-name-{n}") for n in range(60)]))
 
@@ -159,4 +168,6 @@ async def test_queue_with_an_incident_does_not_run_normally(viewer: Visitor, sto
 
     assert "Needs a look billing echo failed" in text
     assert "Running normally" not in text
-    assert "echo failed. New error in billing. See errors" in await viewer.text("/console/queues/billing")
+    assert "echo failed. New error in billing. ValueError: no such address See errors" in await viewer.text(
+        "/console/queues/billing"
+    )

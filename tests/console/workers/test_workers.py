@@ -168,7 +168,7 @@ async def test_command_is_pending_until_the_next_heartbeat(operator: Visitor, st
 
     assert answer.headers["location"] == "/console/workers/w1"
     page = words((await operator.get("/console/workers/w1")).text)
-    assert "Sent quiet to here:1" in page
+    assert "Asked here:1 to stop taking jobs." in page
     assert "Quiet requested" in page
     assert (await store.run(get_worker("w1"))).wanted is Command.QUIET
     await operator.post("/console/workers/w1/resume")

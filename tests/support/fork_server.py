@@ -42,8 +42,9 @@ class ForkServer:
 
     @staticmethod
     def can_start(argv: Sequence[str], env: Mapping[str, str]) -> bool:
-        """Returns whether the command is `python -m MODULE ...` without libraries to preload."""
-        return list(argv[:2]) == [sys.executable, "-m"] and "LD_PRELOAD" not in env
+        """Returns whether the command is `python -m MODULE ...` without libraries to preload or another hash seed."""
+        has_same_seed = env.get("PYTHONHASHSEED") == os.environ.get("PYTHONHASHSEED")
+        return list(argv[:2]) == [sys.executable, "-m"] and "LD_PRELOAD" not in env and has_same_seed
 
     def start(self, argv: Sequence[str], env: Mapping[str, str], cwd: Path | None, output: int) -> "ForkedProcess":
         """Starts `python -m MODULE ...`. `output` is the file for stdout and stderr."""

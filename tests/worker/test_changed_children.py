@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
 
+import msgspec
 import pytest
 from pydantic import BaseModel, Field
 
@@ -27,6 +28,10 @@ ORDERS = ([0, 8, 16], [16, 8, 0])
 @dataclass
 class Record:
     items: frozenset[int]
+
+
+class Row(msgspec.Struct, array_like=True, tag=True):
+    items: set[int]
 
 
 class Model(BaseModel):
@@ -59,6 +64,8 @@ def children(job, earlier=()):
         lambda items: typed.job(record=Record(frozenset(items))),
         lambda items: typed.job(models=[Model(items=items)]),
         lambda items: named_job("untyped", {"items": [set(items)]}),
+        lambda items: named_job("untyped", Row(set(items))),
+        lambda items: named_job("untyped", {frozenset(items), frozenset({1, "a", None})}),
         lambda items: inside_a_task(lambda: untyped.job({"nested": (set(items),)})),
     ],
 )

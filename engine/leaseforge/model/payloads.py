@@ -154,6 +154,9 @@ def _parts(value: Any, data: Any) -> Iterator[tuple[Any, Any]]:
         pairs = [(value.root, data)]
     elif isinstance(value, msgspec.Struct) and isinstance(data, dict):
         pairs = ((getattr(value, field.name), data.get(field.encode_name)) for field in msgspec.structs.fields(value))
+    elif isinstance(value, msgspec.Struct) and isinstance(data, list):
+        has_tag = value.__struct_config__.tag is not None
+        pairs = zip(msgspec.structs.astuple(value), data[has_tag:], strict=False)
     elif isinstance(value, Collection) and isinstance(data, dict | list) and len(value) == len(data):
         items = value.values() if isinstance(value, Mapping) else value
         pairs = zip(items, data.values() if isinstance(data, dict) else data, strict=True)

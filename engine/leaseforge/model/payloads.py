@@ -51,6 +51,11 @@ def is_model(cls: type) -> bool:
     return hasattr(cls, "model_validate_json")
 
 
+def is_lazy_text(value: object) -> bool:
+    """Returns whether the value is a text that Django or Flask-Babel translates at its first use."""
+    return any(f"{base.__module__}.{base.__name__}" in _LAZY_TEXT for base in type(value).__mro__)
+
+
 def dump_model(value: Any) -> Any:
     """Converts a Pydantic model, a path, lazy text or a subclass of str, int or float. Raises TypeError."""
     if issubclass(type(value), str | int | float):
@@ -58,7 +63,7 @@ def dump_model(value: Any) -> Any:
     if isinstance(value, PurePath):
         return str(value)
     if not is_model(type(value)):
-        if any(f"{base.__module__}.{base.__name__}" in _LAZY_TEXT for base in type(value).__mro__):
+        if is_lazy_text(value):
             return to_plain(str(value))
         raise TypeError(f"{type(value).__name__} is not supported: use an id, {_SUPPORTED_TYPES}")
     # Field names, because a field can have different aliases for reading and writing.

@@ -47,6 +47,8 @@ class Task(Generic[In, Out]):
 
     takes_context: ClassVar[bool] = True
     _codec_class: ClassVar[type[Codec]] = PayloadCodec
+    expected_errors: tuple[type[BaseException], ...] = ()
+    """A job that dies of one of these is not logged as an error. The Celery adapter sets it from `throws`."""
 
     def __init__(
         self,

@@ -87,20 +87,32 @@ class Isolation:
 class TaskReference(msgspec.Struct, frozen=True):
     """The module and name from which a child process imports a task.
 
-    `task` is the task or its undecorated function. `app` is the App of the worker, if it has one.
+    `task` is the task or its undecorated function. `app` is the App of the worker, if it has one. The task of a
+    TaskSource is looked up in `source` first, which may need `module` imported. Only such a task can lack `task`.
     """
 
     name: str
-    task: ImportPath
+    task: ImportPath | None
     app: ImportPath | None
     takes_context: bool = True
+    source: ImportPath | None = None
+    module: str = ""
 
 
 class TaskNotImportable(Exception):
     """A child process cannot import a task or its App. The message says why."""
 
 
-def task_reference(name: str, task: object, function: Callable[..., Any], app: object | None) -> TaskReference:
+def find_source_path(source: object) -> ImportPath | None:
+    """Returns where the program has a TaskSource. Our own modules get theirs only while the program runs."""
+    modules = [name for name in list(sys.modules) if name.partition(".")[0] != "leaseforge"]
+    path = find_import_path(source, modules=modules)
+    return path if path is not None and path.module in modules else None
+
+
+def task_reference(
+    name: str, task: object, function: Callable[..., Any], app: object | None, source: ImportPath | None = None
+) -> TaskReference:
     """Returns where a child process imports a task from. Raises TaskNotImportable.
 
     If only the function of a task is importable, the child process creates the task again. That works only for a task
@@ -113,15 +125,12 @@ def task_reference(name: str, task: object, function: Callable[..., Any], app: o
     task_path = find_import_path(task, modules=(module,), attribute=qualname)
     if task_path is None and not getattr(task, "middleware", ()) and getattr(task, "retry_on", None) is None:
         task_path = find_import_path(function, modules=(module,), attribute=qualname)
-    if task_path is None:
+    if task_path is None and (source is None or module == _MAIN):
         raise TaskNotImportable(_explain_not_importable(module, qualname))
-    takes_context = getattr(task, "takes_context", True)
-    if app is None:
-        return TaskReference(name, task_path, None, takes_context)
-    app_path = find_import_path(app, modules=(module,))
-    if app_path is None:
+    app_path = None if app is None else find_import_path(app, modules=(module,))
+    if app is not None and app_path is None:
         raise TaskNotImportable("assign the App to a variable at the top level of a module, not of the main program")
-    return TaskReference(name, task_path, app_path, takes_context)
+    return TaskReference(name, task_path, app_path, getattr(task, "takes_context", True), source, module)
 
 
 def _explain_not_importable(module: str, qualname: str) -> str:

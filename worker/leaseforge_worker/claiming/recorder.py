@@ -93,7 +93,7 @@ class JobRecorder:
 
     def _report_end(self, job: ClaimedJob, settlement: Settlement, state: JobState) -> None:
         has_failed = settlement.error_kind and settlement.outcome is not Outcome.SNOOZE
-        if has_failed and state is JobState.DEAD:
+        if has_failed and state is JobState.DEAD and not settlement.is_expected:
             self.dead_jobs.report(job.log_fields, settlement, job.error, job.variables)
         if self._lines is not None:
             duration_s = job.ended_at - job.started_at if job.ended_at else None
@@ -112,7 +112,7 @@ class JobRecorder:
         if self._log_tracebacks and settlement.traceback:
             log_fields["exception"] = redact_and_cut(settlement.traceback.rstrip(), MAX_TRACEBACK_BYTES, keep_end=True)
         if state is JobState.DEAD:
-            log.error(log_events.JOB_DEAD, **log_fields)
+            (log.info if settlement.is_expected else log.error)(log_events.JOB_DEAD, **log_fields)
         elif settlement.is_free_retry or (state is JobState.CANCELLED and job.claim.expires_in_ms is not None):
             # Redis decides the delay, or the job expires before its retry.
             log.warning(log_events.JOB_FAILED, **log_fields)

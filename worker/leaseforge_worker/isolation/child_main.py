@@ -24,21 +24,20 @@ from queue import SimpleQueue
 from typing import Any
 
 from leaseforge.model.config import read_settings
-from leaseforge.model.jobs import Options
 from leaseforge.model.text import truncate
 from leaseforge.observability import sentry, tracing
 from leaseforge.observability.logging import configure_logging, current_job
 from leaseforge.observability.tracing_settings import TracingSettings
 from leaseforge.tasks import current
-from leaseforge.tasks.app import App
 from leaseforge.tasks.context import NO_STATE, Context
-from leaseforge.tasks.definition import AnyTask, FunctionTask, Task
-from leaseforge.tasks.errors import BadPayload, TaskError
-from leaseforge.tasks.isolation import TaskReference, import_object
+from leaseforge.tasks.definition import AnyTask
+from leaseforge.tasks.errors import BadPayload
 from leaseforge.tasks.registry import Registry
+from leaseforge.tasks.source import send_event
 from leaseforge.tasks.step_values import Suspension
 from leaseforge_worker.isolation.child_limits import Limits, MemoryGrowth
 from leaseforge_worker.isolation.child_run import SEND_EVERY_S, ChildRun, FrameWriter
+from leaseforge_worker.isolation.child_tasks import import_tasks
 from leaseforge_worker.isolation.process import DUMP_SIGNAL
 from leaseforge_worker.isolation.protocol import (
     BadFrame,
@@ -134,7 +133,7 @@ class ChildProgram:
             begin = self._receive_begin()
             for module in begin.setup_modules:
                 importlib.import_module(module)
-            self._registry = _import_tasks(begin.tasks)
+            self._registry = import_tasks(begin.tasks)
             self._registry.redis_url = begin.redis_url
             if begin.log_level:
                 configure_logging(begin.log_level, format=begin.log_format, keep_existing=True)
@@ -144,6 +143,7 @@ class ChildProgram:
                 tracing.start_tracing(
                     read_settings(TracingSettings, os.environ), "leaseforge-worker", delay_ms=_SPANS_EVERY_MS
                 )
+            send_event(self._registry.sources, "child_start")
             self._variables = AttemptVariables()  # now with the values that the imports have set
             lifespan = run_to_end(self._loop, self._start_lifespan()) if self._registry.app.lifespan else None
         except BaseException as error:  # a module of the author may raise anything, even SystemExit
@@ -165,6 +165,7 @@ class ChildProgram:
         self._is_exiting.set()
         if lifespan is not None:
             run_to_end(self._loop, asyncio.wait([lifespan]))
+        send_event(self._registry.sources, "child_stop")
         # Python now exits as usual: it runs `atexit` and flushes files. The worker kills it if that takes too long.
 
     async def _start_lifespan(self) -> asyncio.Task[None]:
@@ -322,25 +323,6 @@ def _call_sync(
             run.handler_ended()
     except BaseException as error:
         return None, error
-
-
-def _import_tasks(tasks: tuple[TaskReference, ...]) -> Registry:
-    """Imports the tasks with their App. Raises TaskError if they differ from the worker's."""
-    path = tasks[0].app
-    app = App() if path is None else import_object(path)
-    if not isinstance(app, App):
-        raise TaskError(f"{path} is not an App in the child process")
-    registry = Registry(app=app)
-    for reference in tasks:
-        task = import_object(reference.task)
-        if not isinstance(task, Task):
-            if not callable(task):
-                raise TaskError(f"{reference.task} is not a task in the child process")
-            task = (Task if reference.takes_context else FunctionTask)(task, name=reference.name, options=Options())
-        registry.add(task)
-        if reference.name not in registry:
-            raise TaskError(f"{reference.task} is named '{task.name}' in the child process, not '{reference.name}'")
-    return registry
 
 
 def _describe(error: BaseException) -> str:

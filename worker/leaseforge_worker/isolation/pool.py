@@ -10,6 +10,7 @@ import structlog
 
 from leaseforge.observability import log_events
 from leaseforge.observability.logging import configured_logging
+from leaseforge.tasks.errors import TaskError
 from leaseforge.tasks.isolation import Isolation
 from leaseforge.tasks.registry import Registry
 from leaseforge.tasks.step_requests import Deliver, StepRequest
@@ -102,7 +103,13 @@ class ChildPool:
         self._begin = Begin(
             tasks.task_references(), *configured_logging(), is_tracing, tasks.redis_url, tuple(tasks.setup_modules)
         )
-        self._exit_s = _END_S if tasks.app.lifespan is None else SHUTDOWN_S
+        self._exit_s = SHUTDOWN_S if tasks.app.lifespan or tasks.sources else _END_S
+        self._keeps_one = bool(self._begin.tasks) and (
+            any(source.needs_child_processes() for source in tasks.sources)
+            or any(reference.task is None for reference in self._begin.tasks)
+        )
+        """True if a child process is always ready. Only its start shows that a source has a task without a variable."""
+        self._first_start: asyncio.Future[str] | None = None
         self._send_soon = in_event_loop(_Child.send)
         self._loop = loop
         self._started = started
@@ -117,6 +124,22 @@ class ChildPool:
 
     def __len__(self) -> int:
         return len(self._starting) + len(self._idle) + len(self._busy)
+
+    async def start_first(self) -> None:
+        """Starts the child process that is always ready, if the tasks need one. Raises TaskError if it cannot start."""
+        if not self._keeps_one:
+            return
+        self._first_start = self._loop.create_future()
+        try:
+            self._start_one()
+        except OSError as error:
+            self._fail_one(f"the system refuses another process: {error}")
+        if problem := await self._first_start:
+            raise TaskError(f"a child process cannot start: {problem}")
+
+    def _end_first_start(self, problem: str) -> None:
+        if self._first_start is not None and not self._first_start.done():
+            self._first_start.set_result(problem)
 
     def submit(self, job: ClaimedJob, isolation: Isolation) -> None:
         """Runs a job in an idle child process, or in the next one that is free."""
@@ -206,6 +229,7 @@ class ChildPool:
     def _fail_one(self, message: str) -> None:
         """Fails one waiting attempt, because its child process did not start."""
         log.error(log_events.CHILD_NOT_STARTED, reason=message)
+        self._end_first_start(message)
         job = next(iter(self._waiting), None)
         if job is not None:
             del self._waiting[job]
@@ -278,6 +302,7 @@ class ChildPool:
                 pass
             case Ready() if not child.start_error:
                 child.ready = True
+                self._end_first_start("")
                 self._starting.discard(child)
                 self._occupy(child)
                 self._start_idle_timer(child)
@@ -306,7 +331,11 @@ class ChildPool:
 
     def _start_idle_timer(self, child: _Child) -> None:
         if child in self._idle:
-            child.set_timer(self._loop.call_later(IDLE_S, self._shut_down, child, "it was idle"))
+            child.set_timer(self._loop.call_later(IDLE_S, self._end_idle, child))
+
+    def _end_idle(self, child: _Child) -> None:
+        if len(self) > 1 or not self._keeps_one:
+            self._shut_down(child, "it was idle")
 
     def _send_renewals(self) -> None:
         """Sends renewed leases to the child processes that run the jobs."""

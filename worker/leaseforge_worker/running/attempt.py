@@ -118,6 +118,10 @@ class Attempts:
         """Number of child processes for isolated tasks, at most one for each slot."""
         return len(self._child_processes)
 
+    async def start_child_process(self) -> None:
+        """See `ChildPool.start_first`."""
+        await self._child_processes.start_first()
+
     # From a free slot to the settlement
 
     def start_waiting(self) -> None:

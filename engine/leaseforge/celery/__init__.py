@@ -6,7 +6,7 @@ differs.
 
 from typing import TYPE_CHECKING
 
-from leaseforge.celery import exceptions, states
+from leaseforge.celery import exceptions, signals, states
 from leaseforge.celery.app import Celery, shared_task
 from leaseforge.celery.canvas import Signature, group, signature
 from leaseforge.celery.current import current_app, current_task
@@ -26,6 +26,7 @@ __all__ = [
     "exceptions",
     "group",
     "shared_task",
+    "signals",
     "signature",
     "states",
 ]

@@ -120,13 +120,20 @@ class group:
         """Enqueues all jobs, with further arguments and options."""
         options = self.options | options
         group_id = options.pop("task_id", None) or str(uuid.uuid4())
-        return GroupResult(group_id, [task.apply_async(args, kwargs, **options) for task in self.tasks])
+        results = [
+            task.apply_async(args, kwargs, **options, group_id=group_id, group_index=index)
+            for index, task in enumerate(self.tasks)
+        ]
+        return GroupResult(group_id, results)
 
     def apply(self, args: _Args = None, kwargs: _Kwargs = None, **options: Any) -> GroupResult:
         """Runs all tasks here, one after the other."""
         return GroupResult(
             str(uuid.uuid4()), [task.apply(args, kwargs, **self.options | options) for task in self.tasks]
         )
+
+    def __json__(self) -> dict[str, Any]:
+        return {"task": "celery.group", "args": [], "kwargs": {"tasks": self.tasks}, "options": self.options}
 
     def __iter__(self) -> Any:
         return iter(self.tasks)

@@ -3,7 +3,7 @@
     {"order": 7, "due": "2030-01-31", "$leaseforge": {"types": [["date", "due"]], "args": 1}}
 
 `types` has the type and the path of each value that is stored as text. `args` counts the arguments that were passed by
-position, if these are not the required ones.
+position, if these are not the required ones. `_META_TYPES` lists the other fields.
 """
 
 import inspect
@@ -14,15 +14,36 @@ from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
 from inspect import Parameter
-from typing import Any
+from typing import Annotated, Any
 from uuid import UUID
 
 import msgspec
 
 from leaseforge.celery.exceptions import EncodeError
+from leaseforge.model.payloads import decode_result, is_lazy_text, to_plain
+from leaseforge.tasks.arguments import META_FIELD
 
-META = "$leaseforge"
+META = META_FIELD
 PLAIN_TYPES = frozenset({str, int, bool, type(None)})
+
+_META_TYPES: dict[str, Any] = {
+    "types": list[list[Any]],
+    "args": int,
+    # Options of the call
+    **dict.fromkeys(("parent_id", "root_id", "group_id", "expires", "key"), str),
+    **dict.fromkeys(("group_index", "key_limit"), int),
+    "headers": dict[str, Any],
+    "ignore_result": bool | int,
+    "limits": tuple[Annotated[float, msgspec.Meta(gt=0)] | None, Annotated[float, msgspec.Meta(gt=0)] | None],
+    # Retries
+    "id": str,  # of the request, if it is not that of the job
+    "retries": int,  # before this job, which is a follow-up
+    "retried": tuple[int, int],  # the retries so far, and the job's replays at that time
+    "sets_limit": bool,  # the job's `max_attempts` comes from a retry
+    # Results
+    "state": str,
+    "next": str,  # the id of the follow-up
+}
 
 _TEXT_TYPES: dict[str, tuple[type, Callable[[Any], str], Callable[[str], object]]] = {
     "datetime": (datetime, datetime.isoformat, datetime.fromisoformat),  # before date, which is its base class
@@ -37,12 +58,10 @@ _TEXT_TYPES: dict[str, tuple[type, Callable[[Any], str], Callable[[str], object]
 
 def to_json(value: Any, types: list[list[Any]], path: tuple[Any, ...] = ()) -> Any:
     """Returns a value with JSON types only, and adds those that became text to `types`. Raises EncodeError."""
-    if (
-        type(value) in PLAIN_TYPES
-        or isinstance(value, str | int)
-        or (isinstance(value, float) and math.isfinite(value))
-    ):
+    if type(value) in PLAIN_TYPES:
         return value
+    if isinstance(value, str | int) or (isinstance(value, float) and math.isfinite(value)):
+        return to_plain(value)
     if isinstance(value, dict):
         items = ((_to_key(key), item) for key, item in value.items())
         return {key: to_json(item, types, (*path, key)) for key, item in items}
@@ -54,8 +73,8 @@ def to_json(value: Any, types: list[list[Any]], path: tuple[Any, ...] = ()) -> A
             return to_text(value)
     if hasattr(type(value), "__json__"):
         return to_json(value.__json__(), types, path)
-    if any(base.__name__ == "Promise" for base in type(value).__mro__):  # Django's lazy text
-        return str(value)
+    if is_lazy_text(value):
+        return to_plain(str(value))
     raise EncodeError(f"Object of type {type(value).__name__} is not JSON serializable: pass an id or JSON values")
 
 
@@ -70,7 +89,10 @@ def _to_key(key: object) -> str:
 def add_meta(fields: Mapping[str, Any], **meta: Any) -> dict[str, Any]:
     """Returns the fields as JSON values, with the field `$leaseforge` if it has content. Raises EncodeError."""
     types: list[list[Any]] = []
-    stored: dict[str, Any] = to_json(fields, types)
+    try:
+        stored: dict[str, Any] = to_json(dict(fields), types)
+    except RecursionError:
+        raise EncodeError("the value contains itself, or is nested too deeply") from None
     if types:
         meta["types"] = types
     if meta:
@@ -79,17 +101,30 @@ def add_meta(fields: Mapping[str, Any], **meta: Any) -> dict[str, Any]:
 
 
 def take_meta(fields: dict[str, Any]) -> dict[str, Any]:
-    """Removes the field `$leaseforge` and returns it. Restores the types of the other fields."""
-    meta = fields.pop(META, None)
-    if not isinstance(meta, dict):
+    """Removes the field `$leaseforge` and returns it. Restores the types of the other fields.
+
+    Parts that are malformed are left out, because operators and other producers can write them.
+    """
+    stored = fields.pop(META, None)
+    if not isinstance(stored, dict):
         return {}
-    for name, *path in meta.get("types", ()):
-        with suppress(LookupError, TypeError, ValueError, ArithmeticError):  # an operator may have edited the value
+    meta = {name: value for name, value in stored.items() if _is_valid(name, value)}
+    for entry in meta.get("types", ()):
+        with suppress(LookupError, TypeError, ValueError, ArithmeticError, AttributeError):
+            name, *path = entry
             parent: Any = fields
             for key in path[:-1]:
                 parent = parent[key]
             parent[path[-1]] = _TEXT_TYPES[name][2](parent[path[-1]])
     return meta
+
+
+def _is_valid(name: str, value: object) -> bool:
+    try:
+        msgspec.convert(value, _META_TYPES.get(name, Any))
+    except msgspec.ValidationError:
+        return False
+    return True
 
 
 def pack_result(value: object, **meta: Any) -> Any:
@@ -104,6 +139,12 @@ def unpack_result(stored: Any) -> tuple[Any, dict[str, Any]]:
         return stored, {}
     meta = take_meta(stored)
     return stored["value"], meta
+
+
+def decode_value(result: bytes) -> Any:
+    """Returns what a task returned, for its parent and for `client.result`. A task that raised Ignore has no value."""
+    value, meta = unpack_result(decode_result(result))
+    return None if "state" in meta else value
 
 
 class Parameters:

@@ -1,0 +1,5 @@
+"""Stands for `celery.contrib`, so that importing it says what to use."""
+
+from leaseforge.celery.unsupported import missing_module
+
+raise missing_module(__name__)

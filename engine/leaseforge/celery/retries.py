@@ -1,0 +1,165 @@
+"""`Task.retry` and `autoretry_for`. A retry is a new attempt of the same job, unless it goes to another queue."""
+
+import random
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+import leaseforge
+from leaseforge.celery import options as translate
+from leaseforge.celery import publishing
+from leaseforge.celery.calls import placeholders
+from leaseforge.celery.exceptions import Ignore, Retry, SoftTimeLimitExceeded
+from leaseforge.celery.execution import Attempt
+from leaseforge.celery.serialization import META
+from leaseforge.celery.settings import logger
+from leaseforge.celery.time_limits import Limits
+from leaseforge.model.payloads import decode_result
+
+if TYPE_CHECKING:
+    from leaseforge.celery.task import Task
+
+_SAME_JOB_OPTIONS = translate.BROKER_OPTIONS | {
+    *("headers", "ignore_result", "priority", "expires", "time_limit", "soft_time_limit", "countdown", "task_id"),
+    *translate.FAMILY_OPTIONS,
+}
+_Arguments = tuple[Sequence[Any], Mapping[str, Any]]
+
+
+def create_retry(
+    task: "Task",
+    attempt: Attempt,
+    args: Sequence[Any] | None,
+    kwargs: Mapping[str, Any] | None,
+    options: dict[str, Any],
+    *,
+    exc: BaseException | None,
+    when: float | datetime,
+) -> Retry:
+    """Returns the exception that ends the attempt. For a follow-up job, sets `attempt.next_job`."""
+    request, ctx = task.request, attempt.ctx
+    is_changed = args is not None or kwargs is not None or not attempt.has_arguments(request.args, request.kwargs)
+    arguments = (request.args if args is None else args, request.kwargs if kwargs is None else kwargs)
+    kept = _kept_options(task, attempt)
+    merged = kept | options | {"queue": translate.queue_name(options.get("queue") or kept["queue"])}
+    merged["countdown"] = Retry(when=when).after
+    message = None
+    if not ctx.is_eager and publishing.has_receivers(task.name):
+        merged["task_id"] = request.id
+        message = publishing.Message(task.name, *arguments, merged, retries=request.retries + 1)
+        message.send_before(merged["queue"])
+    merged.pop("task_id", None)
+    if "args" in attempt.call.request:  # `apply` passes the objects themselves
+        attempt.call.request |= {"args": arguments[0], "kwargs": arguments[1]}
+        arguments = placeholders(*arguments)
+    others = sorted(name for name in merged.keys() - _SAME_JOB_OPTIONS if merged[name] not in (None, kept.get(name)))
+    if others and not (ctx.job.is_child or ctx.job.batch or ctx.cancelled):
+        attempt.next_job, changes = _create_follow_up(task, attempt, arguments, merged), {}
+    else:
+        if others:  # a parent or a batch would not wait for a follow-up, and a stopped attempt stores none
+            logger.warning("this retry of task %s cannot change: %s", task.name, ", ".join(others))
+        changed = {name for name in _SAME_JOB_OPTIONS if merged.get(name) != kept.get(name)} | options.keys()
+        attempt.next_job, changes = (
+            None,
+            _find_changes(task, attempt, arguments if is_changed else None, merged, changed),
+        )
+    retry = Retry(exc=exc, when=when, **changes)
+    if message:
+        message.send_after()
+    return retry
+
+
+def _kept_options(task: "Task", attempt: Attempt) -> dict[str, Any]:
+    """Returns the options of the running call."""
+    request, meta = task.request, attempt.meta
+    hard, soft = meta.get("limits", Limits())
+    return {
+        **{
+            name: meta.get(name) for name in (*translate.FAMILY_OPTIONS, "ignore_result", "expires", "key", "key_limit")
+        },
+        "queue": attempt.ctx.job.queue,
+        "priority": (request.delivery_info or {}).get("priority"),
+        "headers": request.headers,
+        "time_limit": hard,
+        "soft_time_limit": soft,
+    }
+
+
+def _create_follow_up(
+    task: "Task", attempt: Attempt, arguments: _Arguments, options: dict[str, Any]
+) -> leaseforge.NewJob:
+    retries, limit = task.request.retries + 1, attempt.max_retries
+    meta = {"id": attempt.meta.get("id", attempt.ctx.job_id), "retries": retries, "sets_limit": True}
+    job = task.caller.create_job(*arguments, {"tags": attempt.ctx.job.tags, **options, META: meta})
+    job.options = replace(job.options, max_attempts=translate.max_attempts(None if limit is None else limit - retries))
+    return job
+
+
+def _find_changes(
+    task: "Task", attempt: Attempt, arguments: _Arguments | None, options: dict[str, Any], changed: set[str]
+) -> dict[str, Any]:
+    """Returns the arguments of `leaseforge.Retry`. `changed` names the options that the retry gives."""
+    job, changes = attempt.ctx.job, dict[str, Any]()
+    stored = decode_result(attempt.ctx.payload) or {}
+    old_meta = stored.pop(META, None)
+    meta = {name: value for name, value in attempt.meta.items() if name not in ("headers", "ignore_result", "limits")}
+    meta |= translate.stored_options(options)
+    translated = translate.job_options(task.app.conf, {name: options[name] for name in ("priority", "expires")})
+    if "priority" in changed:
+        changes["priority"] = translated.get("priority", 0)
+    if "expires" in changed:
+        expires = changes["expires"] = translated.get("expires", False)
+        meta["expires"] = expires.isoformat() if expires else None
+    if changed & {"time_limit", "soft_time_limit"}:
+        changes["timeout"] = task.caller.to_timeout(Limits.read(options))
+    if (max_attempts := _find_max_attempts(task, attempt)) is not None:
+        changes["max_attempts"], meta["sets_limit"] = max_attempts, True
+    if arguments is not None:
+        stored = decode_result(task.caller.create_job(*arguments, {"expires": None}).payload)
+        meta |= dict.fromkeys(("args", "types")) | stored.pop(META, {})
+        # A stored step resets the job's failures, and new arguments start the steps again.
+        meta["retried"] = [task.request.retries + 1, job.replays]
+    meta = {name: value for name, value in meta.items() if value is not None}
+    if arguments is not None or meta != (old_meta or {}):
+        changes["payload"] = stored | ({META: meta} if meta else {})
+    return changes
+
+
+def _find_max_attempts(task: "Task", attempt: Attempt) -> int | None:
+    """Returns the job's new `max_attempts`, or None if it stays. That of another producer stays too."""
+    job, limit = attempt.ctx.job, attempt.max_retries
+    stored = job.options.max_attempts
+    if stored is not None and not attempt.meta.get("sets_limit"):
+        return None
+    needed = translate.max_attempts(None if limit is None else job.failures + limit - task.request.retries)
+    return None if needed == (task.leaseforge_task.options.max_attempts if stored is None else stored) else needed
+
+
+def with_autoretry(task: "Task") -> Callable[..., Any]:
+    """Returns the task's `run`, which calls `retry` for the exceptions in `autoretry_for`."""
+    run = task.run
+    listed = tuple(task.autoretry_for)
+    if Exception in listed:  # Celery's own is an Exception
+        listed += (SoftTimeLimitExceeded,)
+    excluded: tuple[type[BaseException], ...] = (Ignore, leaseforge.Retry, *task.dont_autoretry_for)
+
+    @wraps(run)
+    def run_with_retry(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return run(*args, **kwargs)
+        except excluded:
+            raise
+        except listed as error:
+            options, attempt = dict(task.retry_kwargs), task.request.leaseforge_attempt
+            if attempt and attempt.is_hard_limit(error):
+                raise
+            if attempt and attempt.max_retries is not None:  # the task's own call of `retry` may have given up
+                options["max_retries"] = attempt.max_retries
+            if task.retry_backoff:
+                longest = min(int(max(task.retry_backoff, 1)) << task.request.retries, int(task.retry_backoff_max))
+                options["countdown"] = random.randint(0, longest) if task.retry_jitter else longest
+            raise task.retry(exc=error, **options)  # noqa: B904 -- `retry` raises, or a mock returns the exception
+
+    return run_with_retry

@@ -1,0 +1,251 @@
+"""How a worker loads an application: pools, child processes, warnings and receivers."""
+
+import sys
+from datetime import timedelta
+
+import pytest
+
+from leaseforge import TaskError, Worker
+from leaseforge.celery import Celery, Task, shared_task, signals
+from leaseforge.celery.exceptions import NotSupported
+from leaseforge.tasks.registry import Registry
+from leaseforge_cli.exit_codes import ExitCode
+from leaseforge_worker.isolation import pool
+from tests.engine.celery.support import run_jobs
+from tests.support import eventually_sync
+
+APP = """
+import os
+from leaseforge.celery import Celery, Task
+app = Celery("site", worker_pool=os.environ.get("POOL", "prefork"), worker_concurrency="2")
+
+@app.task(name="pid")
+def pid():
+    return os.getpid()
+"""
+
+
+@pytest.fixture
+def start(processes, redis_url, tmp_path):
+    """Writes modules and starts Python."""
+
+    def start(*arguments, env=None, **sources):
+        for name, source in sources.items():
+            (tmp_path / f"{name}.py").write_text(source)
+        ours = {"LEASEFORGE_REDIS_URL": redis_url, "LEASEFORGE_METRICS_ADDR": "off"}
+        return processes([sys.executable, *arguments], cwd=tmp_path, env=ours | (env or {}))
+
+    return start
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("flags", "env", "slots"),
+    [([], {}, 2), (["--concurrency", "3"], {}, 3), ([], {"LEASEFORGE_WORKER_CONCURRENCY": "4"}, 4)],
+)
+def test_settings_of_the_worker_win_over_worker_concurrency(start, flags, env, slots):
+    worker = start("-m", "leaseforge_cli", "worker", "site_app", *flags, env={"POOL": "threads", **env}, site_app=APP)
+
+    assert f'"slots":{slots},' in worker.wait_for_output("worker_started").replace(" ", "")
+
+
+@pytest.mark.parametrize(
+    ("cores", "settings", "slots"),
+    [(3, {"worker_pool": "prefork"}, 3), (64, {"worker_pool": "prefork"}, 16), (3, {}, None)],
+)
+def test_prefork_has_a_slot_for_each_core(app, monkeypatch, cores, settings, slots):
+    monkeypatch.setattr("os.cpu_count", lambda: cores)
+    app.conf.update(settings)
+
+    assert Registry([app]).declared_concurrency == slots
+
+
+@pytest.mark.slow
+def test_isolated_class_runs_in_a_child_process_without_prefork(start, client):
+    source = f"""{APP}
+class Isolated(Task):
+    name, task_options = "parent", {{"isolate": True}}
+    def run(self):
+        return os.getppid()
+
+app.register_task(Isolated())
+"""
+    worker = start("-m", "leaseforge_cli", "worker", "site_app", env={"POOL": "threads"}, site_app=source)
+
+    assert [client.result(client.enqueue(name, queue="celery"), timeout=60) for name in ("parent", "pid")] == [
+        worker.pid
+    ] * 2
+
+
+@pytest.mark.slow
+def test_task_that_a_child_process_lacks_stops_the_start(start):
+    source = f"""{APP}
+import sys
+if "worker" in sys.argv:
+    app.task(name="local")(lambda: None)
+"""
+    worker = start("-m", "leaseforge_cli", "worker", "site_app", site_app=source)
+
+    assert worker.wait(within_s=60) == ExitCode.TASKS
+    assert "task 'local' does not exist after importing site_app:app" in worker.output()
+    assert "worker_started" not in worker.output()
+
+
+def test_application_without_a_variable_in_a_module_is_refused_for_prefork(app, invoice, redis_url):
+    app.conf.worker_pool = "prefork"
+
+    with pytest.raises(TaskError, match="assign the Celery object to a variable at the top level of a module"):
+        Worker([app], redis_url=redis_url)
+
+
+@pytest.mark.slow
+def test_worker_in_a_program_gives_its_children_django_and_the_tasks_that_it_imported(start):
+    tasks = """
+from django.apps import apps
+from leaseforge.celery import shared_task
+apps.check_apps_ready()
+
+@shared_task(bind=True, soft_time_limit=60)
+def describe(self):
+    import os
+    return [self.app.main, os.getppid()]
+"""
+    program = """
+import os, django, leaseforge
+from site_app import app
+django.setup()
+from site_tasks import describe
+with leaseforge.Worker([app]):
+    print("result", describe.delay().get(timeout=60) == ["site", os.getpid()])
+"""
+    env = {"DJANGO_SETTINGS_MODULE": "site_settings"}
+
+    worker = start(
+        "program.py", env=env, program=program, site_app=APP, site_tasks=tasks, site_settings="SECRET_KEY = 'x'"
+    )
+
+    worker.wait_for_output("result True", within_s=60)
+
+
+@pytest.mark.slow
+def test_last_child_process_stays_while_it_is_idle(app, client, tmp_path, monkeypatch):
+    (tmp_path / "idle_app.py").write_text(APP)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(pool, "IDLE_S", 0)
+    module = __import__("idle_app")
+    monkeypatch.setitem(sys.modules, "idle_app", sys.modules.pop("idle_app"))
+
+    with Worker([module.app]):
+        first = module.pid.delay().get(timeout=60)
+        assert module.pid.apply_async(countdown=0.2).get(timeout=60) == first
+
+
+def test_shared_tasks_of_two_applications_are_loaded_once_with_the_workers_limits(app, client):
+    other = Celery("library")
+    app.conf.task_soft_time_limit = "60"
+
+    @shared_task
+    def common(): ...
+
+    @other.task(bind=True)
+    def borrowed(self):
+        return self.request.timelimit
+
+    @other.task(shared=False)
+    def private(): ...
+
+    assert sorted(name.rpartition(".")[2] for name in Registry([app]).names()) == ["borrowed", "common"]
+    assert len(Registry([app, other])) == 3
+    result = borrowed.delay()
+    run_jobs(app)
+    assert result.get() == [None, 60]
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "warns"),
+    [({}, {}, True), ({"worker_pool": "threads"}, {}, False), ({}, {"isolate": False}, False)],
+)
+def test_worker_warns_of_time_limits_unless_threads_were_chosen(app, client, caplog, settings, options, warns):
+    app.conf.update(settings)
+    app.task(name="report", time_limit=60, **options)(lambda: None)
+
+    run_jobs(app)
+
+    assert ('such as report). Set worker_pool="prefork"' in caplog.text) == warns
+
+
+@pytest.mark.parametrize(("is_eager", "warnings"), [(False, 1), (True, 0)])
+def test_memory_broker_warns_once_that_jobs_go_to_redis(app, client, invoice, caplog, is_eager, warnings):
+    app.conf.update(broker_url="memory://", task_always_eager=is_eager)
+
+    invoice.delay(1), invoice.delay(2)
+
+    assert (
+        caplog.text.count("jobs go to Redis. For tests without Redis, use eager mode"),
+        len(list(client.jobs(""))),
+    ) == (warnings, 2 * warnings)
+
+
+@pytest.mark.parametrize(("expires", "days"), [(None, 365), (0, 365), (timedelta(days=999), 365), (86_400, 1)])
+def test_results_that_never_expire_are_kept_as_long_as_possible(app, invoice, expires, days):
+    app.conf.update(result_backend="redis://", result_expires=expires)
+
+    assert invoice.leaseforge_task.options.keep_result == days * 86_400
+
+
+def test_beat_entry_is_announced_to_receivers_and_runs_in_its_queue(app, client, invoice):
+    signals.before_task_publish.connect(lambda body, **_: body[1].update(due="added"))
+    app.add_periodic_task(3600, invoice.s(1).set(queue="night"), name="nightly")
+
+    with Worker([app]):
+        eventually_sync(client.schedules)
+        client.run_schedule("nightly")
+        [job] = eventually_sync(lambda: list(client.jobs("type:invoice state:completed")))
+
+    assert (job.queue, client.result(job.id)) == ("night", "(1, 'added', ())")
+
+
+def test_call_of_an_unknown_task_is_announced_and_a_refused_call_is_not(app, client, invoice):
+    sent = []
+    signals.after_task_publish.connect(lambda sender, headers, **_: sent.append((sender, headers["id"])))
+
+    result = app.send_task("billing.charge")
+    with pytest.raises(TypeError):
+        invoice.delay()
+
+    assert sent == [("billing.charge", client.job(result.id).id)]
+
+
+def test_receiver_is_connected_once_and_can_be_disconnected():
+    signal, calls = signals.Signal(), []
+
+    def receive(sender, **_):
+        calls.append(sender)
+
+    signal.connect(receive), signal.connect()(receive)
+    signal.connect(lambda **_: calls.append("named"), sender="a", dispatch_uid="one")
+    signal.connect(lambda **_: calls.append("twice"), sender="a", dispatch_uid="one")
+    signal.send("a"), signal.send("b")
+
+    assert calls == ["a", "named", "b"]
+    assert [signal.disconnect(receive), signal.disconnect(receive), signal.has_listeners("b")] == [True, False, False]
+    with pytest.raises(NotSupported, match="retry=True"):
+        signal.connect(receive, retry=True)
+
+
+def test_request_keeps_the_arguments_of_the_job_when_a_base_class_adds_some(app):
+    class WithSession(Task):
+        typing = False
+
+        def __call__(self, *args, **kwargs):
+            return super().__call__(object(), *args, **kwargs)
+
+    @app.task(base=WithSession, bind=True)
+    def save(self, session, order=None):
+        if not self.request.retries:
+            raise self.retry()
+        return list(self.request.args)
+
+    app.conf.task_always_eager = True
+
+    assert save.delay(7).get() == [7]

@@ -68,7 +68,8 @@ class Outage:
     """A time in which most attempts of a job type failed. The incident keeps it, because statistics move on.
 
     `last_at` is its latest failure, and `kinds` are its kinds of error. `dead_before` is the number of the type's jobs
-    that were dead at its start. It is None for a new error, whose group counts them.
+    that were dead at its start. It is None for a new error, whose group counts them. `has_unfinished` is true if a
+    job that failed in it has not ended yet.
     """
 
     since: datetime
@@ -76,6 +77,7 @@ class Outage:
     kinds: tuple[str, ...]
     error: str
     dead_before: int | None = None
+    has_unfinished: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,14 +193,10 @@ class Expired:
 
 @dataclass(frozen=True, slots=True)
 class FailingType:
-    """A job type in an outage. `retrying` counts all its jobs in this state, `died` those that the outage killed.
-
-    `has_unfinished` is true if a job that failed in the outage has not ended yet.
-    """
+    """A job type in an outage. `retrying` counts all its jobs in this state, `died` those that the outage killed."""
 
     attempts: Attempts
     outage: Outage
-    has_unfinished: bool
     retrying: int
     died: int = 0
 

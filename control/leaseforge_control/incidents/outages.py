@@ -1,6 +1,7 @@
 """Finds job types whose attempts mostly fail, before their jobs die, and follows them until these jobs have ended."""
 
-from collections import defaultdict
+import random
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -34,6 +35,8 @@ MAX_TYPES = 100
 """For each queue. Statistics have no more."""
 MAX_OUTAGES = 100
 MAX_KINDS = 10
+MAX_SEARCHES = 5
+"""For each evaluation, because a search may check thousands of jobs. Further outages keep their last result."""
 SAMPLE_SIZE = 50
 """The jobs of each state that are read to find one that failed in an outage."""
 AFTER_DEPLOY = timedelta(minutes=30)
@@ -46,10 +49,7 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
     for group in sorted(groups, key=lambda group: -sum(group.hourly[-2:])):
         if not group.is_polling and snapshot.now - group.last_at < WINDOW:
             errors[group.queue, group.type].append(group)
-    # A muted incident stays open for long after its outage.
-    records = snapshot.incident_records.values()
-    incidents = (each.incident for each in records if not each.cleared_at or snapshot.now - each.cleared_at < WINDOW)
-    known = {(incident.queue, incident.subject): incident.outage for incident in incidents if incident.outage}
+    known = _recall_outages(snapshot)
     types: defaultdict[str, list[str]] = defaultdict(list)
     # Reports name the types whose groups are too small to be read.
     for queue, job_type in dict.fromkeys([*known, *errors, *collect_reports(snapshot)]):
@@ -62,12 +62,21 @@ def find_failing_types(snapshot: Snapshot, groups: Sequence[ErrorGroup]) -> Plan
         for job_type, attempts in zip(types[queue], reply, strict=False)
         if (queue, job_type) in known or (attempts.errors >= MANY_FAILURES and mostly_fails(attempts))
     ]
-    found = {}
-    for key, attempts in counted[:MAX_OUTAGES]:
+    found, searches = {}, 0
+    # In random order, so that each outage gets its search soon.
+    for key, attempts in sorted(counted[:MAX_OUTAGES], key=lambda _: random.random()):
         with suppress(BadInput, QueueNotFound, WrongKeyType):  # damaged data must not hide all incidents
-            if failing := (yield from _follow(*key, attempts, errors[key], known.get(key), snapshot.now)):
-                found[key] = failing
-    return found
+            counts = yield from _count_jobs(*key)
+            outage = _advance(known.get(key), attempts, errors[key], counts, snapshot.now)
+            if searches < MAX_SEARCHES and _needs_search(outage, attempts, counts):
+                searches += 1
+                outage = yield from _search_unfinished(*key, counts, outage)
+            died = 0 if outage.dead_before is None else counts[JobState.DEAD] - outage.dead_before
+            # Like any other failure with an old error, its dead jobs are no incident once the type works again.
+            is_over = snapshot.now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
+            if outage.has_unfinished or (died and not is_over):
+                found[key] = FailingType(attempts, outage, counts[JobState.RETRYING], died)
+    return dict(sorted(found.items()))
 
 
 def mostly_fails(attempts: Attempts) -> bool:
@@ -75,30 +84,40 @@ def mostly_fails(attempts: Attempts) -> bool:
     return attempts.errors > attempts.total / 2
 
 
-def _follow(
-    queue: str, job_type: str, attempts: Attempts, errors: Sequence[ErrorGroup], outage: Outage | None, now: datetime
-) -> Plan[FailingType | None]:
-    """Starts or continues the outage of a type. Returns None if nothing is left of it."""
+def _recall_outages(snapshot: Snapshot) -> dict[tuple[str, str], Outage]:
+    """An outage can continue shortly after it has ended. Its record may be much older, if it is muted."""
+    found = {}
+    for record in snapshot.incident_records.values():
+        incident, ended_at = record.incident, record.cleared_at
+        if incident.outage and not (ended_at and snapshot.now - ended_at >= WINDOW):
+            outage = replace(incident.outage, has_unfinished=False) if ended_at else incident.outage
+            found[incident.queue, incident.subject] = outage
+    return found
+
+
+def _count_jobs(queue: str, job_type: str) -> Plan[Counter[JobState]]:
     states = (*_UNFINISHED, JobState.DEAD)
     flat = (yield from counters_call(queue, [f"{state}:{job_type}" for state in states])) or []
-    counts = {state: int(count) if count.isdigit() else 0 for state, count in zip(states, flat[1::2], strict=False)}
-    dead = counts.get(JobState.DEAD, 0)
+    return Counter({state: int(count) for state, count in zip(states, flat[1::2], strict=False) if count.isdigit()})
+
+
+def _advance(
+    outage: Outage | None, attempts: Attempts, errors: Sequence[ErrorGroup], counts: Counter[JobState], now: datetime
+) -> Outage:
+    """Starts or continues an outage. `has_unfinished` keeps its value unless the counts decide it."""
+    dead = counts[JobState.DEAD]
     if outage is None:
         is_old = bool(errors) and not errors[0].is_new
         outage = Outage(attempts.first_error_at or now, now, (), "", max(dead - attempts.dead, 0) if is_old else None)
+    if outage.dead_before is not None:
+        outage = replace(outage, dead_before=min(outage.dead_before, dead))
+    if not any(counts[state] for state in _UNFINISHED):
+        outage = replace(outage, has_unfinished=False)
     if mostly_fails(attempts):
         outage = _add_errors(outage, errors, now)
-    filled = [state for state in _UNFINISHED if counts.get(state)]
-    unfinished = yield from _find_unfinished(queue, job_type, filled, outage)
-    died = 0
-    if (before := outage.dead_before) is not None:
-        outage, died = replace(outage, dead_before=min(before, dead)), max(dead - before, 0)
-    # Like any other failure with a known error, its dead jobs are no incident once the type works again.
-    is_over = now - outage.last_at >= ERROR_WINDOW or attempts.completed > attempts.errors
-    if unfinished is None and (not died or is_over):
-        return None
-    outage = replace(outage, error=outage.error or unfinished or "")
-    return FailingType(attempts, outage, unfinished is not None, counts.get(JobState.RETRYING, 0), died)
+        if counts[JobState.RETRYING]:
+            outage = replace(outage, has_unfinished=True)
+    return outage
 
 
 def _add_errors(outage: Outage, errors: Sequence[ErrorGroup], now: datetime) -> Outage:
@@ -108,18 +127,29 @@ def _add_errors(outage: Outage, errors: Sequence[ErrorGroup], now: datetime) -> 
     return replace(outage, last_at=max(group.last_at for group in errors), kinds=kinds, error=errors[0].title)
 
 
-def _find_unfinished(queue: str, job_type: str, states: Sequence[JobState], outage: Outage) -> Plan[str | None]:
-    """Returns the error of an unfinished job that failed in the outage, or None.
+def _needs_search(outage: Outage, attempts: Attempts, counts: Counter[JobState]) -> bool:
+    if counts[JobState.RETRYING] and mostly_fails(attempts):
+        return not outage.error
+    if counts[JobState.RETRYING] and outage.has_unfinished and not attempts.total:
+        return False  # no job has run, so they still wait
+    return any(counts[state] for state in _UNFINISHED)
+
+
+def _search_unfinished(queue: str, job_type: str, counts: Counter[JobState], outage: Outage) -> Plan[Outage]:
+    """Looks for an unfinished job that failed in the outage.
 
     A count would not do: a busy type always has a few jobs that wait after an ordinary failure, or after a poll.
     """
-    for state in states:
+    for state in (state for state in _UNFINISHED if counts[state]):
         page = yield from find_jobs(JobQuery().narrow(queue=queue, type=job_type, state=state), limit=SAMPLE_SIZE)
         for job in page.items:
             is_later = state is not JobState.RUNNING and job.started_at and job.started_at > outage.last_at
             if job.failures and job.error and not is_later and (not outage.kinds or job.error.kind in outage.kinds):
-                return f"{job.error.kind}: {job.error.message}"
-    return None
+                error = outage.error or f"{job.error.kind}: {job.error.message}"
+                return replace(outage, has_unfinished=True, error=error)
+        if page.next and not page.items:  # the search stopped among jobs of other types
+            return outage
+    return replace(outage, has_unfinished=False)
 
 
 def describe_outage(queue: str, job_type: str, failing: FailingType, deploys: Sequence[Deploy]) -> Incident:

@@ -117,10 +117,10 @@ def _check_failures(
         return incident or _check_spike(groups, snapshot.now)
     outage, died = failing.outage, failing.died
     dead = [group for group in recent if group.kind in outage.kinds and not group.is_known]
-    if not incident and dead and died >= (MANY_FAILURES if failing.has_unfinished else 1):
+    if not incident and dead and died >= (MANY_FAILURES if outage.has_unfinished else 1):
         cause = f"Most attempts failed in {queue}, with an error that has occurred before."
         incident = replace(_failed_jobs(dead), cause=cause, count=died, unit=_jobs(died, "failed"), since=outage.since)
-    if not failing.has_unfinished:
+    if not outage.has_unfinished:
         return replace(incident, outage=outage) if incident else _check_spike(groups, snapshot.now)
     waiting = describe_outage(queue, job_type, failing, signals.deploys)
     if incident is None:

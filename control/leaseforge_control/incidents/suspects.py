@@ -10,36 +10,37 @@ from leaseforge_control.live.snapshot import Snapshot
 
 MIN_SHARE = 0.9
 MIN_COMPLETED = 5
-"""So many completions show that a worker can run a type."""
+"""The number of completions that show that a worker can run a type."""
 
 Reports = Sequence[tuple[WorkerInfo, TypeAttempts]]
 
 
 def collect_reports(snapshot: Snapshot) -> dict[tuple[str, str], Reports]:
-    """Returns the counts of all live workers, by queue and type, for the types that have failures or a suspect."""
-    counts = [
-        (worker, attempts)
-        for worker in snapshot.workers
-        if worker.attempts and worker.state is not WorkerState.LOST
-        for attempts in worker.attempts.types
+    """Returns the counts of live workers by queue and type, for types that mostly fail on one or have a suspect.
+
+    The rules run for every page, so other types must cost little.
+    """
+    live = [
+        (each, each.attempts.types) for each in snapshot.workers if each.attempts and each.state is not WorkerState.LOST
     ]
-    failing: dict[tuple[str, str], list[tuple[WorkerInfo, TypeAttempts]]]
-    failing = {(attempts.queue, attempts.type): [] for _, attempts in counts if attempts.failed}
+    keys = [(each.queue, each.type) for _, types in live for each in types if each.failed > each.completed]
     incidents = (record.incident for record in snapshot.incident_records.values())
-    failing |= {(incident.queue, incident.subject): [] for incident in incidents if incident.suspect}
-    for worker, attempts in counts if failing else ():
-        if (reports := failing.get((attempts.queue, attempts.type))) is not None:
-            reports.append((worker, attempts))
-    return dict(failing)
+    keys += [(incident.queue, incident.subject) for incident in incidents if incident.suspect]
+    found: dict[tuple[str, str], list[tuple[WorkerInfo, TypeAttempts]]] = {key: [] for key in keys}
+    for worker, types in live if found else ():
+        for attempts in types:
+            if (reports := found.get((attempts.queue, attempts.type))) is not None:
+                reports.append((worker, attempts))
+    return dict(found)
 
 
 def find_suspect(reports: Reports) -> Suspect | None:
     """Tries the worker with the most failures, then the host with the most."""
-    if sum(attempts.failed for _, attempts in reports) < MANY_FAILURES:
-        return None
     by_host: defaultdict[str, int] = defaultdict(int)
     for worker, attempts in reports:
         by_host[worker.host] += attempts.failed
+    if max(by_host.values(), default=0) < max(MANY_FAILURES, MIN_SHARE * sum(by_host.values())):
+        return None
     worst, _ = max(reports, key=lambda report: report[1].failed)
     host = max(by_host, key=by_host.__getitem__)
     on_host = tuple(worker.id for worker, attempts in reports if worker.host == host and attempts.failed)
@@ -49,8 +50,9 @@ def find_suspect(reports: Reports) -> Suspect | None:
 
 
 def _check(name: str, worker_ids: tuple[str, ...], reports: Reports) -> Suspect | None:
-    own = [(worker, attempts) for worker, attempts in reports if worker.id in worker_ids]
-    others = [(worker, attempts) for worker, attempts in reports if worker.id not in worker_ids]
+    ids = set(worker_ids)
+    own = [(worker, attempts) for worker, attempts in reports if worker.id in ids]
+    others = [(worker, attempts) for worker, attempts in reports if worker.id not in ids]
     failed, all_failed = (sum(attempts.failed for _, attempts in part) for part in (own, reports))
     # A worker that completes the type again has only been through an outage that the others missed.
     fails = all(attempts.failed > attempts.completed and attempts.streak < MIN_COMPLETED for _, attempts in own)

@@ -116,6 +116,28 @@ async def test_later_failures_and_polls_do_not_keep_the_incident_open(store, red
     assert await stored(store) is None
 
 
+async def test_many_outages_all_last_and_end_although_few_are_searched_at_once(store, redis_client, monkeypatch):
+    monkeypatch.setattr("leaseforge_control.incidents.outages.MAX_SEARCHES", 1)
+    for job_type in "abc":
+        await run_jobs(store, 20, **DOWN, type=job_type)
+
+    async def count_open():
+        await evaluate_incidents(store)
+        return sum(bool(each.incident.outage and not each.cleared_at) for each in await store.run(list_open()))
+
+    assert await count_open() == 3
+    forget_statistics(redis_client)
+    for job_type in "abc":
+        await run_jobs(store, 1, Outcome.COMPLETE, type=job_type)
+    assert await count_open() == 3
+    await run_retries(store, Outcome.FAIL, error_kind="Retry", is_polling=True, delay_ms=3_600_000)
+
+    async def have_ended():
+        return await count_open() == 0
+
+    await eventually(have_ended)
+
+
 async def test_pausing_the_queue_does_not_resolve_the_incident(store, redis_client):
     await run_jobs(store, 30, **DOWN)
     first = await stored(store)
@@ -215,7 +237,9 @@ async def test_a_damaged_key_does_not_hide_other_incidents(store, redis_client, 
     await run_jobs(store, 30, **DOWN, queue="mail")
     redis_client.set(queue_key("pay", key), "damaged")
 
-    assert (await stored(store)).incident.queue == "mail"
+    await evaluate_incidents(store)
+
+    assert "type_failing:mail:charge" in [record.incident.key for record in await store.run(list_open())]
 
 
 celery = Celery("shop")

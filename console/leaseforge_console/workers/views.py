@@ -1,7 +1,7 @@
 """View models of the worker list, one worker and its crash."""
 
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from urllib.parse import quote
 
@@ -57,12 +57,16 @@ def path_of(worker_id: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Worker:
-    """A worker with its running or interrupted jobs. `sole_queues` has the backlog that only it serves."""
+    """A worker with its running or interrupted jobs. `sole_queues` has the backlog that only it serves.
+
+    `failing_types` are the job types whose incidents name it.
+    """
 
     info: WorkerInfo
     leases: Sequence[ReportedJobLease] = ()
     interrupted: Sequence[InterruptedJob] = ()
     sole_queues: Sequence[tuple[str, int]] = ()
+    failing_types: Sequence[str] = ()
 
     @property
     def name(self) -> str:
@@ -115,7 +119,12 @@ def worker_details(
     def order(entry: ReportedJobLease) -> tuple[bool, int]:
         return (entry.lease is None or entry.lease.left.total_seconds() >= 0, entry.job.started_ms)
 
-    return Worker(info, sorted(leases, key=order), interrupted, find_sole_queues([info], snapshot))
+    sole_queues = find_sole_queues([info], snapshot)
+    return Worker(info, sorted(leases, key=order), interrupted, sole_queues, _find_failing_types(info, snapshot))
+
+
+def _find_failing_types(info: WorkerInfo, snapshot: Snapshot) -> list[str]:
+    return sorted({each.subject for each in snapshot.incidents if each.suspect and info.id in each.suspect.worker_ids})
 
 
 def find_sole_queues(workers: Sequence[WorkerInfo], snapshot: Snapshot) -> list[tuple[str, int]]:
@@ -145,8 +154,6 @@ class WorkerList:
     crashes: Sequence[Worker]
     release: str
     unserved: Sequence[QueueInfo]
-    failing: Mapping[str, Sequence[str]]
-    """For each worker that an incident names: the job types that fail there."""
 
     @property
     def older(self) -> tuple[str, str] | None:
@@ -170,8 +177,5 @@ def worker_list(snapshot: Snapshot, data: tuple[Sequence[Worker], Sequence[Relea
         if not queue.paused and queue.waiting > queue.held_by_pause and not snapshot.workers_of(queue.name)
     ]
     unserved.sort(key=lambda queue: -queue.waiting)
-    failing: dict[str, list[str]] = {}
-    for incident in snapshot.incidents:
-        for worker_id in incident.suspect.worker_ids if incident.suspect else ():
-            failing.setdefault(worker_id, []).append(incident.subject)
-    return WorkerList(table, [Worker(info) for info in table.rows], alive, crashes, release, unserved, failing)
+    rows = [Worker(info, failing_types=_find_failing_types(info, snapshot)) for info in table.rows]
+    return WorkerList(table, rows, alive, crashes, release, unserved)

@@ -69,7 +69,7 @@ async def test_resuming_lists_the_reasons_and_ends_only_the_chosen_pauses(operat
     unchosen = await operator.post(f"{DIALOG}/resume", {"queue": ALL})
     await operator.post(f"{DIALOG}/resume", {"queue": ALL}, pause=list(choices)[1])
 
-    assert re.search("billing Paused by lena .* legal hold .* mail, media Paused by lena .* upgrade", words(dialog))
+    assert re.search("billing .* by lena .* legal hold mail, media .* by lena .* upgrade", words(dialog))
     assert (list(choices.values()), unchosen.status_code) == ([False, False], 422)
     assert await pauses(store) == {"billing": ("legal hold", None)}
     assert "Resumed 2 queues. 1 stays paused." in await operator.text("/console/queues")

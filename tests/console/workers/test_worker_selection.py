@@ -1,5 +1,6 @@
 """Quieting and resuming the selected workers, and the attempts in their rows."""
 
+import re
 from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace
@@ -81,6 +82,6 @@ async def test_rows_show_recent_attempts_and_mark_the_worker_that_fails(operator
     assert "x:1 Fails echo Running 0 / 4 0 60 default" in page
     assert "y:1 Running 0 / 4 1,204 0 default" in page
     assert f"z:1 Running 0 / 4 {NOTHING} {NOTHING} default" in page
-    assert "echo default 0 60" in await operator.text("/console/workers/x1")
+    assert re.search("echo failed here.* echo default 0 60", await operator.text("/console/workers/x1"))
     assert "Quiet…" in await operator.text("/console/")
     assert "Quiet…" not in await viewer.text("/console/")
